@@ -1,7 +1,7 @@
-"""DISTILLATION: trains a small net beside a larger champion, in a background job that is not in the state.
+"""DISTILLATION: trains a small net beside a larger champion; such a net plays quickly on a laptop.
 
-Such a net plays quickly on a laptop. Only the node that holds the role DISTILLATION_LEADER does so, with a local job
-that is not in the state: no decision of the loop depends on this net.
+Only the node that holds the role DISTILLATION_LEADER does so, with a background job that is not in the replicated
+state: no decision of the loop depends on this net.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ logger = logging.getLogger(__name__)
 
 
 class BackgroundTraining:
-    """Starts and watches such jobs; their names begin with OWN."""
+    """Runs training jobs that are not in the replicated state; their names begin with LOCAL_JOB_PREFIX."""
 
     def __init__(self, jobs: JobManager, inputs: JobInputs, source: StateSource, machine: LocalMachine) -> None:
         self.jobs, self.source = jobs, source
@@ -103,10 +103,10 @@ class BackgroundTraining:
             self.jobs.gpus.handle_job_report(child.name, report)
             if report.get("event") == "done":
                 done = report
-        ending = await child.wait()
-        if ending.error:
-            raise StorageError(ending.error)
-        return done if ending.cause is ExitCause.DONE else None
+        exit_info = await child.wait()
+        if exit_info.error:
+            raise StorageError(exit_info.error)
+        return done if exit_info.cause is ExitCause.DONE else None
 
 
 class DistillationService:
@@ -115,18 +115,16 @@ class DistillationService:
     def __init__(self, training: BackgroundTraining, role: ExclusiveRole, clock: Clock) -> None:
         self._training, self._jobs, self._source = training, training.jobs, training.source
         self._settings = training.jobs.host.live_settings
-        self._role = role
-        self._clock = clock
+        self._role, self._clock = role, clock
         self._folder = training.jobs.host.folder
         self._registry = ModelRegistry(self._folder.models)
         self._failed_at: dict[str, float] = {}  # by configuration
 
     @property
     def service(self) -> Service:
-        """The service that looks every POLL_S whether a champion has no small net."""
-        return Service(
-            name="DISTILLATION", run=self._run, progress_s=2 * POLL_S, stop_timeout_s=self._jobs.stop_timeout_s + 5
-        )
+        """The service that checks every POLL_S whether a champion has no small net."""
+        stop_timeout_s = self._jobs.stop_timeout_s + 5
+        return Service(name="DISTILLATION", run=self._run, progress_s=2 * POLL_S, stop_timeout_s=stop_timeout_s)
 
     async def _run(self, beat: Beat) -> None:
         async def run_pass() -> None:
@@ -151,7 +149,6 @@ class DistillationService:
                 await self._role.release()
 
     def _build_job_if_due(self, game: str) -> Job | None:
-        """The training of a small net, if one is due."""
         settings = self._settings.current
         if (size := settings.training.distilled_size) is None or game in settings.paused_games:
             return None
@@ -164,13 +161,11 @@ class DistillationService:
             return None
         try:
             task = self._settings.derive(TrainingCoordinator).distillation_task(state, game, size)
-        except RulesError:  # there are too few rows
+        except RulesError:  # there are too few samples
             return None
         return Job(id=f"{JOB_PREFIX}-{game}", task=task, priority=0, cores=1, attempts_max=1, queued_at=now)
 
     async def _train_small_net(self, job: Job, beat: Beat) -> None:
-        """Train a small net and store it where people find it."""
-
         async def is_wanted() -> bool:
             beat()
             await self._role.acquire()

@@ -1,10 +1,10 @@
-"""GameCounter: reports to the state how many games and rows this node has ever produced, and deletes abandoned files.
+"""GameCounter: reports how many games and samples this node has ever produced, and deletes abandoned files.
 
 The counts come from the table of shards, which remembers deleted shards; the state keeps the largest counts that it
 got. When the table has fewer (its index was lost, or shards were quarantined), new games are added to the state's
-count. In a cluster a shard counts once it is announced, that is, stored on two nodes, so its games outlive the
-node that produced them. Shards that were fetched from other nodes never count here, except those of guests: a node that
-has read them counts them on behalf of the guest (p2p/exchange/audits/verifying_fetcher.py). Audited guests count for themselves.
+count. In a cluster a shard counts once it is announced, that is, stored on two nodes, so its games outlive the node
+that produced them. Fetched shards never count here, except those of guests: a node that has read them counts them on
+behalf of the guest (p2p/exchange/audits/verifying_fetcher.py). Audited guests count for themselves.
 """
 
 import time
@@ -51,16 +51,10 @@ class GameCounter:
     """Reports what the table of shards has counted; its methods block on the disk, so call them in a thread."""
 
     def __init__(
-        self,
-        node: str,
-        folder: NodeFolder,
-        shards: ShardTable,
-        may_count: Callable[[str], bool] = lambda _: False,
+        self, node: str, folder: NodeFolder, shards: ShardTable, may_count: Callable[[str], bool] = lambda _: False
     ) -> None:
-        """`may_count` tells whether a guest counts its own games."""
-        self._may_count = may_count
-        self._node = node
-        self._folder = folder
+        """`may_count` returns whether a guest counts its own games."""
+        self._node, self._folder, self._may_count = node, folder, may_count
         self.shards = shards
         self._next_at = 0.0  # when this node may report again, in monotonic seconds
         self._unindexed: dict[str, DataCount] = {}  # by game: counted earlier, but no longer in the shard index
@@ -91,9 +85,7 @@ class GameCounter:
         own = sum((self._decide_own_count(state, learner, is_alone=is_alone) for learner in learners), Decision())
         least_s = 0.0 if is_audited else GUEST_PAUSE_S
         if not state.is_known_guest(self._node):
-            own += Decision(
-                tuple(payload for learner in learners for payload in self._guest_count_updates(state, learner))
-            )
+            own += Decision(tuple(it for learner in learners for it in self._guest_count_updates(state, learner)))
             least_s = 0.0
         if own.commands:
             pause_s = len(own.commands) * report_interval_s(state, self._node)

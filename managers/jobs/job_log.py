@@ -1,4 +1,4 @@
-"""RotatingJobLog: writes what a job prints, and its reports in words, to a log of bounded size; `read_log_page` reads it.
+"""RotatingJobLog: writes a job's output and formatted reports to a log of bounded size; `read_log_page` reads it.
 
 A failed write never stops the job. Everything here blocks on the disk, so it runs in a writer thread.
 """
@@ -41,10 +41,8 @@ class RotatingJobLog:
                     file.write(b"[%d bytes came before]\n" % before)
                 size = file.tell()
                 if self._lost_bytes:
-                    file.write(
-                        f"[{self._lost_bytes} bytes of output are missing here: the log could not "
-                        f"be written]\n".encode()
-                    )
+                    gap = f"[{self._lost_bytes} bytes of output are missing here: the log could not be written]\n"
+                    file.write(gap.encode())
                 file.write(content)
         except OSError as error:
             if not self._lost_bytes:
@@ -128,7 +126,7 @@ def _rotated_path(path: Path) -> Path:
 
 @dataclass(frozen=True, slots=True)
 class _LogSegment:
-    """An open file of a log, and its place in the whole log in bytes."""
+    """An open file of a log, and its range in the whole log in bytes."""
 
     file: BinaryIO
     begin: int
@@ -148,15 +146,14 @@ def _open_segments(path: Path, opened: ExitStack) -> Iterator[_LogSegment]:
 
 
 def _parse_start_offset(first_line: bytes) -> int:
-    """How many bytes of the log came before a file with this first line."""
-    found = OFFSET_HEADER.fullmatch(first_line)
-    return 0 if found is None else int(found[1])
+    match = OFFSET_HEADER.fullmatch(first_line)
+    return 0 if match is None else int(match[1])
 
 
 def _printable_lines(content: bytes, chars_max: int = LINE_CHARS_MAX) -> tuple[str, ...]:
     """Lines for people: without control characters, which could change a terminal."""
-    found = (line for line in content.split(b"\n") if not OFFSET_HEADER.fullmatch(line + b"\n"))
-    lines = [line.decode(errors="replace").rstrip("\r").expandtabs(4)[:chars_max] for line in found]
+    raw = (line for line in content.split(b"\n") if not OFFSET_HEADER.fullmatch(line + b"\n"))
+    lines = [line.decode(errors="replace").rstrip("\r").expandtabs(4)[:chars_max] for line in raw]
     if content.endswith(b"\n") or not content:
         lines = lines[:-1]
     return tuple(map(make_printable, lines))

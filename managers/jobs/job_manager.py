@@ -3,8 +3,8 @@
 Level-triggered: on every state change it starts assigned jobs that do not run and stops jobs that it should no longer
 run (released, cancelled, reassigned, halted). Each running job has one task, which reads its reports and proposes
 its outcome at the end; if the state refuses a completion, the job has failed. Selfplay continues with the next net of
-its configuration (selfplay_net_updater.py), and runs one process on each of its cores (selfplay_team.py). After a restart the node first
-runs a sweep that stops leftover processes; training and gauntlets then resume from their folders.
+its configuration (selfplay_net_updater.py), and runs one process per core (selfplay_team.py). After a restart the node
+first runs a sweep that stops leftover processes; training and gauntlets then resume from their folders.
 """
 
 import asyncio
@@ -69,15 +69,13 @@ from ringrift_core.storage import make_folder
 REFUSAL_MAX = 500  # characters of the log line about a part that a gauntlet refused
 BACKOFF_DOUBLINGS_MAX = 10
 BACKOFF_MAX_S = 86_400.0
-END_S = 5.0  # for giving jobs back while the state cannot be written; else the lease's end or the next start does it
+END_S = 5.0  # for releasing jobs while the state cannot be written; else the lease's end or the next start does it
 PAUSED_STOP_S = 4.0  # for jobs to end in a pause: the owner of the machine waits, and selfplay is quick to store games
-REQUEUE_DELAY_MIN_S = 1.0  # before a canary that the machine made fail is given back
+REQUEUE_DELAY_MIN_S = 1.0  # before a canary that the machine made fail is released
 GPU_RETRY_S = 30.0  # for which a job waits for a GPU before it is requeued, so that no leader reassigns it in a loop
-PROCESSES_PER_GPU = (
-    4  # processes of a training run for each of its GPUs; selfplay that waits for the same GPU leaves them cores
-)
-LOCAL_JOB_PREFIX = "own-"  # prefix of the jobs of OfflineSelfplay and BackgroundTraining, which are not in the state; they remove the folders
-FOLDERS_KEPT = 50  # of ended jobs, for people who want to look into them
+PROCESSES_PER_GPU = 4  # of a training run; selfplay that waits for the same GPU leaves them its cores
+LOCAL_JOB_PREFIX = "own-"  # of jobs outside the state (OfflineSelfplay, BackgroundTraining), which remove their folders
+FOLDERS_KEPT = 50  # of ended jobs, for inspection
 OnReport = Callable[[Job, JobMessage], None]
 
 logger = logging.getLogger(__name__)
@@ -88,12 +86,12 @@ class ActiveJob:
     """A job that this node is running, or is about to start."""
 
     job: Job
-    cores: int  # granted: as many as it asks for, at most those of the node
+    cores: int  # granted: as many as it requests, at most those of the node
     task: asyncio.Task[None]
     fetching: asyncio.Task[None] | None = None  # fetches what it needs from other nodes, then waits for its GPUs
     child: JobProcess | None = None
     ended: bool = False  # its process has ended, and its outcome is being proposed
-    stop_reason: str = ""  # why it is being stopped: it is then given back, and its outcome does not count
+    stop_reason: str = ""  # why it is being stopped: it is then released, and its outcome does not count
     progress: dict[str, object] = field(default_factory=dict)  # its latest report of each kind, merged
     estimator: ProgressEstimator | None = None  # once its process has started
     gpus: tuple[int, ...] = ()  # the devices that each of its processes was granted: their numbers in NVML's order
@@ -105,7 +103,7 @@ class ActiveJob:
 
     @property
     def gauge(self) -> ProgressMetrics | None:
-        """How far it is; None before anything was measured."""
+        """Its progress; None before anything was measured."""
         return None if self.estimator is None else self.estimator.gauge
 
     @property
@@ -151,34 +149,23 @@ class JobHost:
         return None if is_excluded else settings.training.trusted_network
 
     async def prepare_launch(self, job: Job, cores: int, gpus: str = "") -> LaunchRequest:
-        """Make the folders of a job and return the launcher's order for it; StorageError when they cannot be made."""
-        folder = self.folder
-        settings = self.settings
+        """Make the folders of a job and return its launch request; StorageError when they cannot be made."""
+        folder, settings = self.folder, self.settings
         devices = len(gpus.split(",")) if gpus else 0
         threads = self.thread_count(job, cores, devices)
         spec = build_job_spec(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
         if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
             spec = spec.model_copy(update={"record": RecordingSpec(folder=folder.games, bytes_max=bytes_max)})
-        memory = await asyncio.to_thread(
-            job_memory_budget, job.process_kind, cores, settings, max(1, devices), on_gpu=devices > 0
-        )
+        kind, game = job.process_kind, job.game
+        memory = await asyncio.to_thread(job_memory_budget, kind, cores, settings, max(1, devices), on_gpu=devices > 0)
         if isinstance(spec, SelfplaySpec):
-            own = {"memory_bytes_max": memory.planned_bytes}
-            spec = spec.model_copy(
-                update=own | shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest)
-            )
-        if job.process_kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):
-            is_auto = settings.training.machines == "auto"
-            options = await asyncio.to_thread(
-                ddp_group_options, job, folder, self.trusted_network, only_if_faster=is_auto
-            )
+            options = shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest)
+            spec = spec.model_copy(update={"memory_bytes_max": memory.planned_bytes, **options})
+        if kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):
+            network, is_auto = self.trusted_network, settings.training.machines == "auto"
+            options = await asyncio.to_thread(ddp_group_options, job, folder, network, only_if_faster=is_auto)
             spec = spec.model_copy(update=options)
-        folders = (
-            folder.shards(job.game),
-            folder.fetched_shards(job.game),
-            folder.results(job.game),
-            folder.job(job.id),
-        )
+        folders = folder.shards(game), folder.fetched_shards(game), folder.results(game), folder.job(job.id)
         leases = folder.gpu_leases if gpus and not settings.uses_slurm else None  # Slurm allocates GPUs itself
         for path in filter(None, (*folders, leases)):
             await asyncio.to_thread(make_folder, path)
@@ -189,7 +176,7 @@ class JobHost:
         return LaunchRequest(
             name=job.id,
             fence=job.fence,
-            kind=job.process_kind,
+            kind=kind,
             spec=spec.model_dump_json().encode(),
             folder=folder.job(job.id),
             cores=cores,
@@ -270,8 +257,8 @@ class JobManager:
     @property
     def device_mismatch(self) -> str:
         """Which job computes elsewhere than on the device that it was granted, and what to do; "" when none does."""
-        found = (f"job {name}: {reason}" for name, it in self._running.items() if (reason := it.device_mismatch))
-        return next(found, "")
+        reasons = (f"job {name}: {reason}" for name, it in self._running.items() if (reason := it.device_mismatch))
+        return next(reasons, "")
 
     def usage(self) -> dict[str, JobUsage]:
         """Memory and CPU time of each job, and its silence."""
@@ -329,21 +316,17 @@ class JobManager:
             if name not in self._running and not (self.selfplay_pause_reason and job.kind == "selfplay"):
                 cores = max(1, min(job.cores, state.members[self._identity.node].cores))
                 task = group.create_task(self._run_job(name, inputs), name=name)
-                self._running[name] = ActiveJob(
-                    job,
-                    cores,
-                    task,
-                    stop_reason=self.pause_reason,
-                    parent_size=parent_net_size(job, state),
-                    trusted_network=self.host.trusted_network,
-                )  # in a pause it is only given back
+                size, network = parent_net_size(job, state), self.host.trusted_network
+                self._running[name] = ActiveJob(  # in a pause it is only released
+                    job, cores, task, stop_reason=self.pause_reason, parent_size=size, trusted_network=network
+                )
         links = [net for it in self._running.values() if not it.stop_reason for net in it.net_links]
         self._net_updater.update(state, links, group, inputs)
 
-    async def close(self, state: ClusterState, trouble: Callable[[], str] = lambda: "") -> None:
-        """Stop all jobs and give them back; where the state cannot be written, the node's next start does that.
+    async def close(self, state: ClusterState, write_error: Callable[[], str] = lambda: "") -> None:
+        """Stop all jobs and release them; where the state cannot be written, the node's next start does that.
 
-        `trouble` says why the state cannot be written, "" when it can.
+        `write_error` returns why the state cannot be written, "" when it can.
         """
         self._closing = True
         self._net_updater.close()
@@ -353,7 +336,7 @@ class JobManager:
             for running in self._running.values():
                 self._request_stop(running, "the node is shutting down", group)
         if tasks := {it.task for it in self._running.values()}:
-            for task in await self._wait_for_jobs(tasks, trouble):
+            for task in await self._wait_for_jobs(tasks, write_error):
                 task.cancel()
             await asyncio.wait(tasks)
         with suppress(StorageError, TimeoutError):
@@ -382,10 +365,9 @@ class JobManager:
             group.create_task(running.child.stop(self.stop_timeout_s))
 
     async def _run_job(self, name: str, inputs: JobInputs) -> None:
-        """Run one job from start to end."""
         running = self._running[name]
         job = running.job
-        # a new client name each time: a job that could not be given back is begun again under the same fence
+        # a new client name each time: a job that could not be released is begun again under the same fence
         proposer = self._proposer_of(f"jobs/{name}/{next(self._numbers)}")
         try:
             if running.stop_reason:
@@ -398,9 +380,8 @@ class JobManager:
                 await self._propose_failure(proposer, job, str(error), available=error.available)
                 return
             except (LaunchError, StorageError) as error:
-                cause: ReportedCause | None = (
-                    JobEndCause.OUT_OF_MEMORY if isinstance(error, LaunchMemoryError) else None
-                )
+                is_oom = isinstance(error, LaunchMemoryError)
+                cause: ReportedCause | None = JobEndCause.OUT_OF_MEMORY if is_oom else None
                 await self._handle_machine_failure(proposer, job, str(error), cause)
                 return
             except (RingriftError, ValidationError) as error:  # the job itself is invalid
@@ -411,15 +392,15 @@ class JobManager:
             elif job.status is JobStatus.LEASED and job.kind != "helper":
                 await proposer.propose(Start(job=name, fence=job.fence))
             done = await self._read_reports(running, child, proposer)
-            ending = await child.wait()
+            job_exit = await child.wait()
             running.ended = True
             self._free_job_gpus(running)
-            await self._propose_outcome(running, ending, done, proposer)
+            await self._propose_outcome(running, job_exit, done, proposer)
         finally:
             self._free_job_gpus(running)
             if running.stop_reason and job.id in self._running:
-                with suppress(RingriftError):
-                    await self._release_job(running, proposer)
+                with suppress(RingriftError):  # the state refuses it if the job is no longer this node's
+                    await proposer.propose_once(Release(job=job.id, fence=job.fence, reason=running.stop_reason))
             if is_child_task(job.task):  # its weights are large, and it never resumes
                 await asyncio.to_thread(shutil.rmtree, self._folder.job(name), ignore_errors=True)
             self._running.pop(name, None)
@@ -483,10 +464,8 @@ class JobManager:
         """Start one selfplay process, perhaps on standby; call `free_gpus` when it has ended or failed to start."""
         if uses_gpu(process.task) and (devices := self.gpus.devices()):
             if is_open_ended(process) and not self.host.settings.uses_slurm:
-                request = await self.host.prepare_launch(
-                    process, process.cores, cuda_device_id(devices[0])
-                )  # the pool chooses the GPU
-                return await self._pool.start(request, process.game)
+                gpu = cuda_device_id(devices[0])  # a placeholder: the pool chooses the GPU
+                return await self._pool.start(await self.host.prepare_launch(process, process.cores, gpu), process.game)
             self.gpus.try_allocate(process.id, process.kind, preemptible=False)
         return await self._launch_process(process)
 
@@ -514,22 +493,18 @@ class JobManager:
         """Handle the job's reports until its output ends; returns the last `done` report, if one came."""
         done: JobMessage | None = None
         job, began = running.job, time.monotonic()
-        running.estimator = meter = ProgressEstimator(effective_task(job.task))
+        running.estimator = estimator = ProgressEstimator(effective_task(job.task))
         is_starting = job.kind == "helper"  # its run sends rounds once it is running, so it must be ready by then
         async for report in child.reports():
             running.progress.update(report)
-            meter.record_report(report, time.monotonic() - began)
+            estimator.record_report(report, time.monotonic() - began)
             process = str(report[PROCESS_KEY]) if isinstance(child, SelfplayTeam) else job.id
             if process == job.id:
                 self._record_granted_gpus(running)
                 running.device = reported_device(report) or running.device
             self.gpus.handle_job_report(process, report)
-            if (
-                reported_device(report) == CPU
-                and running.gpus
-                and job.kind != "gauntlet"
-                and self.gpus.must_wait_for_gpu(job.task)
-            ):
+            is_on_cpu = reported_device(report) == CPU
+            if is_on_cpu and running.gpus and job.kind != "gauntlet" and self.gpus.must_wait_for_gpu(job.task):
                 self._requeue_for_gpu(running)
                 await child.stop(self.stop_timeout_s)
             if report.get("event") == "done":
@@ -546,32 +521,25 @@ class JobManager:
         return done
 
     async def _propose_qualification(self, job: Job, report: JobMessage, proposer: Proposer) -> None:
-        """Propose the first games of a gauntlet, by which its candidate may become the current net.
-
-        A malformed report is logged and left out.
-        """
-        fields = {"job": job.id, "fence": job.fence, "games": report.get("games"), "wins": report.get("wins")}
+        """Propose the qualification match of a gauntlet, by which its candidate may become the current net."""
+        games, wins = report.get("games"), report.get("wins")
+        fields = {"job": job.id, "fence": job.fence, "games": games, "wins": wins}
         try:
             payload = QualifyCandidate.model_validate(fields, strict=True)
         except ValidationError:
-            logger.warning(
-                "job %s reported a malformed result for its first games: %r, wins %r",
-                job.id,
-                fields["games"],
-                fields["wins"],
-            )
+            logger.warning("job %s reported a malformed result for its first games: %r, wins %r", job.id, games, wins)
             return
         result = await proposer.propose(payload)
         if not result.accepted:
             logger.info("gauntlet %s: the candidate will not be used for selfplay: %s", job.id, result.reason)
 
     async def _propose_outcome(
-        self, running: ActiveJob, ending: JobExit, done: JobMessage | None, proposer: Proposer
+        self, running: ActiveJob, job_exit: JobExit, done: JobMessage | None, proposer: Proposer
     ) -> None:
         job = running.job
         if running.stop_reason:
             return
-        if ending.cause is ExitCause.DONE and done is not None:
+        if job_exit.cause is ExitCause.DONE and done is not None:
             try:
                 payload = await build_completion(job, done, self._folder)
             except (InvariantError, StorageError) as error:
@@ -581,18 +549,15 @@ class JobManager:
             if not result.accepted:
                 await self._propose_failure(proposer, job, f"its completion was refused: {result.reason}", retry=False)
             return
-        reason = ending.error or f"the job ended ({ending.cause.value}) without a result"
-        machine_fault = ending.cause is ExitCause.KILLED or running.progress.get("event") == "device_failed"
-        cause: ReportedCause | None = JobEndCause.OUT_OF_MEMORY if ending.out_of_memory else None
+        reason = job_exit.error or f"the job ended ({job_exit.cause.value}) without a result"
+        machine_fault = job_exit.cause is ExitCause.KILLED or running.progress.get("event") == "device_failed"
+        cause: ReportedCause | None = JobEndCause.OUT_OF_MEMORY if job_exit.out_of_memory else None
         await (self._handle_machine_failure if machine_fault else self._propose_failure)(proposer, job, reason, cause)
 
     async def _handle_machine_failure(
         self, proposer: Proposer, job: Job, reason: str, cause: ReportedCause | None
     ) -> None:
-        """Handle a failure that the machine caused, not the job.
-
-        A canary is given back after a pause, because a failure would count against the champion. Other jobs fail.
-        """
+        """Fail the job; a canary is released after a pause instead, as its failure would count against the champion."""
         if not isinstance(job.task, CanaryTask):
             await self._propose_failure(proposer, job, reason, cause)
             return
@@ -617,8 +582,3 @@ class JobManager:
         child = self._running[job.id].child
         for listener in self.failure_listeners:
             await listener(job, child.first_ended.name if isinstance(child, SelfplayTeam) else job.id, reason)
-
-    async def _release_job(self, running: ActiveJob, proposer: Proposer) -> None:
-        """Put a stopped job back into the queue; the state refuses that if the job is no longer this node's."""
-        job = running.job
-        await proposer.propose_once(Release(job=job.id, fence=job.fence, reason=running.stop_reason))

@@ -4,8 +4,9 @@ import asyncio
 import logging
 from collections.abc import Mapping
 from pathlib import Path
+from typing import TypeVar
 
-from pydantic import ValidationError
+from pydantic import BaseModel, ValidationError
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.bounds import BOUNDS
@@ -20,6 +21,7 @@ from ringrift_core.training.run_files.loss_curve import read_loss_curve
 
 RATINGS_MAX = int(BOUNDS["ratings"])  # of the strongest agents
 Report = Mapping[str, object]
+Record = TypeVar("Record", bound=BaseModel)
 
 logger = logging.getLogger(__name__)
 
@@ -36,7 +38,7 @@ async def build_completion(job: Job, done: Report, folder: NodeFolder) -> Comple
 
 
 def _read_loss_samples(run_folder: Path) -> LossCurve:
-    """A net is worth more than its curve, so an unreadable journal does not fail the job."""
+    """A net is worth more than its curve, so an unreadable metrics file does not fail the job."""
     try:
         return tuple(
             LossSample.model_validate(
@@ -61,56 +63,38 @@ def parse_outcome(job: Job, done: Report) -> tasks.JobOutcome:
 def _build_outcome(job: Job, done: dict[str, object]) -> tasks.JobOutcome:
     match job.task:
         case tasks.SelfplayTask():
-            return tasks.SelfplayOutcome.model_validate(
-                {"games": done["written_games"], "rows": done["written_samples"]}
-            )
+            counts = {"games": done["written_games"], "rows": done["written_samples"]}
+            return tasks.SelfplayOutcome.model_validate(counts)
         case tasks.TrainingTask():
             names = ("size_bytes", "arch", "version", "samples_total", "rows", "evaluations", "steps")
-            fields = {name: done[name] for name in names}
-            return tasks.TrainingOutcome.model_validate(
-                {**fields, "candidate": done["sha256"], "losses": done["validation"]}
-            )
+            fields = {name: done[name] for name in names} | {"candidate": done["sha256"], "losses": done["validation"]}
+            return tasks.TrainingOutcome.model_validate(fields)
         case tasks.RivalTask():
             return tasks.RivalOutcome.model_validate({"steps": done["steps"]})
         case tasks.HelperTask():
             raise ValueError("a helper runs until it is stopped")
         case tasks.GauntletTask():
             fields = {name: done[name] for name in ("result", "verdict", "reason")}
-            matchups = [
-                tasks.GauntletMatchup.model_validate(_pick_fields(row, tasks.GauntletMatchup))
-                for row in _require_dicts(done["rows"])
-            ]
-            return tasks.GauntletOutcome.model_validate(
-                {**fields, "rows": matchups, "ratings": _parse_measured_ratings(done)}
-            )
+            fields["rows"] = [_parse_record(it, tasks.GauntletMatchup) for it in _require_dicts(done["rows"])]
+            return tasks.GauntletOutcome.model_validate({**fields, "ratings": _parse_measured_ratings(done)})
         case tasks.GauntletPartTask():
             return tasks.GauntletPartOutcome.model_validate({name: done[name] for name in ("sha256", "games")})
         case tasks.TrialTask():
             return tasks.TrialOutcome.model_validate({name: done[name] for name in ("counts", "diverged")})
         case tasks.CanaryTask():
-            blocks = [
-                tasks.CanaryBlocks.model_validate(_pick_fields(it, tasks.CanaryBlocks))
-                for it in _require_dicts(done["blocks"])
-            ]
+            blocks = [_parse_record(it, tasks.CanaryBlocks) for it in _require_dicts(done["blocks"])]
             return tasks.CanaryOutcome.model_validate({"blocks": blocks, "ratings": _parse_measured_ratings(done)})
 
 
 def _parse_measured_ratings(done: dict[str, object]) -> list[tasks.AgentRating]:
     """The ratings of agents that wins in both directions connect with the anchor; the others are mere guesses."""
-    found = [dict(it) for it in _require_dicts(done["ratings"])]
-    known = [
-        tasks.AgentRating.model_validate(_pick_fields(it, tasks.AgentRating))
-        for it in found
-        if it.get("link") == "measured"
-    ]
-    return known[:RATINGS_MAX]
+    measured = (it for it in _require_dicts(done["ratings"]) if it.get("link") == "measured")
+    return [_parse_record(it, tasks.AgentRating) for it in measured][:RATINGS_MAX]
 
 
-def _pick_fields(
-    report: Report, record: type[tasks.GauntletMatchup | tasks.CanaryBlocks | tasks.AgentRating]
-) -> dict[str, object]:
-    """The fields of a report that a record has."""
-    return {name: value for name, value in report.items() if name in record.model_fields}
+def _parse_record(report: Report, record: type[Record]) -> Record:
+    """Validate those fields of a report that the record has."""
+    return record.model_validate({name: value for name, value in report.items() if name in record.model_fields})
 
 
 def _require_dicts(value: object) -> list[Report]:

@@ -1,4 +1,4 @@
-"""The progress of a job as all nodes know it: a short text from its latest reports, and the numbers of its meter."""
+"""The progress of a job as all nodes know it: a short text from its latest reports, and its estimated metrics."""
 
 from collections.abc import Mapping
 from typing import Annotated
@@ -10,10 +10,10 @@ from managers.state.records.base import StateRecord
 from managers.state.records.tasks import Share
 
 NUMBER_MAX = 1e15  # larger values in reports are ignored
-TEXT_CHARS_MAX = 200  # characters
+TEXT_CHARS_MAX = 200
 QUIET_SHARE = 0.25  # share of the hang timeout after which a job's progress text mentions its silence
 SILENT_S_MAX = 1e9
-GAUGE_MAX = 1e8  # of any number in a gauge; as seconds, three years
+GAUGE_MAX = 1e8  # of any number in ProgressMetrics; as seconds, three years
 Amount = Annotated[float, Field(ge=0, le=GAUGE_MAX)]
 
 
@@ -42,7 +42,7 @@ class JobProgress(StateRecord):
 
     progress: Annotated[str, Field(max_length=TEXT_CHARS_MAX)] = ""
     silent_s: Annotated[float, Field(ge=0, le=SILENT_S_MAX)] | None = None  # since its last sign of work
-    # Older nodes refuse this field, so it is sent only to those that ask for it (p2p/membership/liveness/heartbeat.py)
+    # Older nodes refuse this field, so it is sent only to those that request it (p2p/membership/liveness/heartbeat.py)
     gauge: ProgressMetrics | None = Field(default=None, exclude_if=lambda it: it is None)
 
 
@@ -66,7 +66,7 @@ def format_compiling(share: float) -> str:
 
 def format_progress(kind: str, report: Mapping[str, object]) -> str:
     """The progress by the latest report of a job; "" when it has none, or one without the expected numbers."""
-    if isinstance(stage := report.get("stage"), str):  # a trial words its own
+    if isinstance(stage := report.get("stage"), str):  # a trial reports its own text
         return stage
     match kind:
         case "selfplay":
@@ -88,10 +88,10 @@ def format_progress(kind: str, report: Mapping[str, object]) -> str:
 
 
 def get_number(report: Mapping[str, object], name: str) -> float | None:
-    """A number in a report; None when it is missing, too large or no number, because reports are not trusted."""
+    """A number in a report; None when it is missing, too large or not a number, because reports are not trusted."""
     value = report.get(name)
-    sound = isinstance(value, int | float) and not isinstance(value, bool) and abs(value) <= NUMBER_MAX
-    return float(value) if sound and isinstance(value, int | float) else None
+    is_valid = isinstance(value, int | float) and not isinstance(value, bool) and abs(value) <= NUMBER_MAX
+    return float(value) if is_valid and isinstance(value, int | float) else None
 
 
 def _format_gpu_wait(report: Mapping[str, object]) -> str:

@@ -81,7 +81,7 @@ class LogTailStore:
             return [tail for key in keys if (tail := self._read(key)) is not None]
 
     def _evict_if_full(self, jobs: JobTable) -> None:
-        """Make room for one file. Healthy jobs go first; a node in a crash loop displaces only its own failures."""
+        """Evict one file. Healthy jobs go first; a node in a crash loop displaces only its own failures."""
         keys = self._list_keys()
         if len(keys) < self._files_max:
             return

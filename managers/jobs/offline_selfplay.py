@@ -28,7 +28,8 @@ from ringrift_core.errors import RingriftError
 START_DELAY_S = 10.0  # before it begins: an election takes 2 s, the start of a node 5 s
 OFFLINE_MAX_S = 6 * 3600.0  # without a writable state, before it ends
 RETRY_S = 60.0  # after a process that failed, before another one is started
-JOB_PREFIX = f"{LOCAL_JOB_PREFIX}selfplay"  # before node, session and number in a job's name, which seeds its games and so must be unique
+# Followed by node, session and number: a job's name seeds its games, and so must be unique.
+JOB_PREFIX = f"{LOCAL_JOB_PREFIX}selfplay"
 ENDED_S = 5.0  # to remove the folders of processes that have ended
 TOO_LONG = "the cluster state has not been saved for six hours, so this node's nets are too old to keep playing"
 
@@ -48,14 +49,12 @@ class OfflineProcess:
 class OfflineSelfplay:
     """Starts selfplay on free cores while no leader can assign jobs, because the state cannot be written.
 
-    Call `update` each second, and `end` when the node stops.
+    Call `update` each second, and `close` when the node stops.
     """
 
     def __init__(self, jobs: JobManager, machine: LocalMachine, monotonic: Callable[[], float]) -> None:
-        self._host = jobs.host
-        self._jobs = jobs
-        self._machine = machine
-        self._monotonic = monotonic
+        self._jobs, self._host = jobs, jobs.host
+        self._machine, self._monotonic = machine, monotonic
         self._since_s: float | None = None  # since when the state cannot be written
         self._failed_s = -RETRY_S
         self._numbers = count(1)
@@ -81,13 +80,9 @@ class OfflineSelfplay:
             await self._stop_processes()
         elif (task := self._task_for_free_core(state)) is not None and now - self._failed_s >= RETRY_S:
             await self._start_process(await asyncio.to_thread(self._with_current_net, task, state), group)
+        playing = [(it.job.game, format_progress("selfplay", it.report)) for it in self._processes.values()]
         self.waits = tuple(
-            build_wait(
-                it.job.game,
-                "selfplay",
-                f"playing independently ({format_progress('selfplay', it.report)}): {write_error}",
-            )
-            for it in self._processes.values()
+            build_wait(game, "selfplay", f"playing independently ({text}): {write_error}") for game, text in playing
         )
 
     async def close(self) -> None:
@@ -130,12 +125,8 @@ class OfflineSelfplay:
             self._jobs.free_gpus(name)
             self._record_failure(name, str(error))
             return
-        logger.warning(
-            "%s: continuing selfplay of %s with %s until the cluster can assign jobs again",
-            name,
-            task.game,
-            task.model[:16],
-        )
+        game, net = task.game, task.model[:16]
+        logger.warning("%s: continuing selfplay of %s with %s until the cluster can assign jobs again", name, game, net)
         process = self._processes[name] = OfflineProcess(job, child)
         process.task = group.create_task(self._monitor_process(process), name=name)
 
@@ -146,9 +137,8 @@ class OfflineSelfplay:
             async for report in child.reports():
                 process.report.update(report)
                 self._jobs.gpus.handle_job_report(name, report)
-            ending = await child.wait()
-            if ending.error:
-                self._record_failure(name, ending.error)
+            if error := (await child.wait()).error:
+                self._record_failure(name, error)
             logger.info("%s: ended, %s", name, format_progress("selfplay", process.report))
         finally:
             self._jobs.free_gpus(name)

@@ -19,8 +19,8 @@ FINISH_S = 5.0  # a training run validates and saves its net after the last step
 FASTER, SLOWER = 0.8, 1.5  # by which other work on the machine changes the time that is left
 UNDECIDED_SHARE_MAX = 0.99  # the share of a gauntlet that has no verdict yet
 CHUNK_GAMES = 64  # that a gauntlet plays between two decisions
-USUAL_GAMES = {"random": 114, "heuristic": 114, "champion": 800, "anchor": 200}  # until a row is decided
-GAME_CAPS = {row.opponent.value: row.cap for row in TWO_PLAYER_RULES}
+USUAL_GAMES = {"random": 114, "heuristic": 114, "champion": 800, "anchor": 200}  # until a matchup is decided
+GAME_CAPS = {rule.opponent.value: rule.cap for rule in TWO_PLAYER_RULES}
 NET_ROLES = frozenset({OpponentRole.CHAMPION.value, OpponentRole.ANCHOR.value})  # games of two nets cost twice as much
 
 
@@ -36,7 +36,7 @@ class MatchupForecast:
 
     @classmethod
     def not_started(cls, role: str) -> "MatchupForecast":
-        """A row that has not begun."""
+        """A matchup that has not begun."""
         return cls(role, 0, GAMES_MIN, USUAL_GAMES[role], GAME_CAPS[role])
 
     @property
@@ -51,7 +51,7 @@ def gauntlet_opponent_roles(*, has_champion: bool, anchors: int) -> list[str]:
 
 
 class ProgressEstimator:
-    """The gauge of one attempt of a job."""
+    """Estimates the metrics of one attempt of a job."""
 
     def __init__(self, task: Task) -> None:
         self._task = task
@@ -63,12 +63,12 @@ class ProgressEstimator:
         self.gauge: ProgressMetrics | None = None
 
     def record_report(self, report: Report, spent_s: float) -> None:
-        """Take a report that arrives `spent_s` after the start of the job."""
-        found = self._estimate_from_report(report, spent_s)
-        if found is None:
+        """Record a report that arrives `spent_s` after the start of the job."""
+        if (metrics := self._estimate_from_report(report, spent_s)) is None:
             return
-        before = None if self.gauge is None else self.gauge.share
-        self.gauge = found if before is None else found.model_copy(update={"share": max(before, found.share or 0.0)})
+        if self.gauge is not None and self.gauge.share is not None:
+            metrics = metrics.model_copy(update={"share": max(self.gauge.share, metrics.share or 0.0)})
+        self.gauge = metrics
 
     def _estimate_from_report(self, report: Report, spent_s: float) -> ProgressMetrics | None:
         match report.get("event"), self._task:
@@ -89,10 +89,8 @@ class ProgressEstimator:
             case "progress" | "qualified", GauntletTask() as task:
                 return self._estimate_gauntlet(task, report, spent_s)
             case "progress", CanaryTask():
-                share = _fraction(get_number(report, "met"), get_number(report, "opponents"))
-                return (
-                    ProgressMetrics(share=share, run=_run_time(spent_s, spent_s / share - spent_s)) if share else None
-                )
+                if share := _fraction(get_number(report, "met"), get_number(report, "opponents")):
+                    return ProgressMetrics(share=share, run=_run_time(spent_s, spent_s / share - spent_s))
         return None
 
     def _estimate_selfplay(self, task: SelfplayTask, report: Report, spent_s: float) -> ProgressMetrics | None:
@@ -108,15 +106,11 @@ class ProgressEstimator:
         step, steps, loss = (get_number(report, name) for name in ("step", "steps", "total"))
         if step is None or steps is None:
             return None
-        per_s = (
-            self._update_rate(spent_s, step)
-            or _clamp((get_number(report, "samples_per_s") or 0.0) / task.batch)
-            or None
-        )
+        reported_per_s = _clamp((get_number(report, "samples_per_s") or 0.0) / task.batch)
+        per_s = self._update_rate(spent_s, step) or reported_per_s or None
         run = None if per_s is None else _run_time(spent_s, max(0.0, steps - step) / per_s + FINISH_S)
-        return ProgressMetrics(
-            share=_fraction(step, steps), per_s=per_s, run=run, loss=None if loss is None else _clamp(loss)
-        )
+        loss = None if loss is None else _clamp(loss)
+        return ProgressMetrics(share=_fraction(step, steps), per_s=per_s, run=run, loss=loss)
 
     def _estimate_gauntlet(self, task: GauntletTask, report: Report, spent_s: float) -> ProgressMetrics | None:
         role, games = report.get("opponent"), get_number(report, "games")
@@ -147,7 +141,7 @@ class ProgressEstimator:
         return ProgressMetrics(share=share, per_s=per_s, run=run, heuristic_share=won)
 
     def _all_matchups(self, task: GauntletTask) -> Iterator[MatchupForecast]:
-        """The qualification, the rows that have begun, of which only the last continues, and those ahead."""
+        """The qualification, the matchups that have begun, of which only the last continues, and those ahead."""
         begun = list(self._matchups.values())
         yield MatchupForecast(OpponentRole.CHAMPION.value, self._qualified, 0, 0, 0)
         yield from (MatchupForecast(it.role, it.played, 0, 0, 0) for it in begun[:-1])
@@ -166,16 +160,15 @@ class ProgressEstimator:
 
 
 def _forecast_matchup(role: str, games: float, report: Report) -> MatchupForecast:
-    """A row that continues until its log-likelihood ratio, growing as it has so far, reaches a bound."""
+    """A matchup that continues until its log-likelihood ratio, growing as it has so far, reaches a bound."""
     llr, cap = get_number(report, "llr") or 0.0, get_number(report, "cap") or GAME_CAPS[role]
     bound = get_number(report, "high" if llr > 0 else "low") or 0.0
     most, reached = max(0.0, cap - games), llr / bound if bound else 0.0
     if reached >= 1:
         return MatchupForecast(role, games, 0, 0, 0)
     least = min(most, CHUNK_GAMES)
-    return MatchupForecast(
-        role, games, least, min(most, max(least, games / reached - games)) if reached > 0 else most, most
-    )
+    likely = min(most, max(least, games / reached - games)) if reached > 0 else most
+    return MatchupForecast(role, games, least, likely, most)
 
 
 def _run_time(

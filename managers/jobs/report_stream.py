@@ -74,7 +74,7 @@ def parse_report(line: OutputLine) -> JobMessage | None:
 
 
 class ReportLogFormatter:
-    """Words the reports of a job as lines of its log, because a job that works prints nothing else."""
+    """Formats the reports of a job as lines of its log, because a job that works prints nothing else."""
 
     def __init__(self, kind: str) -> None:
         self._kind = kind
@@ -103,7 +103,7 @@ class ActivityTracker:
         self._waiting = False
 
     def record(self, report: JobMessage, now: float) -> None:
-        """Take a report as a sign of work.
+        """Record a report as a sign of work.
 
         `alive` comes from a separate thread, so it counts only when its `beats` have changed.
         """
@@ -140,7 +140,7 @@ class ReportQueue:
         return not self._not_full.is_set()
 
     async def put(self, report: JobMessage) -> None:
-        """Add a report, waiting for room where it must be kept."""
+        """Add a report, waiting for a free slot if it must be kept."""
         if report["event"] in COALESCED_EVENTS:
             older = next((it for it in self._reports if it["event"] == report["event"]), None)
             if older is not None:

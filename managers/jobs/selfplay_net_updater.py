@@ -1,7 +1,7 @@
-"""SelfplayNetUpdater: gives running selfplay jobs the next net of their configuration, so that no job has to end for it.
+"""SelfplayNetUpdater: gives running selfplay jobs the next net of their configuration, so that none has to end for it.
 
-A job finds its net through a link in its folder and follows that link (ringrift_core/jobs/runtime/net_reloader.py). Jobs that run
-on another machine through Slurm share this folder, too.
+A job finds its net through a link in its folder and follows that link (ringrift_core/jobs/runtime/net_reloader.py).
+Jobs that run on another machine through Slurm share this folder, too.
 """
 
 import asyncio
@@ -72,8 +72,8 @@ class SelfplayNetUpdater:
             behind = [it for it in links if it.game == game and it.net != net]
             failed, retry_at = self._failed.get(game, ("", 0.0))
             if net is not None and behind and game not in self._tasks and (net != failed or now >= retry_at):
-                giving = self._fetch_and_relink(game, net, behind, inputs)
-                self._tasks[game] = group.create_task(giving, name=f"next net of {game}")
+                relink = self._fetch_and_relink(game, net, behind, inputs)
+                self._tasks[game] = group.create_task(relink, name=f"next net of {game}")
 
     def close(self) -> None:
         """Stop fetching nets."""

@@ -25,7 +25,7 @@ def split_into_processes(job: Job, cores: int) -> list[Job]:
 
 
 class SelfplayTeam:
-    """Implements Child for several processes."""
+    """One JobProcess that consists of several processes."""
 
     def __init__(self, children: Sequence[JobProcess], grace_s: float) -> None:
         """`grace_s` is how long the others may take to end after the first has."""
@@ -74,9 +74,9 @@ class SelfplayTeam:
 
     async def wait(self) -> JobExit:
         """Wait until all processes have ended; return how the first of them ended, with the CPU time of all."""
-        endings = await asyncio.gather(*(child.wait() for child in self._children))
-        first = endings[self._children.index(self.first_ended)]
-        return replace(first, cpu_s=sum(it.cpu_s for it in endings))
+        exits = await asyncio.gather(*(child.wait() for child in self._children))
+        first = exits[self._children.index(self.first_ended)]
+        return replace(first, cpu_s=sum(it.cpu_s for it in exits))
 
     async def stop(self, grace_s: float) -> None:
         """Stop all processes at the same time."""
@@ -84,10 +84,9 @@ class SelfplayTeam:
 
     def usage(self) -> JobUsage:
         """The memory and CPU time of all processes, and the longest silence."""
-        found = [child.usage() for child in self._children]
-        return JobUsage(
-            sum(it.rss_bytes for it in found), sum(it.cpu_s for it in found), max(it.silent_s for it in found)
-        )
+        usages = [child.usage() for child in self._children]
+        rss_bytes, cpu_s = sum(it.rss_bytes for it in usages), sum(it.cpu_s for it in usages)
+        return JobUsage(rss_bytes, cpu_s, max(it.silent_s for it in usages))
 
     def _with_team_totals(self, child: JobProcess, report: JobMessage) -> JobMessage:
         sums: JobMessage = {}

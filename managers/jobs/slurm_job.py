@@ -1,8 +1,8 @@
 """`python -m managers.jobs.slurm_job OPTION... SPEC_FILE`: runs a job on a machine that Slurm chooses.
 
-It stands in for `python -m ringrift_core.jobs SPEC_FILE` on the node's own machine: it submits the job with these options of
-sbatch, passes on its output and its exit code, and cancels it when it is told to stop or when the node stops. When the
-machine of the node is lost, the job stops on its own. The folder of the spec must be on a filesystem that the machines
+It stands in for `python -m ringrift_core.jobs SPEC_FILE` on the node's own machine: it submits the job with these
+options of sbatch, passes on its output and its exit code, and cancels it on a stop signal or when the node stops. When
+the node's machine is lost, the job stops on its own. The folder of the spec must be on a filesystem that the machines
 of Slurm share (slurm_files.py). Slurm retries nothing: a job that was preempted, timed out or lost its machine has
 failed, and the leader assigns it again. Only options that Slurm 20.11 has are used.
 """
@@ -25,8 +25,8 @@ from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT, exit_wit
 
 NOT_INSTALLED = "Slurm is not installed here ({program} is not on the PATH); install it, or set execution_backend=local"
 CALL_S = 30.0  # a controller that is down keeps a call waiting for ten seconds
-POLL_S = 0.5  # between two looks at the output
-QUERY_S = 30.0  # between two questions to the controller about a job
+POLL_S = 0.5  # between two polls of the output
+QUERY_S = 30.0  # between two queries to the controller about a job
 END_QUERY_S = 2.0  # the same once it is cancelled
 LAG_S = 150.0  # for the files of a job whose script has ended: NFS clients cache for up to 60 s, on both machines
 KILL_LAG_S = 20.0  # for Slurm and the files to agree about a job that was killed
@@ -39,12 +39,7 @@ ENDED = RAN_TO_END | {
     "BOOT_FAIL", "CANCELLED", "DEADLINE", "NODE_FAIL", OUT_OF_MEMORY, "PREEMPTED", "REQUEUE_HOLD", "REQUEUED",
     "REVOKED", "SPECIAL_EXIT", "TIMEOUT", NOT_LAUNCHED,
 }  # fmt: skip
-FORWARDED_PREFIXES = (
-    "RINGRIFT_",
-    "PYTHON",
-    "LD_LIBRARY_PATH",
-    "CUDA_DEVICE_ORDER",
-)  # beginnings of variables that a job gets
+FORWARDED_PREFIXES = ("RINGRIFT_", "PYTHON", "LD_LIBRARY_PATH", "CUDA_DEVICE_ORDER")  # of variables that a job gets
 THREADS_SUFFIX = "_NUM_THREADS"  # the end of others
 
 
@@ -82,8 +77,8 @@ class SlurmJob:
         """Write the job's files; `options` are those of sbatch."""
         self._folder = spec.parent
         self._options = options
-        place = hashlib.sha256(str(self._folder).encode()).hexdigest()  # other clusters may have jobs of equal names
-        self._name = f"ringrift-{place[:8]}-{self._folder.name}"
+        digest = hashlib.sha256(str(self._folder).encode()).hexdigest()  # other clusters may have jobs of equal names
+        self._name = f"ringrift-{digest[:8]}-{self._folder.name}"
         environment = {name: value for name, value in process_environment().items() if should_forward_env(name)}
         self._cores = environment.get(f"OMP{THREADS_SUFFIX}", "1")
         self.files = SlurmSharedFiles(spec, environment)
@@ -101,17 +96,16 @@ class SlurmJob:
     def state(self) -> str:
         """Its state as Slurm names it; "" if the controller no longer knows it."""
         try:
-            state, _, reason = run_slurm_command("squeue", "-h", "-j", self.id, "-t", "all", "-o", "%T %r").partition(
-                " "
-            )
+            output = run_slurm_command("squeue", "-h", "-j", self.id, "-t", "all", "-o", "%T %r")
         except SlurmError as error:
             if "Invalid job id" in str(error):
                 return ""
             raise
+        state, _, reason = output.partition(" ")
         return NOT_LAUNCHED if reason.replace("_", " ") == NOT_LAUNCHED else state
 
     def cancel(self) -> None:
-        """Ask it to end; Slurm kills it after a while."""
+        """Request its end; Slurm kills it after a while."""
         run_slurm_command("scancel", self.id)
 
 

@@ -40,14 +40,10 @@ def build_job_spec(
             return _build_training_spec(here, folder, job.id, cores)
         case tasks.ChildTask():
             here = task.training.model_copy(update={"precision": resolve_precision(task.training, precision)})
-            own = (
-                {"helps": folder.job(job.id)}
-                if isinstance(task, tasks.HelperTask)
-                else {"parent": folder.rival(job.game)}
-            )
-            return _build_training_spec(here, folder, job.id, cores).model_copy(
-                update={"registry": None, "rounds": None, **own}
-            )
+            is_helper = isinstance(task, tasks.HelperTask)
+            own = {"helps": folder.job(job.id)} if is_helper else {"parent": folder.rival(job.game)}
+            training = _build_training_spec(here, folder, job.id, cores)
+            return training.model_copy(update={"registry": None, "rounds": None, **own})
         case tasks.GauntletTask():
             return _build_gauntlet_spec(task, folder, job.id)
         case tasks.GauntletPartTask():
@@ -103,7 +99,7 @@ def ddp_group_options(job: Job, folder: NodeFolder, network: str | None, *, only
 def resolve_precision(task: tasks.TrainingTask, own: Precision) -> Precision:
     """The precision in which this node trains; `own` is its setting.
 
-    A task has fp32 only if a person has asked for it. bf16 may be just the default of a leader with an older version,
+    A task has fp32 only if a person has requested it. bf16 may be just the default of a leader with an older version,
     so this node ignores it and uses its own setting.
     """
     return "fp32" if task.precision == "fp32" else own
@@ -152,9 +148,8 @@ def _build_trial_spec(
     runs = []
     for arm, run in enumerate(task.runs):
         own = {"out": folder.run(name) / f"arm-{arm}", "precision": resolve_precision(run, precision)}
-        runs.append(
-            _build_training_spec(run, folder, name, cores).model_copy(update={**own, "registry": None, "rounds": None})
-        )
+        training = _build_training_spec(run, folder, name, cores)
+        runs.append(training.model_copy(update={**own, "registry": None, "rounds": None}))
     nets = [str(run.out / CANDIDATE_FILE) for run in runs]
     named = nets or [str(folder.net(player.net)) if player.net else player.built_in for player in task.players]
     return spec.TrialSpec(
@@ -165,6 +160,7 @@ def _build_trial_spec(
 
 
 def _build_gauntlet_spec(task: tasks.GauntletTask, folder: NodeFolder, name: str) -> spec.GauntletSpec:
+    gate = task.form
     return spec.GauntletSpec(
         kind="gauntlet",
         game=task.game,
@@ -175,13 +171,11 @@ def _build_gauntlet_spec(task: tasks.GauntletTask, folder: NodeFolder, name: str
         work=folder.job(name),
         parts=folder.offered_parts(name),
         seed=task.seed,
-        games=task.form.games,
-        games_max=task.form.games_max,
+        games=gate.games,
+        games_max=gate.games_max,
         candidate_number=task.candidate_number,
-        rates=spec.RequiredWinRates(
-            random=task.form.random, heuristic=task.form.heuristic, champion=task.form.champion
-        ),
-        qualify_games=0 if task.form.asked else task.form.qualify_games,
+        rates=spec.RequiredWinRates(random=gate.random, heuristic=gate.heuristic, champion=gate.champion),
+        qualify_games=0 if gate.asked else gate.qualify_games,
         search=task.search,
     )
 

@@ -1,4 +1,4 @@
-"""MoveWorkerPool: the child processes that answer requests for moves (ringrift_core/serving).
+"""MoveWorkerPool: the child processes that handle requests for moves (ringrift_core/serving).
 
 The requests of a game go to the same worker, whose cache has the previous search, unless another one is much less busy.
 A request is preceded by its champion's net unless the worker has that already. So a new champion needs no pause, and a
@@ -29,7 +29,7 @@ PENDING_MAX = 512  # requests for each worker
 UNEVEN_MAX = 2  # a worker keeps its games while it has at most this many times the open requests of the idlest one
 WAIT_S = 30.0  # of a request for a worker that is starting
 START_S = 3600.0  # of a worker: the first one on a machine compiles the rules
-HANG_S = MS_MAX / 1000 + 60.0  # for one answer
+HANG_S = MS_MAX / 1000 + 60.0  # for one response
 PAUSE_S = 1.0  # before a failed worker is started again
 NODE_NICE = 10  # as jobs
 
@@ -102,9 +102,9 @@ class MoveWorkerPool:
     async def request(
         self, task: WorkerTask, content: bytes, champion: ChampionFile | None = None, game: int = 0
     ) -> PlayResponse:
-        """The answer of a worker; `game` is any number that the requests of one game have in common.
+        """The response of a worker; `game` is any number that the requests of one game have in common.
 
-        BusyError when too many requests are open, StorageError when no worker answers. Cancelling the call stops the
+        BusyError when too many requests are open, StorageError when no worker responds. Cancelling the call stops the
         search.
         """
         async with self._acquire_worker(game) as worker:
@@ -119,7 +119,7 @@ class MoveWorkerPool:
                 raise
 
     async def load_champion(self, champion: ChampionFile) -> PlayResponse:
-        """Have a worker load a net: the answer is a `ServedPlayer`, or why it is unusable. Errors as `request`."""
+        """Have a worker load a net: the response is a `ServedPlayer`, or why it is unusable. Errors as `request`."""
         async with self._acquire_worker(0) as worker:
             return await self._await_response(worker, self._send_net(worker, champion))
 
@@ -151,9 +151,8 @@ class MoveWorkerPool:
 
     async def _await_response(self, worker: _Worker, number: int) -> PlayResponse:
         loop = asyncio.get_running_loop()
-        request = worker.pending[number] = _PendingRequest(
-            loop.create_future(), loop.call_later(HANG_S, self._abort_hung_worker, worker)
-        )
+        response, watchdog = loop.create_future(), loop.call_later(HANG_S, self._abort_hung_worker, worker)
+        request = worker.pending[number] = _PendingRequest(response, watchdog)
         return await request.response
 
     def _abort_hung_worker(self, worker: _Worker) -> None:
@@ -182,7 +181,7 @@ class MoveWorkerPool:
                 await asyncio.sleep(PAUSE_S)
 
     async def _dispatch_responses(self, worker: _Worker) -> None:
-        """Take the answers of a worker until it is idle; StorageError when it fails."""
+        """Handle the responses of a worker until it is idle; StorageError when it fails."""
         try:
             async with asyncio.timeout(START_S):
                 await _read_response(worker.process.reader, await worker.process.reader.readline())
@@ -202,7 +201,7 @@ class MoveWorkerPool:
             self._remove_worker(worker)
 
     async def _read_response_header(self, worker: _Worker) -> bytes | None:
-        """The first line of the next answer; None when the worker is no longer needed."""
+        """The first line of the next response; None when the worker is no longer needed."""
         if not self._on_demand:
             return await worker.process.reader.readline()
         while True:

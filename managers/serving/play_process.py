@@ -26,31 +26,27 @@ COMMAND = (sys.executable, "-P", "-m", "ringrift_core.play")  # followed by its 
 LOG_FILE = "play.log"
 MB = 1 << 20
 IDLE_S = 300.0  # idle time after which the process is stopped
-PLAYING_S = 3600.0  # the same after a question about a game in play: people think, or have lunch
+PLAYING_S = 3600.0  # the same after a request about a game in play: people think, or have lunch
 CHECK_S = 10.0  # between two checks whether it is idle or hangs
-HANG_S = 90.0  # for one answer
-WAITING_MAX = 64  # questions
+HANG_S = 90.0  # for one response
+WAITING_MAX = 64  # requests
 END_S = 5.0
-ARCHIVE_REQUESTS = frozenset(
-    {"games", "live", "game", "against", "lesson", "study"}
-)  # questions that are not about a game in play
+ARCHIVE_REQUESTS = frozenset({"games", "live", "game", "against", "lesson", "study"})  # not about a game in play
 
 logger = logging.getLogger(__name__)
 
 
 def create_play_client(settings: Settings, folder: NodeFolder) -> "PlayProcessClient":
-    """The process for the games in a node's folder."""
-    return PlayProcessClient(
-        {
-            "node": settings.node.node_id,
-            "games": str(folder.games),
-            "results": str(folder.results("")),
-            "shards": str(folder.shards("")),
-            "fetched": str(folder.fetched),
-            "bytes_max": max(MB, recorded_bytes_max(settings)),  # people can always save games
-        },
-        folder.logs,
-    )
+    """The client of the process for the games in a node's folder."""
+    options = {
+        "node": settings.node.node_id,
+        "games": str(folder.games),
+        "results": str(folder.results("")),
+        "shards": str(folder.shards("")),
+        "fetched": str(folder.fetched),
+        "bytes_max": max(MB, recorded_bytes_max(settings)),  # people can always save games
+    }
+    return PlayProcessClient(options, folder.logs)
 
 
 class PlayResponse(NamedTuple):
@@ -66,13 +62,13 @@ class _PendingRequest(NamedTuple):
 
 
 class PlayProcessClient:
-    """Asks the process; its service runs it while there are questions."""
+    """Sends requests to the process; its service runs it while there are any."""
 
     def __init__(self, settings: Mapping[str, object], logs: Path, command: Sequence[str] = COMMAND) -> None:
         """`settings` are those of ringrift_core/play/__main__.py; `logs`: the folder of its log."""
         self._command = (*command, json.dumps(settings))
         self._log = logs / LOG_FILE
-        self._pending: deque[_PendingRequest] = deque()  # that have no answer yet
+        self._pending: deque[_PendingRequest] = deque()  # that have no response yet
         self._has_requests = asyncio.Event()
         self._writer: asyncio.StreamWriter | None = None
         self.pid: int | None = None  # of the process, while it runs
@@ -85,7 +81,7 @@ class PlayProcessClient:
         return Service(name="PLAY", run=self._run, stop_timeout_s=3 * END_S)
 
     async def request(self, what: str, **arguments: object) -> PlayResponse:
-        """Ask the process, which is started if necessary; StorageError if it fails, TimeoutError if it hangs."""
+        """Send a request, starting the process if necessary; StorageError if it fails, TimeoutError if it hangs."""
         if len(self._pending) >= WAITING_MAX:
             raise StorageError("too many game requests; try again")
         now = time.monotonic()
@@ -113,7 +109,6 @@ class PlayProcessClient:
                 self._fail_pending_requests("the node is shutting down")
 
     async def _run_process_until_idle(self) -> None:
-        """Run one process until it is idle or fails."""
         try:
             async with open_socket_process(self._command, {DEVICES_VAR: ""}, self._log, END_S) as (pid, reader, writer):
                 self.pid, self._writer = pid, writer
@@ -128,7 +123,7 @@ class PlayProcessClient:
             self._fail_pending_requests(str(error))
 
     async def _dispatch_responses(self, reader: asyncio.StreamReader) -> None:
-        """Take answers until the process is idle; StorageError when it fails."""
+        """Handle responses until the process is idle; StorageError when it fails."""
         while True:
             try:
                 async with asyncio.timeout(CHECK_S):
@@ -150,7 +145,7 @@ class PlayProcessClient:
                 raise StorageError(reason) from None
             self._responded_at = time.monotonic()
             response = self._pending.popleft().response
-            if not response.done():  # the one who asked may have gone
+            if not response.done():  # the caller may have gone
                 response.set_result(PlayResponse(status, content))
 
     def _fail_pending_requests(self, reason: str) -> None:

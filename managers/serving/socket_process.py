@@ -72,7 +72,7 @@ def _spawn(
             stdin=connection.fileno(),
             stdout=connection.fileno(),
             stderr=None if log is None else stack.enter_context(log.open("wb")),
-            process_group=0,  # in a session of its own, nice would have no effect (ringrift_core/system/cpu_priority.py)
+            process_group=0,  # in its own session, nice has no effect (ringrift_core/system/cpu_priority.py)
         )
     with suppress(OSError):  # Linux only
         Path(f"/proc/{process.pid}/oom_score_adj").write_text(OOM_SCORE, encoding="ascii")

@@ -93,47 +93,47 @@ def run_ddp_group(path: Path, spec: TrainingSpec, group: DdpGroupSpec, processes
     return DdpHost(path, spec, group, processes, control).run()
 
 
-def run_job(spec: AnySpec, stop: JobControl) -> None:
+def run_job(spec: AnySpec, control: JobControl) -> None:
     """Run the job of a spec, once the kernels that it needs are compiled."""
-    await_kernels(required_kernels(spec), stop)
+    await_kernels(required_kernels(spec), control)
     if isinstance(spec, SelfplaySpec):
-        run_selfplay(spec, stop.emit, stop)
+        run_selfplay(spec, control.emit, control)
     elif isinstance(spec, GauntletSpec):
         from ringrift_core.jobs.gauntlet import run_gauntlet  # noqa: PLC0415 - statistics take a second to import
 
-        run_gauntlet(spec, stop.emit, MatchThrottle(stop))
+        run_gauntlet(spec, control.emit, MatchThrottle(control))
     elif isinstance(spec, GauntletPartSpec):
         from ringrift_core.jobs.gauntlet_part import run_gauntlet_part  # noqa: PLC0415
 
-        run_gauntlet_part(spec, stop.emit, MatchThrottle(stop))
+        run_gauntlet_part(spec, control.emit, MatchThrottle(control))
     elif isinstance(spec, VerificationSpec):
         from ringrift_core.jobs.gauntlet_verification import run_verification  # noqa: PLC0415
 
-        run_verification(spec, stop.emit, stop)
+        run_verification(spec, control.emit, control)
     elif isinstance(spec, CanarySpec):
         from ringrift_core.jobs.canary import run_canary  # noqa: PLC0415
 
-        run_canary(spec, stop.emit, MatchThrottle(stop))
+        run_canary(spec, control.emit, MatchThrottle(control))
     elif isinstance(spec, TrialSpec):
         from ringrift_core.jobs.experiment_trial import run_trial  # noqa: PLC0415
 
-        run_trial(spec, stop.emit, stop)
+        run_trial(spec, control.emit, control)
     elif spec.group is not None and spec.group.helper is not None:
         from ringrift_core.jobs.training_helper import run_ddp_rank  # noqa: PLC0415
 
-        run_ddp_rank(spec, stop.emit, stop)
+        run_ddp_rank(spec, control.emit, control)
     elif spec.helps is not None:
         from ringrift_core.jobs.training_helper import run_diloco_helper  # noqa: PLC0415
 
-        run_diloco_helper(spec, spec.helps, stop.emit, stop)
+        run_diloco_helper(spec, spec.helps, control.emit, control)
     elif spec.rival is not None:
         from ringrift_core.jobs.net_size_contest import run_contest  # noqa: PLC0415
 
-        run_contest(spec, spec.rival, stop.emit, stop)
+        run_contest(spec, spec.rival, control.emit, control)
     else:
         from ringrift_core.jobs.training import run_training  # noqa: PLC0415 - torch takes seconds to import
 
-        run_training(spec, stop.emit, MatchThrottle(stop) if is_background_job() else stop)
+        run_training(spec, control.emit, MatchThrottle(control) if is_background_job() else control)
 
 
 def await_kernels(kernels: KernelSet, control: JobControl) -> None:
@@ -143,14 +143,14 @@ def await_kernels(kernels: KernelSet, control: JobControl) -> None:
         return
     reported, count = None, compile_progress(kernels)[1]
 
-    def beat() -> bool:
+    def report_progress() -> bool:
         nonlocal reported
         if (ready := compile_progress(kernels)[0]) != reported:
             reported = ready
             control.emit({"event": "compiling", "compiled": ready, "kernels": count})
         return control()
 
-    ensure_compiled(kernels, write_log_line, beat)
+    ensure_compiled(kernels, write_log_line, report_progress)
     control.emit({"event": "compiling", "compiled": count, "kernels": count})
 
 
@@ -172,7 +172,7 @@ def print_fatal_error(reason: str) -> int:
 
 
 def report_machine_failure(error: Exception, control: JobControl) -> str:
-    """Report a lack of memory or a GPU failure to the node; returns the message for people."""
+    """Report an out-of-memory error or a GPU failure to the node; returns the message for the user."""
     if is_memory_error(error):
         control.emit({"event": OUT_OF_MEMORY_EVENT})
     if not is_gpu_error(error):
@@ -184,12 +184,12 @@ def report_machine_failure(error: Exception, control: JobControl) -> str:
 
 def is_gpu_error(error: Exception) -> bool:
     """True when a CUDA device failed, or had too little memory for the smallest batch."""
-    return any(words in str(error) for words in GPU_ERRORS)
+    return any(text in str(error) for text in GPU_ERRORS)
 
 
 def is_memory_error(error: Exception) -> bool:
     """True when memory ran out; on a CPU, torch then raises a plain RuntimeError."""
-    return isinstance(error, MemoryError) or any(words in str(error) for words in MEMORY_ERRORS)
+    return isinstance(error, MemoryError) or any(text in str(error) for text in MEMORY_ERRORS)
 
 
 if __name__ == "__main__":

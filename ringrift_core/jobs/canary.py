@@ -1,4 +1,4 @@
-"""The canary job: plays the net in production against other players; registry/canary_observations.py evaluates the results.
+"""The canary job: plays the production net against other players, for registry/canary_observations.py to evaluate.
 
 Openings are drawn without replacement: canaries with the same seed and different numbers play different openings
 against the same opponent, until the book is used up.
@@ -76,7 +76,7 @@ def play_opponent(spec: CanarySpec, model: Agent, opponent: Agent, hooks: Series
 
 
 def draw_fresh_openings(book: OpeningBook, count: int, number: int, seed: Sequence[int]) -> tuple[Opening, ...]:
-    """The openings of canary `number`; RulesError when the book has fewer than `count`."""
-    turn, place = divmod(number, max(1, len(book.openings) // count))
-    first = place * count
-    return book.draw(first + count, [*seed, turn])[first:]
+    """The openings of canary `number`; InvalidArgumentError when the book has fewer than `count`."""
+    cycle, index = divmod(number, max(1, len(book.openings) // count))
+    first = index * count
+    return book.draw(first + count, [*seed, cycle])[first:]

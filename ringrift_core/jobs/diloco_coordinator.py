@@ -1,6 +1,6 @@
 """DiLoCo: lets other machines make some of the steps of a run (docs/design/multi-machine.md#diloco).
 
-The run never waits for them. Its node closes a round when their changes have arrived; the run then merges these with
+The run never waits for them. Its node closes a round when their deltas have arrived; the run then merges these with
 its own, counts their steps as made, and writes the weights for the next round.
 """
 
@@ -33,6 +33,7 @@ class DilocoCoordinator:
     def __init__(self, folder: Path, trainer: Trainer, rank: Rank, report: Callable[..., None]) -> None:
         """`report` takes the name of an event and its values."""
         self._folder = folder / trainer.net.arch.name  # a contest trains two sizes
+        self._closed_file = self._folder / diloco_files.CLOSED_FILE
         self._trainer, self._rank, self._report = trainer, rank, report
         self._merger = DeltaMerger()
         self._validators = defaultdict[str, DeltaValidator](DeltaValidator)  # by helper
@@ -49,9 +50,7 @@ class DilocoCoordinator:
             shutil.rmtree(self._folder, ignore_errors=True)  # of an earlier attempt
             make_folder(self._folder)
             self._report("pace", size=self._folder.name, alone_s=round(self._steps_left * self._step_s, 1))
-        elif self._steps_made > TIMED_STEPS and broadcast_tensor(
-            torch.tensor(int((self._folder / diloco_files.CLOSED_FILE).exists()))
-        ):
+        elif self._steps_made > TIMED_STEPS and broadcast_tensor(torch.tensor(int(self._closed_file.exists()))):
             self._merge_and_advance()
 
     @property
@@ -65,10 +64,8 @@ class DilocoCoordinator:
     def _merge_and_advance(self) -> None:
         weights, steps, helpers = self._trainer.flat_weights(), 0, 0
         if self._rank.is_main:
-            taken = (self._folder / diloco_files.CLOSED_FILE).replace(
-                self._folder / CLAIMED_FILE
-            )  # the node may write the next one at any time
-            closed = diloco_files.ClosedRound.model_validate_json(read_bounded(taken, diloco_files.CLOSED_BYTES_MAX))
+            claimed = self._closed_file.replace(self._folder / CLAIMED_FILE)  # the node may write the next at any time
+            closed = diloco_files.ClosedRound.model_validate_json(read_bounded(claimed, diloco_files.CLOSED_BYTES_MAX))
             helpers = closed.helpers
             if self._open_round is not None:
                 own = WeightDelta(weights - self._start, self._trainer.step_number - self._open_round.step)
@@ -77,17 +74,15 @@ class DilocoCoordinator:
         if steps := int(broadcast_tensor(torch.tensor(steps))):
             self._trainer.load_flat_weights(broadcast_tensor(weights))
             self._trainer.step_number += min(steps, self._steps_left)
-        self._open_round, self._trainer.lr_scale = (
-            None,
-            float(broadcast_tensor(torch.tensor(self._merger.lr_scale if helpers else 1.0))),
-        )
+        self._open_round = None
+        self._trainer.lr_scale = float(broadcast_tensor(torch.tensor(self._merger.lr_scale if helpers else 1.0)))
         if helpers and self._steps_left:
             self._start_round(weights, helpers + 1)
 
     def _read_valid_deltas(
         self, closed: diloco_files.ClosedRound, expected: diloco_files.RoundHeader, own: WeightDelta
     ) -> Iterator[WeightDelta]:
-        """The changes that can be used; reports each helper."""
+        """The deltas that can be used; reports each helper."""
         for helper, path in closed.changes.items():
             try:
                 delta = _read_helper_delta(path, expected, own)
@@ -101,12 +96,8 @@ class DilocoCoordinator:
 
     def _start_round(self, weights: torch.Tensor, machines: int) -> None:
         step = self._trainer.step_number
-        steps = ceil(
-            min(
-                self._steps_left / machines,
-                max(ROUND_STEPS_MIN, self._trainer.settings.steps / diloco_files.DILOCO_ROUNDS / machines),
-            )
-        )
+        round_steps = max(ROUND_STEPS_MIN, self._trainer.settings.steps / diloco_files.DILOCO_ROUNDS / machines)
+        steps = ceil(min(self._steps_left / machines, round_steps))
         seconds, rate = HELPER_SLOWDOWN_MAX * steps * self._step_s, self._trainer.learning_rate_at(step + steps // 2)
         self._open_round = diloco_files.RoundHeader(step=step, steps=steps, seconds=seconds, learning_rate=rate)
         self._start = weights
@@ -115,7 +106,7 @@ class DilocoCoordinator:
 
 
 def _read_helper_delta(path: Path, expected: diloco_files.RoundHeader, own: WeightDelta) -> WeightDelta:
-    """Read a helper's change; StorageError unless it belongs to this round and net."""
+    """Read a helper's delta; StorageError unless it belongs to this round and net."""
     header, weights = read_weights(path, len(own.weights))
     if header.step != expected.step or header.steps > expected.steps:
         raise StorageError("the change belongs to a different round")

@@ -89,10 +89,8 @@ def _play_variant(
         for side in (arm, 0)
     )
     # Compiling only one of two nets would decide a match at equal time.
-    check, lease = (
-        make_stop_check(DeviceReporter(stopped, emit, [variant_net, base_net], may_compile=False)),
-        GpuPriorityLease(),
-    )
+    check = make_stop_check(DeviceReporter(stopped, emit, [variant_net, base_net], may_compile=False))
+    lease = GpuPriorityLease()
 
     def beat() -> None:
         check()

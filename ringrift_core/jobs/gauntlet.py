@@ -40,21 +40,13 @@ from ringrift_core.storage import make_writable_folder
 
 CHUNKS_FILE = "chunks.jsonl"
 QUALIFICATION = "qualification"  # purpose of the match against the champion before the gate
-QUALIFICATION_SEED = 1 << 32  # in place of a row number, so that the match has other openings than the rows
+QUALIFICATION_SEED = 1 << 32  # in place of a matchup number, so that the match has its own openings
 CALIBRATION = "calibration"  # purpose of matches that only link ratings
 CALIBRATION_SEED = QUALIFICATION_SEED + 1
 CALIBRATION_GAMES = 128  # a standard error of about 35 Elo
 LINK_GAMES = 64
-RELOCATABLE_FIELDS = {
-    "candidate",
-    "champion",
-    "anchors",
-    "out",
-    "work",
-    "parts",
-    "device",
-    "record",
-}  # may differ when a job resumes
+# These may differ when a job resumes.
+RELOCATABLE_FIELDS = {"candidate", "champion", "anchors", "out", "work", "parts", "device", "record"}
 
 
 def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
@@ -74,22 +66,17 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
         gauntlet = GameGauntlet(key, gauntlet_settings(spec), spec.out, hooks, helpers.connect_helpers(spec))
         if chunks.game_count:
             emit({"event": "resumed", "games": chunks.game_count})
+        now = chunks.started_at
         try:
             champion = next((one.agent for one in opponents if one.role == "champion"), None)
             if champion is not None and spec.qualify_games:
-                emit({"event": "qualified", **play_qualification(spec, candidate, champion, hooks, chunks.started_at)})
-            result = gauntlet.run(
-                candidate, opponents, chunks.started_at, lambda matchup: emit(progress_report(matchup))
-            )
+                emit({"event": "qualified", **play_qualification(spec, candidate, champion, hooks, now)})
+            result = gauntlet.run(candidate, opponents, now, lambda matchup: emit(progress_report(matchup)))
             tally = tally_recent_matches(spec.out, key)
-            if (
-                champion is not None
-                and tally is not None
-                and link_search_versions(spec, champion, tally, hooks, chunks.started_at)
-            ):
+            if champion is not None and tally is not None and link_search_versions(spec, champion, tally, hooks, now):
                 tally = tally_recent_matches(spec.out, key)
             if tally is not None and spec.search > 1 and spec.games_max is None:  # else the games are as specified
-                tally = link_to_heuristic(spec, candidate, tally, hooks, chunks.started_at)
+                tally = link_to_heuristic(spec, candidate, tally, hooks, now)
         except JobStopped:
             emit({"event": "stopped"})
             return
@@ -121,14 +108,14 @@ def _load_agent(spec: GauntletSpec, net: Path, search: int) -> Agent:
 
 
 def gauntlet_settings(spec: GauntletSpec) -> GauntletSettings:
-    """The gauntlet's settings from a spec; RulesError when they do not fit together."""
+    """The gauntlet's settings from a spec; InvalidArgumentError when they do not fit together."""
     return GauntletSettings(
         spec.seed, spec.games, spec.games_max, spec.candidate_number, spec.rates.thresholds, BOOK_BY_SEARCH[spec.search]
     )
 
 
 def job_fingerprint(spec: GauntletSpec, candidate: Agent, opponents: list[GauntletOpponent]) -> bytes:
-    """Identifies the job, wherever its files are; saved chunks of a job with another identity are discarded."""
+    """Identifies the job, wherever its files are; saved chunks of a job with another fingerprint are discarded."""
     fields = {
         "spec": spec.model_dump(mode="json", exclude=RELOCATABLE_FIELDS),
         "agents": [candidate.identity.id, *(f"{one.role} {one.agent.identity.id}" for one in opponents)],
@@ -147,14 +134,11 @@ class _PartReporter:
         self.parts_used = 0  # chunks used instead of being played here
 
     def connect_helpers(self, spec: GauntletSpec) -> HelperHooks:
-        """The helpers in the spec's `parts` file; ALONE when it names no such file."""
+        """The helpers in the spec's `parts` file; NO_HELPERS when it names no such file."""
         if spec.parts is None:
             return NO_HELPERS
-        return HelperHooks(
-            OfferFilePartSource(spec.parts, self._report_refused_part),
-            lambda begun: self._emit(chunk_started_report(begun)),
-            self._count_part,
-        )
+        source = OfferFilePartSource(spec.parts, self._report_refused_part)
+        return HelperHooks(source, lambda started: self._emit(chunk_started_report(started)), self._count_part)
 
     def _count_part(self) -> None:
         self.parts_used += 1
@@ -167,13 +151,8 @@ class _PartReporter:
 def chunk_started_report(started: ChunkStarted) -> dict[str, object]:
     """The report of the chunk that this process begins, and of those that others may play meanwhile."""
     first, last = started.chunk
-    return {
-        "event": "playing",
-        "row": started.matchup,
-        "first": first,
-        "last": last,
-        "ahead": list(map(list, started.ahead)),
-    }
+    ahead = list(map(list, started.ahead))
+    return {"event": "playing", "row": started.matchup, "first": first, "last": last, "ahead": ahead}
 
 
 def play_qualification(
@@ -250,7 +229,7 @@ def _play_calibration(
 
 
 def progress_report(matchup: MatchupProgress) -> dict[str, object]:
-    """The report of an unfinished row, which ends when `llr` (the log-likelihood ratio) leaves `low` .. `high`."""
+    """The report of an unfinished matchup, which ends when `llr` (the log-likelihood ratio) leaves `low` .. `high`."""
     low, high = matchup.bounds
     return {
         "event": "progress",
@@ -266,6 +245,6 @@ def progress_report(matchup: MatchupProgress) -> dict[str, object]:
 
 
 def matchup_to_dict(matchup: MatchupResult) -> dict[str, object]:
-    """The fields of a finished row that go into the report."""
+    """The fields of a finished matchup that go into the report."""
     names = ("opponent", "games", "wins", "share", "low", "high", "outcome", "blocks", "match")
     return {"sha256": matchup.agent.sha256, **matchup.model_dump(mode="json", include=set(names))}

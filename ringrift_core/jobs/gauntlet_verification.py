@@ -1,4 +1,4 @@
-"""The evidence job: checks a stored gauntlet that guest machines have played, in whole or in part."""
+"""The verification job: checks a stored gauntlet that guest machines have played, in whole or in part."""
 
 from collections.abc import Callable, Mapping
 from functools import reduce
@@ -33,7 +33,7 @@ from ringrift_core.search.evaluator import NoisyEvaluator
 from ringrift_core.search.settings import NEWEST_SEARCH
 from ringrift_core.storage import is_read_error
 
-NOISY_SEARCHES = 4  # of a decision that is odd in both fp32 and int8
+NOISY_SEARCHES = 4  # of a decision that mismatches in both fp32 and int8
 NOISE = 0.035  # on their logits, about the error of bf16; more would also excuse the decisions of a similar net
 
 
@@ -43,31 +43,31 @@ def run_verification(spec: VerificationSpec, emit: EmitReport, stopped: Callable
     key = ConfigKey.parse(request.game)
     champion = None if request.champion is None else request.champion.stem
     anchors = tuple(path.stem for path in request.anchors)
-    wanted = RequestedGauntlet(
+    requested = RequestedGauntlet(
         key, gauntlet_settings(request), request.candidate.stem, champion, anchors, spec.verdict, request.search
     )
     named = (request.candidate, request.champion, *request.anchors)
     nets = {path.stem: path for path in named if path is not None and path.exists()}
-    examined, fault = 0, ""
+    checked, fault = 0, ""
     try:
-        matches = verify_gauntlet(wanted, request.out, spec.result)
-        examiners = ExaminerCache(key, nets, request.sims, request.search, make_stop_check(stopped))
-        book = OpeningBook.of(key, wanted.settings.book)
-        examined = audit_decisions(
-            book, matches, spec.blocks, examiners.for_match, np.random.default_rng(), spec.search_s
+        matches = verify_gauntlet(requested, request.out, spec.result)
+        checkers = ExaminerCache(key, nets, request.sims, request.search, make_stop_check(stopped))
+        book = OpeningBook.of(key, requested.settings.book)
+        checked = audit_decisions(
+            book, matches, spec.blocks, checkers.for_match, np.random.default_rng(), spec.search_s
         )
     except JobStopped:
         emit({"event": "stopped"})
         return
     except StorageError as error:
-        if is_read_error(error):  # this node's disk is no evidence against the guest
+        if is_read_error(error):  # this node's disk must not count against the guest
             raise
         fault = str(error)
-    emit({"event": "done", "fault": fault, "decisions": examined})
+    emit({"event": "done", "fault": fault, "decisions": checked})
 
 
 def make_net_examiner(net: Net, sims: int, search: int = NEWEST_SEARCH) -> DecisionChecker:
-    """Examines a net that may have played in any precision.
+    """Checks the decisions of a net that may have played in any precision.
 
     int8 rounds in the same way on every machine. A GPU's rounding cannot be repeated, so noise stands in for it.
     """
@@ -75,19 +75,17 @@ def make_net_examiner(net: Net, sims: int, search: int = NEWEST_SEARCH) -> Decis
     exact, rounded = make_evaluator(net, device, deterministic=True), NetEvaluator(net, dtype=torch.int8)
     faster, slower = (rounded, exact) if device.type == "cpu" else (exact, rounded)
     noisy = search_checker(NoisyEvaluator(faster, NOISE, np.random.default_rng(1)), sims, search)
-    return reduce(
-        either_agent_checker,
-        [search_checker(faster, sims, search), search_checker(slower, sims, search), *[noisy] * NOISY_SEARCHES],
-    )
+    checkers = [search_checker(faster, sims, search), search_checker(slower, sims, search)]
+    return reduce(either_agent_checker, checkers + [noisy] * NOISY_SEARCHES)
 
 
 class ExaminerCache:
-    """The examiners of the agents of a gauntlet; each net is read once."""
+    """The decision checkers of the agents of a gauntlet; each net is read once."""
 
     def __init__(
         self, key: ConfigKey, nets: Mapping[str, Path], sims: int, search: int, beat: Callable[[], None]
     ) -> None:
-        """`nets` are files by digest; `beat` is called before each examination, and may end it."""
+        """`nets` are files by digest; `beat` is called before each check, and may end it."""
         self._key = key
         self._nets = nets
         self._sims = sims
@@ -96,9 +94,9 @@ class ExaminerCache:
         self._by_digest: dict[str, DecisionChecker] = {HEURISTIC_V1_DIGEST: check_heuristic_moves}
 
     def for_match(self, match: StoredMatch) -> Mapping[int, DecisionChecker]:
-        """The examiners of a match by player; none for random players."""
+        """The checkers of a match by player; none for random players."""
         found = ((player, self._get_or_load(agent)) for player, agent in enumerate(match.agents))
-        return {player: examiner for player, examiner in found if examiner is not None}
+        return {player: checker for player, checker in found if checker is not None}
 
     def _get_or_load(self, agent: MatchAgent) -> DecisionChecker | None:
         if agent.sha256 in self._nets and agent.sha256 not in self._by_digest:
@@ -106,9 +104,9 @@ class ExaminerCache:
             self._by_digest[agent.sha256] = self._with_heartbeat(make_net_examiner(net, self._sims, self._search))
         return self._by_digest.get(agent.sha256)
 
-    def _with_heartbeat(self, examiner: DecisionChecker) -> DecisionChecker:
-        def examine(batch: GameBatch, made: IntArray) -> MismatchMask:
+    def _with_heartbeat(self, checker: DecisionChecker) -> DecisionChecker:
+        def check(batch: GameBatch, made: IntArray) -> MismatchMask:
             self._beat()
-            return examiner(batch, made)
+            return checker(batch, made)
 
-        return examine
+        return check

@@ -1,4 +1,4 @@
-"""Rates all players by the latest matches in a folder, in the form that job reports use."""
+"""Rates all players by the latest matches in a folder, in the format of job reports."""
 
 import logging
 from collections.abc import Iterator
@@ -47,10 +47,10 @@ def ratings_to_dicts(tally: GameTally | None, search: int) -> list[dict[str, obj
         return []
     return [
         {
-            "sha256": tally.agents[rating.agent].sha256,
-            "sims": tally.agents[rating.agent].sims,
-            "name": tally.agents[rating.agent].name,
-            "version": tally.agents[rating.agent].version,
+            "sha256": agent.sha256,
+            "sims": agent.sims,
+            "name": agent.name,
+            "version": agent.version,
             "elo": round(rating.elo, 2),
             "se": round(rating.se, 2),
             "margin": round(rating.margin, 2),
@@ -59,13 +59,12 @@ def ratings_to_dicts(tally: GameTally | None, search: int) -> list[dict[str, obj
             "link": rating.link.value,
         }
         for rating in ratings
-        if tally.agents[rating.agent].uses_default_search(search)
-        and not _is_weakened_net(tally.agents[rating.agent], tally)
+        if (agent := tally.agents[rating.agent]).uses_default_search(search) and not _is_weakened_net(agent, tally)
     ]
 
 
 def _is_weakened_net(agent: MatchAgent, tally: GameTally) -> bool:
-    """Whether an agent is a weakened net, which only links that net's rating to the heuristic."""
+    """A weakened net only links the full net's rating to the heuristic."""
     deeper = (other for other in tally.agents.values() if other.search > 1 and (other.sims or 0) > (agent.sims or 0))
     return agent.sims in LINK_SIMS and any(other.sha256 == agent.sha256 for other in deeper)
 
@@ -81,13 +80,11 @@ def _read_recent_matches(folder: Path, bytes_max: int) -> Iterator[StoredMatch]:
 
 def _recent_match_files(folder: Path, bytes_max: int) -> Iterator[Path]:
     try:
-        found = sorted(
-            ((it.stat().st_mtime_ns, it.name, it.stat().st_size) for it in list_rated_files(folder)), reverse=True
-        )
+        files = [(it.stat().st_mtime_ns, it.name, it.stat().st_size) for it in list_rated_files(folder)]
     except OSError as error:
         raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error
     left = bytes_max
-    for _, name, size in found:
+    for _, name, size in sorted(files, reverse=True):
         left -= size
         if left < 0:
             return

@@ -1,7 +1,7 @@
-"""`python -m ringrift_core.jobs.moved_training SPEC_FILE COPY`: continues a training run that has begun on another machine.
+"""`python -m ringrift_core.jobs.moved_training SPEC_FILE COPY`: continues a run begun on another machine.
 
-It unpacks the copied run into the folder of a spec, if the job of that spec can continue from it. The copy comes from
-another node, so a separate process reads it.
+It unpacks the run's archive into the folder of a spec, if the job of that spec can continue from it. The archive comes
+from another node, so a separate process reads it.
 """
 
 import shutil
@@ -18,17 +18,16 @@ from ringrift_core.training.run_files.archive import unpack_run
 
 
 def restore_run_archive(spec: TrainingSpec, copy: Path) -> None:
-    """Replace the run in the folder of a spec by the one in a copy.
+    """Replace the run in the folder of a spec by the one in an archive.
 
-    StorageError or RulesError, and the folder is as it was, when the copy is damaged or of another run.
+    StorageError or RulesError, and the folder is as it was, when the archive is damaged or of another run.
     """
     staging = spec.out.with_name(f"{TEMP_PREFIX}{spec.out.name}")
     shutil.rmtree(staging, ignore_errors=True)
     try:
         unpack_run(copy, staging)
-        TrainingSession(
-            spec.model_copy(update={"out": staging, "device": "cpu"}), Rank(), emit=lambda _: None
-        ).check_resumable()
+        staged = spec.model_copy(update={"out": staging, "device": "cpu"})
+        TrainingSession(staged, Rank(), emit=lambda _: None).check_resumable()
         shutil.rmtree(spec.out, ignore_errors=True)
         staging.replace(spec.out)
         fsync_folder(spec.out.parent)

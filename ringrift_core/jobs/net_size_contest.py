@@ -25,7 +25,7 @@ from ringrift_core.storage import copy_atomic, exists, is_read_error, make_folde
 from ringrift_core.training.replay_window.window import read_window
 from ringrift_core.training.run_files.folder import RUN_FILE, WINDOW_FILE
 
-MATCH_GAMES_MAX = 400  # at most
+MATCH_GAMES_MAX = 400
 SMALLER, LARGER = "parent", "larger"  # folders of the two runs
 
 
@@ -39,7 +39,7 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: EmitReport, stopped:
         train_on_rank(contestant_spec(spec, is_larger=False), rank, reports[0], stopped)
         if reports[0].stopped:
             return
-        window = read_window(spec.out / SMALLER / WINDOW_FILE)  # selfplay goes on, so a new one would have newer games
+        window = read_window(spec.out / SMALLER / WINDOW_FILE)  # selfplay continues: a new one would have newer games
         train_on_rank(contestant_spec(spec, is_larger=True), rank, reports[1], stopped, window)
     if reports[1].stopped or not rank.is_main:
         return
@@ -71,7 +71,7 @@ def _lease_renewing_callback(stopped: Callable[[], bool]) -> Callable[[], None]:
 
 
 def _drop_rival_if_weaker(spec: TrainingSpec, rival: RivalSpec, emit: EmitReport, beat: Callable[[], None]) -> None:
-    """Delete the kept net if the parent, which has had all runs since the last contest, is the better start."""
+    """Delete the stored rival if the parent, which has had all runs since the last contest, is the better start."""
     if spec.parent is None or (spec.out / LARGER / RUN_FILE).exists() or not is_net_of_size(rival.kept, rival.size):
         return
     key = ConfigKey.parse(spec.game)
@@ -97,7 +97,7 @@ def contestant_folder(spec: TrainingSpec, *, is_larger: bool) -> Path:
 
 
 def is_net_of_size(path: Path, size: str) -> bool:
-    """Whether a file is a sound net of a size."""
+    """Whether a file is a valid net of a size."""
     try:
         return exists(path) and load_checkpoint(path).net.arch.name == size
     except StorageError as error:
@@ -115,7 +115,7 @@ class ContestReportRelay:
         self._emit, self._number = emit, number
 
     def __call__(self, report: dict[str, object]) -> None:
-        """Take a report of the training."""
+        """Handle a report of the training run."""
         if report["event"] == "done":
             self.done_report = report
             return

@@ -54,49 +54,47 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
     models = [load_evaluator(name, key, device=spec.device, deterministic=spec.deterministic) for name in names]
     by_net = models[0].sha256 not in NET_FREE_DIGESTS
     settings = selfplay_settings(spec, by_net=by_net)
-    left = spec.unfinished if by_net else None  # nets do not continue games of the built-in players
+    unfinished_dir = spec.unfinished if by_net else None  # nets do not continue games of the built-in players
     slots = spec.slots or models[0].batch
     slots = min(slots, spec.games or slots)
     seats = [describe_player(model, spec) for model in models]
-    ends = DeviceReporter(stopped, emit, models, may_compile=spec.may_compile)
-    with record_games(spec, seats) as watch:
+    reporter = DeviceReporter(stopped, emit, models, may_compile=spec.may_compile)
+    with record_games(spec, seats) as recorder:
         evaluators = [model.evaluator for model in models]
-        selfplay = Selfplay(key, evaluators, settings, slots=slots, seed=spec.seed, watch=watch)
-        is_free = by_net and not spec.slots and not spec.deterministic  # to choose how many games it plays
-        in_play = make_concurrency_tuner(spec, models[0], settings, slots) if is_free else None
-        if in_play is not None:
-            selfplay.playing_max = in_play.count
+        selfplay = Selfplay(key, evaluators, settings, slots=slots, seed=spec.seed, watch=recorder)
+        may_tune = by_net and not spec.slots and not spec.deterministic  # the number of concurrent games
+        tuner = make_concurrency_tuner(spec, models[0], settings, slots) if may_tune else None
+        if tuner is not None:
+            selfplay.playing_max = tuner.count
         writer = ShardWriter(spec, key, models, settings, selfplay, emit)
-        if left is not None:
+        if unfinished_dir is not None:
             players = [model.sha256 for model in models]
             with suppress(RulesError):  # then they are lost
-                selfplay.resume(claim_unfinished(left, key, players, datetime.now(UTC).timestamp()))
+                selfplay.resume(claim_unfinished(unfinished_dir, key, players, datetime.now(UTC).timestamp()))
         reported, pause = monotonic(), SelfplayPauser()
         ticks = selfplay.play(game_numbers(spec))
         for games in pause.pause_between(ticks) if models[0].on_gpu else ticks:
             writer.add(games)
             if monotonic() - reported >= REPORT_EVERY_S:
                 reported = monotonic()
-                if in_play is not None:
-                    selfplay.playing_max = in_play.update(pause.unpaused_time_s(), selfplay.search.counters.evaluated)
-                emit(
-                    build_report("progress", selfplay, writer)
-                    | {"paused": pause.is_paused, "slots": selfplay.playing_max}
-                )
+                if tuner is not None:
+                    selfplay.playing_max = tuner.update(pause.unpaused_time_s(), selfplay.search.counters.evaluated)
+                state = {"paused": pause.is_paused, "slots": selfplay.playing_max}
+                emit(build_report("progress", selfplay, writer) | state)
                 writer.pack_spool()
                 if (model := reloader.reload_if_changed(models[0])) is not None:
-                    writer.flush()  # under the names of those who have played
+                    writer.flush()  # credited to the players that played them
                     if model.evaluator is not models[0].evaluator:
-                        ends = DeviceReporter(stopped, emit, [model, *models[1:]], may_compile=spec.may_compile)
+                        reporter = DeviceReporter(stopped, emit, [model, *models[1:]], may_compile=spec.may_compile)
                     models[0], seats[0] = model, describe_player(model, spec)
                     selfplay.change([it.evaluator for it in models])
                     emit({"event": "net", "model": model.sha256})
-            if stopped() if pause.is_paused else ends():  # `ends` may compile and time the net
+            if stopped() if pause.is_paused else reporter():  # `reporter` may compile and time the net
                 break
     writer.flush()
     writer.pack_spool(force=True)
-    if left is not None:
-        _save_unfinished_games(left, selfplay, writer)
+    if unfinished_dir is not None:
+        _save_unfinished_games(unfinished_dir, selfplay, writer)
     emit(build_report("done", selfplay, writer))
 
 
@@ -108,7 +106,7 @@ def _save_unfinished_games(folder: Path, selfplay: Selfplay, writer: "ShardWrite
 
 
 def describe_player(player: NamedEvaluator, spec: SelfplaySpec) -> SeatInfo:
-    """How recorded games name a player."""
+    """A player as recorded games describe it."""
     return SeatInfo(
         name=player.name, sha256=player.sha256, version=player.version, sims=spec.sims, search=spec.search_version
     )
@@ -117,19 +115,18 @@ def describe_player(player: NamedEvaluator, spec: SelfplaySpec) -> SeatInfo:
 def make_concurrency_tuner(
     spec: SelfplaySpec, player: NamedEvaluator, settings: SelfplaySettings, slots: int
 ) -> ConcurrentGameLimit:
-    """What decides how many games the job plays at the same time."""
+    """The controller that decides how many games the job plays at the same time."""
     each = positions_per_game(ConfigKey.parse(spec.game), settings)
     return ConcurrentGameLimit(slots, each, on_gpu=player.on_gpu, memory_bytes_max=spec.memory_bytes_max)
 
 
 def selfplay_settings(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
-    """The selfplay settings from a spec; `by_net`: a net judges the positions."""
+    """The selfplay settings from a spec; `by_net`: a net evaluates the positions."""
     cheap, share = spec.playout_cap
-    search = (
-        selfplay_search_settings(spec.search_version, spec.sims, spec.target_weight) if by_net else GumbelSettings()
-    )
+    version, sims = spec.search_version, spec.sims
+    search = selfplay_search_settings(version, sims, spec.target_weight) if by_net else GumbelSettings()
     return SelfplaySettings(
-        sims=spec.sims,
+        sims=sims,
         cheap_sims=cheap,
         full_share=share,
         opening_max=spec.opening_max,
@@ -174,7 +171,7 @@ class ShardWriter:
         selfplay: Selfplay,
         emit: EmitReport,
     ) -> None:
-        """`players` are the players; before they change, call `flush`."""
+        """Call `flush` before changing the list of `players`."""
         self._spec = spec
         self._key = key
         self._players = players
@@ -210,7 +207,7 @@ class ShardWriter:
                 self._report_shard(path)
 
     def shard_header(self) -> ShardHeader:
-        """What the next shard says of its origin."""
+        """The header of the next shard, which records its origin."""
         return ShardHeader(
             config_key=self._key,
             swap=self._key.players == 2,

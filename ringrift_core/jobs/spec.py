@@ -65,7 +65,7 @@ class OpponentSpec(BaseSpec):
 
 
 class RecordingSpec(BaseSpec):
-    """Where a job keeps some of its games with what the search saw (docs/formats/recorded-game.md)."""
+    """Where a job records some of its games with their search data (docs/formats/recorded-game.md)."""
 
     folder: Path
     bytes_max: Annotated[int, Field(ge=1)]  # for the games of this kind; the oldest are deleted
@@ -98,7 +98,7 @@ class SelfplaySpec(BaseSpec):
     pack_seconds: Annotated[float, Field(gt=0, le=60)] | None = None  # between two batches of `spool`; None: a minute
     may_compile: bool = True  # switch to a compiled net on a GPU where that is faster
     unfinished: Path | None = None  # folder in which a stopped job leaves its games to the next one; None: lost
-    record: RecordingSpec | None = None  # None: no game is kept with search data
+    record: RecordingSpec | None = None  # None: no game is recorded with search data
     device: Device = "auto"
     deterministic: bool = False
 
@@ -151,18 +151,16 @@ class TrainingSpec(Hyperparameters, BaseSpec):
     net_version: NetVersion | None = None  # at least; None: that of the unfinished run in `out`, else the newest
     rival: RivalSpec | None = None  # a larger net that competes with this one (net_size_contest.py)
     rounds: Path | None = None  # folder through which other machines may make some of the steps (diloco_coordinator.py)
-    helps: Path | None = None  # folder through which this job makes steps for another run instead (helper.py)
+    helps: Path | None = None  # folder through which this job makes steps for another run (training_helper.py)
     group: DdpGroupSpec | None = None  # None: no DDP across machines
     seed: Seed
-    steps: Annotated[int, Field(ge=0)] = 0  # 0: two passes over the window, if the rows allow that many
+    steps: Annotated[int, Field(ge=0)] = 0  # 0: two passes over the window, if the samples allow that many
     batch: Annotated[int, Field(ge=2, le=1 << 16)] = 256
     ema: Annotated[float, Field(ge=0, lt=1)] = 0.999
     rows_made: Annotated[int, Field(ge=0, le=1 << 53)] = 0  # ever, deleted shards included; 0: count those in `data`
-    recent_window: bool = False  # draw only from the newest rows; for runs between which selfplay adds games
+    recent_window: bool = False  # draw only from the newest samples; for runs between which selfplay adds games
     save_every: Annotated[int, Field(ge=1)] = 500  # steps between two saved states
-    precision: Annotated[Literal["auto", "fp32", "bf16"], CaseInsensitive] = (
-        "auto"  # auto: the faster one on this machine
-    )
+    precision: Annotated[Literal["auto", "fp32", "bf16"], CaseInsensitive] = "auto"  # auto: the faster on this machine
     device: Device = "auto"
     threads: Annotated[int, Field(ge=1, le=256)] = 1  # at most; fewer where that is faster
 
@@ -216,20 +214,20 @@ class GauntletPartSpec(BaseSpec):
 
     kind: Literal["part"]
     gauntlet: GauntletSpec  # its `out`, `work` and `parts` are not used
-    row: Annotated[int, Field(ge=0)]
+    row: Annotated[int, Field(ge=0)]  # the number of the matchup
     first: Annotated[int, Field(ge=0)]  # first block
     last: Annotated[int, Field(ge=1)]  # the block after the last one
     out: Path  # folder for the games
 
 
 class VerificationSpec(BaseSpec):
-    """Check a gauntlet that machines of others have played, as a whole or in part."""
+    """Check a gauntlet that guest machines have played, as a whole or in part."""
 
     kind: Literal["evidence"] = "evidence"
-    gauntlet: GauntletSpec  # as it was asked for; nets are named by their digests, and the result is in its `out`
+    gauntlet: GauntletSpec  # as it was requested; nets are named by their digests, and the result is in its `out`
     result: Annotated[str, Field(pattern="^[0-9a-f]{16}$")]
     verdict: SprtOutcome  # as it was submitted
-    blocks: tuple[tuple[int, int, int], ...]  # that others have played: row, first block, and the one after the last
+    blocks: tuple[tuple[int, int, int], ...]  # that others have played: matchup, first block, and last block + 1
     search_s: Annotated[float, Field(gt=0)] = 120.0  # for recomputing decisions
 
 

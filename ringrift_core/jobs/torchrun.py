@@ -34,7 +34,7 @@ PR_SET_CHILD_SUBREAPER = 36  # prctl(2)
 POLL_S = 0.2  # between checks whether the job should stop
 STOP_S = 60.0  # for all processes to save and end
 END_S = 10.0  # for killed processes to vanish
-ERROR_PREFIX = "error: "  # begins the line with which a process says why it cannot continue
+ERROR_PREFIX = "error: "  # begins the line with which a process reports why it cannot continue
 ENDED_EARLY = "(SIGTERM) received by PID"  # what the launcher writes about a process without a handler for it yet
 KILLED = "(SIGKILL) received by PID"
 SHARED_MEMORY = "/dev/shm"  # noqa: S108 - only its size is of interest
@@ -46,7 +46,7 @@ Report = dict[str, object]
 
 @dataclass(frozen=True, slots=True)
 class Rendezvous:
-    """The address of torchrun's store, and this machine's place among those that meet there."""
+    """The address of torchrun's store, and this machine's rank among those that meet there."""
 
     address: str = "127.0.0.1"
     port: int = 0
@@ -90,15 +90,8 @@ def build_torchrun_command(spec: Path, processes: int, rendezvous: Rendezvous = 
         f"--node-rank={rendezvous.node_rank}",
         f"--nproc-per-node={processes}",
     ]
-    return [
-        *PYTHON_M,
-        "ringrift_core.jobs.torchrun",
-        *options,
-        "--no-python",
-        *PYTHON_M,
-        "ringrift_core.jobs",
-        str(spec),
-    ]
+    job = [*PYTHON_M, "ringrift_core.jobs", str(spec)]
+    return [*PYTHON_M, "ringrift_core.jobs.torchrun", *options, "--no-python", *job]
 
 
 def run_local_ranks(spec: Path, processes: int, stop: JobControl, emit: EmitReport | None = None) -> int:
@@ -271,11 +264,11 @@ def become_subreaper() -> None:
 def kill_descendants() -> None:
     """SIGKILL all processes that this one has started, directly or not."""
     until = monotonic() + END_S
-    while (found := psutil.Process().children(recursive=True)) and monotonic() < until:
-        for it in found:
+    while (descendants := psutil.Process().children(recursive=True)) and monotonic() < until:
+        for process in descendants:
             with suppress(psutil.Error):
-                it.kill()
-        psutil.wait_procs(found, timeout=1)
+                process.kill()
+        psutil.wait_procs(descendants, timeout=1)
 
 
 def main() -> None:

@@ -151,18 +151,18 @@ class TrainingSession:
         """Make the remaining steps, then write the candidate."""
         out = self._spec.out
         if self.trainer.step_number >= self._steps and (out / folder.CANDIDATE_FILE).exists():
-            made = load_checkpoint(out / folder.CANDIDATE_FILE, self._key)
-            self._publish_candidate(made.head, made.net.arch.name, made.sha256)
+            candidate = load_checkpoint(out / folder.CANDIDATE_FILE, self._key)
+            self._publish_candidate(candidate.head, candidate.net.arch.name, candidate.sha256)
             return
-        journal = MetricsWriter(out, self.trainer.step_number) if self._rank.is_main else None
+        metrics = MetricsWriter(out, self.trainer.step_number) if self._rank.is_main else None
         try:
             with self.open_batches() as batches:
-                done = self._run_steps(batches, journal, stopped)
+                done = self._run_steps(batches, metrics, stopped)
             if done:
-                self._save_candidate(journal)
+                self._save_candidate(metrics)
         finally:
-            if journal is not None:
-                journal.close()
+            if metrics is not None:
+                metrics.close()
 
     @contextmanager
     def open_batches(self) -> Iterator[Iterator[Batch]]:
@@ -170,12 +170,10 @@ class TrainingSession:
         loaders = choose_loader_count(self._device, self._cores)
         lease = GpuPriorityLease()
         with open_batch_feed(self._stream, self._builder, self._rank, self.trainer.step_number, loaders) as batches:
-            yield lease.renew_per_batch(
-                batches, shared=self._rank.world_size == 1
-            )  # a rank's speed depends on other GPUs too
+            yield lease.renew_per_batch(batches, shared=self._rank.world_size == 1)  # else other GPUs affect the speed
             lease.release()
 
-    def _run_steps(self, batches: Iterator[Batch], journal: MetricsWriter | None, stopped: Callable[[], bool]) -> bool:
+    def _run_steps(self, batches: Iterator[Batch], metrics: MetricsWriter | None, stopped: Callable[[], bool]) -> bool:
         """Make steps; True when all are made, False when the run was stopped before."""
         trainer, vote = self.trainer, StopAllReduce(self._rank)
         reported, since = monotonic(), trainer.step_number
@@ -198,15 +196,11 @@ class TrainingSession:
             if saving or step // LOG_EVERY > before // LOG_EVERY:
                 means = self._mean_losses(pending)
                 pending = []
-                if journal is not None:
-                    numbers = {
-                        "learning_rate": trainer.learning_rate,
-                        "epoch": self._stream.cursor.epoch,
-                        "rows_per_s": (step - logged_step)
-                        * self._spec.batch
-                        / max(monotonic() - logged, ELAPSED_MIN_S),
-                    }
-                    journal.write(step, "train", means | numbers, datetime.now(UTC).timestamp())
+                if metrics is not None:
+                    rate = (step - logged_step) * self._spec.batch / max(monotonic() - logged, ELAPSED_MIN_S)
+                    epoch = self._stream.cursor.epoch
+                    numbers = {"learning_rate": trainer.learning_rate, "epoch": epoch, "rows_per_s": rate}
+                    metrics.write(step, "train", means | numbers, datetime.now(UTC).timestamp())
                 logged, logged_step = monotonic(), step
                 if monotonic() - reported >= REPORT_EVERY_S:
                     rate = (step - since) * self._spec.batch / (monotonic() - reported)
@@ -220,21 +214,19 @@ class TrainingSession:
         vote.wait_for_result()
         return True
 
-    def _save_candidate(self, journal: MetricsWriter | None) -> None:
+    def _save_candidate(self, metrics: MetricsWriter | None) -> None:
         if not self._rank.is_main:
             return
         if count_parameters(self._spec.game, self._net.arch.name) >= ROUNDED_WEIGHTS_MIN:
             round_to_bfloat16(self.trainer.average)
         validation = self._validation_losses()
         self._raise_if_diverged(validation)
-        assert journal is not None
+        assert metrics is not None
         if validation:
-            journal.write(self._steps, "validation", validation)
-        path = self._spec.out / folder.CANDIDATE_FILE
-        metadata = self._candidate_metadata(validation)
-        self._publish_candidate(
-            metadata, self.trainer.average.arch.name, save_checkpoint(path, self.trainer.average, metadata)
-        )
+            metrics.write(self._steps, "validation", validation)
+        net, metadata = self.trainer.average, self._candidate_metadata(validation)
+        sha256 = save_checkpoint(self._spec.out / folder.CANDIDATE_FILE, net, metadata)
+        self._publish_candidate(metadata, net.arch.name, sha256)
 
     def _publish_candidate(self, metadata: CheckpointMetadata, arch: str, sha256: str) -> None:
         """Register the finished candidate if the spec names a registry, then report it."""
@@ -264,15 +256,13 @@ class TrainingSession:
         identity = np.zeros(len(samples), np.int64)
         means = dict.fromkeys((field.name for field in fields(Losses)), 0.0)
         for which in np.array_split(np.arange(len(samples)), -(-len(samples) // VALIDATION_BATCH)):
-            losses = self.trainer.validation_losses(
-                *self._builder.build_tensors(samples.select(which), identity[which])
-            )
-            for name, value in losses_to_dict(losses).items():
+            tensors = self._builder.build_tensors(samples.select(which), identity[which])
+            for name, value in losses_to_dict(self.trainer.validation_losses(*tensors)).items():
                 means[name] += float(value) * len(which) / len(samples)
         return means
 
     def _mean_losses(self, pending: list[Losses]) -> dict[str, float]:
-        """The mean losses of some steps over all ranks; TrainingError, before any saving, when one is not finite."""
+        """The mean losses of some steps over all ranks; DivergedError, before any saving, when one is not finite."""
         sums = torch.stack([torch.stack(tuple(losses_to_dict(losses).values())) for losses in pending]).mean(0)
         if self._rank.world_size > 1:
             dist.all_reduce(sums)
@@ -282,12 +272,10 @@ class TrainingSession:
         return means
 
     def _raise_if_diverged(self, losses: dict[str, float]) -> None:
-        """TrainingError when a loss or a weight is not finite."""
         if all(map(isfinite, losses.values())) and self.trainer.has_finite_weights():
             return
-        saved = (
-            "the last good state is saved" if (self._spec.out / folder.STATE_FILE).exists() else "no state was saved"
-        )
+        has_state = (self._spec.out / folder.STATE_FILE).exists()
+        saved = "the last good state is saved" if has_state else "no state was saved"
         advice = "start again with a lower learning rate, and check the training data (`ringrift shards check`)"
         if self._spec.parent is not None:
             try:  # training has changed the weights in memory
@@ -299,15 +287,13 @@ class TrainingSession:
     # ---- files ----
 
     def _load_or_create_window(self, given: ReplayWindow | None) -> ReplayWindow:
-        """The window in the run's folder, or a new one, which is written only if it has enough rows to train on."""
+        """The window in the run's folder, or a new one, which is written only if it has enough samples."""
         path = self._spec.out / folder.WINDOW_FILE
         if self._rank.is_main and not exists(self._spec.out / folder.RUN_FILE):
-            hours, choice = self._spec.max_age_hours, ShardSelector.from_run(self._spec)
+            hours, selector = self._spec.max_age_hours, ShardSelector.from_run(self._spec)
             age_max = timedelta(hours=hours) if hours > 0 else None
-            past, cores = parent_data_totals(self._parent), self._spec.threads
-            window = given or build_replay_window(
-                self._store, self._key, datetime.now(UTC), age_max, choice, past, cores
-            )
+            past, cores, now = parent_data_totals(self._parent), self._spec.threads, datetime.now(UTC)
+            window = given or build_replay_window(self._store, self._key, now, age_max, selector, past, cores)
             self._plan_steps(window)
             next(self._make_stream(window).batches())
             make_folder(self._spec.out)
@@ -330,7 +316,7 @@ class TrainingSession:
         return window
 
     def _plan_steps(self, window: ReplayWindow) -> int:
-        """How many steps the run makes; RulesError when the rows do not allow them."""
+        """How many steps the run makes; PreconditionError when there are too few samples."""
         return plan_training_steps(
             rows_total=self._samples_generated(window),
             window=window.sample_count,
@@ -341,7 +327,7 @@ class TrainingSession:
         )
 
     def _samples_generated(self, window: ReplayWindow) -> int:
-        """How many rows were ever made, deleted ones included."""
+        """How many samples were ever generated, deleted ones included."""
         return max(self._spec.rows_made, window.rows_total)
 
     def _make_stream(self, window: ReplayWindow) -> SampleStream:
@@ -364,15 +350,15 @@ class TrainingSession:
             write_atomic(path, content)
             fsync_folder(path.parent)
         self._barrier()
-        begun = read_bounded(path, folder.RUN_BYTES_MAX)
-        if folder.parse_fixed_settings(begun) != folder.parse_fixed_settings(content):
+        stored = read_bounded(path, folder.RUN_BYTES_MAX)
+        if folder.parse_fixed_settings(stored) != folder.parse_fixed_settings(content):
             raise StorageError(
                 f"{path}: the run in this folder has different settings, a different parent or a different data "
                 "window; continue with the command that started it, or choose another folder"
             )
         if self._rank.is_main:
             remove_temporary_files(path.parent)
-        return hashlib.sha256(begun).hexdigest()
+        return hashlib.sha256(stored).hexdigest()
 
     def _save_state(self) -> None:
         if self._rank.is_main:
@@ -408,7 +394,6 @@ class TrainingSession:
             return net if size is None else grow_net(net, size)
 
     def _candidate_metadata(self, validation: dict[str, float]) -> CheckpointMetadata:
-        """The candidate's metadata: its parent, data and training settings."""
         spec, window, parent = self._spec, self._window, self._parent
         samples = self._steps * spec.batch
         before = spent_sample_budget(samples_trained(parent), self._samples_generated(window), spec.passes)
@@ -436,7 +421,6 @@ class TrainingSession:
         )
 
     def _barrier(self) -> None:
-        """Wait until every rank has reached this call."""
         if self._rank.world_size > 1:
             dist.barrier()
 
@@ -453,13 +437,13 @@ def samples_trained(parent: Checkpoint | None) -> int:
 
 
 def parent_data_totals(parent: Checkpoint | None) -> DataTotals:
-    """What had been made when a net was trained."""
+    """The totals of the data that had been generated when a net was trained."""
     data = {} if parent is None else parent.head.data
     return DataTotals(get_count_field(data, "rows_total"), get_count_field(data, "evaluations"))
 
 
 def get_count_field(fields: Mapping[str, object], name: str) -> int:
-    """A number that the file of a net states; 0 where it states none."""
+    """A count from a checkpoint's metadata; 0 if it is missing."""
     value = fields.get(name)
     return max(0, value) if type(value) is int else 0
 

@@ -1,4 +1,4 @@
-"""The ranks of a helper job, which work for a run on another machine through DDP (ddp/) or DiLoCo (diloco_coordinator.py)."""
+"""The ranks of a helper job, which work for a remote run through DDP (ddp/) or DiLoCo (diloco_coordinator.py)."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -35,7 +35,7 @@ def run_ddp_rank(spec: TrainingSpec, emit: EmitReport, stopped: Callable[[], boo
 
 
 def run_diloco_helper(spec: TrainingSpec, folder: Path, emit: EmitReport, stopped: Callable[[], bool]) -> None:
-    """DiLoCo: write a DELTA_FILE for each START_FILE in the folder; reports `ready` whenever it waits for the next one."""
+    """DiLoCo: write a DELTA_FILE for each START_FILE in the folder; reports `ready` whenever it waits for one."""
     with join_process_group(spec) as rank:
         run = TrainingSession(spec, rank, emit)
         run.prepare()
@@ -50,8 +50,8 @@ def run_diloco_helper(spec: TrainingSpec, folder: Path, emit: EmitReport, stoppe
                 steps = _train_round(run.trainer, batches, header, stopped)
                 if rank.is_main:
                     (folder / START_FILE).unlink()
-                    made = header.model_copy(update={"steps": steps})
-                    write_weights(folder / DELTA_FILE, made, run.trainer.flat_weights() - start)
+                    delta_header = header.model_copy(update={"steps": steps})
+                    write_weights(folder / DELTA_FILE, delta_header, run.trainer.flat_weights() - start)
                 run.report("ready")
         run.report("stopped")
 

@@ -1,4 +1,4 @@
-"""Nets: input planes, the network, checkpoints, and the evaluator that the search uses.
+"""Nets: input features, the network and its evaluator, with file formats, backends, kernels and autotuning.
 
 These modules import torch, which takes seconds, so import them only where a net is needed. Open first: net.py.
 """

@@ -50,12 +50,12 @@ def encode_field_value(field: str, value: int) -> dict[str, float]:
         return {name: float(value >> bit & 1) for bit, name in enumerate(ROLES)}
     if field in TACTICAL_FIELDS:
         return {f"{field}.{flag}": float(value >> bit & 1) for bit, flag in enumerate(TACTICAL_FIELDS[field])}
-    seen = {f"{field}={value}": 1.0} if value else {}
+    planes = {f"{field}={value}": 1.0} if value else {}
     if field == "controller":
-        seen["on_board"] = 1.0
+        planes["on_board"] = 1.0
     if field == "collapsed" and value:
-        seen["collapsed"] = 1.0
-    return seen
+        planes["collapsed"] = 1.0
+    return planes
 
 
 def _log_scale(value: int) -> float:
@@ -96,20 +96,13 @@ CELL_INPUTS = {1: _build_plane_table(CELL_FIELDS), 2: _build_plane_table((*CELL_
 
 def _build_global_one_hots() -> tuple[tuple[str, ...], tuple[tuple[int, int], ...]]:
     """Names of the one-hot features, and (field, value) of each."""
-    wanted = {
-        "phase": PHASES,
-        "pending": PENDINGS,
-        "lps_exclusive": SEATS + 1,
-        "lps_first": SEATS + 1,
-        "lps_count": LPS_COUNTS,
-    }
-    pairs = [(field, value) for field, count in wanted.items() for value in range(count)]
+    seats = SEATS + 1  # with 0 for nobody
+    sizes = {"phase": PHASES, "pending": PENDINGS, "lps_exclusive": seats, "lps_first": seats, "lps_count": LPS_COUNTS}
+    pairs = [(field, value) for field, size in sizes.items() for value in range(size)]
     pairs += [(flag, 1) for flag in FLAGS] + [("mover", seat + 1) for seat in range(SEATS)]
     pairs += [(f"lps_action_{seat}", value) for seat in range(SEATS) for value in (1, 2)]
-    return (
-        tuple(f"{field}={value}" for field, value in pairs),
-        tuple((GLOBAL_FIELDS.index(field), value) for field, value in pairs),
-    )
+    names = tuple(f"{field}={value}" for field, value in pairs)
+    return names, tuple((GLOBAL_FIELDS.index(field), value) for field, value in pairs)
 
 
 GLOBAL_NAMES, GLOBAL_PAIRS = _build_global_one_hots()
@@ -120,18 +113,12 @@ GLOBALS = len(GLOBAL_PAIRS) + len(COUNT_FIELDS)
 
 def count_normalizers(rings: int, rings_to_win: int, territory_to_win: int) -> list[float]:
     """The divisor of each of COUNT_FIELDS: the ring supply, the number that wins, or a typical largest count."""
-    scales: dict[str, float] = {
-        "hand": rings,
-        "rings": rings,
-        "eliminated": rings_to_win,
-        "territory": territory_to_win,
-        **COUNT_SCALES,
-    }
+    scales = {"hand": rings, "rings": rings, "eliminated": rings_to_win, "territory": territory_to_win, **COUNT_SCALES}
     return [float(scales[field.rpartition("_")[0]]) for field in COUNT_FIELDS]
 
 
 def encoder_digest(version: int) -> str:
-    """What ENCODERS (formats/checkpoint_metadata.py) must have for a net version."""
+    """The value that ENCODER_DIGESTS (formats/checkpoint_metadata.py) must have for a net version."""
     cells = CELL_INPUTS[version]
     text = json.dumps([cells.names, cells.start, GLOBAL_NAMES, COUNT_FIELDS, COUNT_SCALES])
     return f"planes-{hashlib.sha256(text.encode() + cells.table.tobytes()).hexdigest()[:12]}"

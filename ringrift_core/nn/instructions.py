@@ -1,7 +1,7 @@
 """Finds out which processor instructions torch, oneDNN and numba use; their environment variables can restrict them.
 
-oneDNN reports its instructions only in the verbose output of an operation, so `detect_cpu_instruction_sets` runs this module as a
-child process and reads what it prints.
+oneDNN reports its instructions only in the verbose output of an operation, so `detect_cpu_instruction_sets` runs this
+module as a child process and reads what it prints.
 """
 
 import re
@@ -21,10 +21,10 @@ def detect_cpu_instruction_sets() -> dict[str, str]:
     probe = subprocess.run(  # noqa: S603 - this module
         [sys.executable, "-P", "-m", __name__], capture_output=True, text=True, check=False, timeout=PROBE_TIMEOUT_S
     )
-    found = ISA_LINE.search(probe.stdout)
+    isa = ISA_LINE.search(probe.stdout)
     return {
         "torch": torch.backends.cpu.get_cpu_capability(),
-        "oneDNN": "none" if found is None else found[1],
+        "oneDNN": "none" if isa is None else isa[1],
         "numba": numba.config.CPU_NAME or get_host_cpu_name(),
     }
 

@@ -39,7 +39,7 @@ class NetInputs:
 
     @classmethod
     def of(cls, arrays: Mapping[str, npt.NDArray[Any]], device: torch.device | None = None) -> Self:
-        """The arrays of `Encoder.encode` as tensors, by default on the CPU, where they share the arrays' memory."""
+        """The arrays of `PositionEncoder.encode` as tensors, by default on the CPU, where they share their memory."""
         return cls(**{name: torch.from_numpy(array).to(device) for name, array in arrays.items()})
 
 
@@ -68,16 +68,14 @@ class ResidualBlock(nn.Module):
     def forward(self, x: Tensor, grid: "BoardGrid") -> Tensor:
         """[k, channels, side, side] -> the same shape."""
         active = torch.relu(x)
-        h = grid.convolve(
-            self.first, active
-        )  # in place from here on: a convolution's gradient does not need its output
+        h = grid.convolve(self.first, active)  # changed in place: a convolution's gradient does not need its output
         if self.pool is not None:
             h.add_(self.pool(grid.pool(active))[:, :, None, None])
         return grid.zero_off_board(grid.convolve(self.second, grid.zero_off_board(h).relu_()).add_(x))
 
 
 class BoardGrid(nn.Module):
-    """Places the cells of a board in a square grid, and convolves and pools there without the places off the board."""
+    """Places the cells of a board in a square grid, and convolves and pools there without the off-board padding."""
 
     mask: Tensor
     taps: Tensor
@@ -137,7 +135,7 @@ class BoardGrid(nn.Module):
 class Stem(nn.Module):
     """The first layer: a linear map of the global features plus a 1x1 convolution over the planes.
 
-    The convolution is computed by table lookup from the raw cell fields, without building the planes (input_features.py).
+    The convolution is a table lookup from the raw cell fields, without building the planes (input_features.py).
     """
 
     planes: Tensor
@@ -175,8 +173,8 @@ class Stem(nn.Module):
         rows = torch.minimum(cells[:, : len(self.last)].permute(0, 2, 1), self.last) + self.start
         table = self.planes @ self.cells.weight.t()
         summed = F.embedding_bag(rows.reshape(-1, rows.shape[2]), table, mode="sum")
-        spread: Tensor = summed.view(rows.shape[0], rows.shape[1], -1) + self.globals(vector)[:, None]
-        return spread
+        features: Tensor = summed.view(rows.shape[0], rows.shape[1], -1) + self.globals(vector)[:, None]
+        return features
 
 
 class PolicyHead(nn.Module):
@@ -200,7 +198,7 @@ class PolicyHead(nn.Module):
         self.out = nn.Linear(channels, self.planes + 2 * RAY_WIDTH)
         self.special = nn.Linear(2 * channels, at.SPECIALS)
         self.reach = nn.Parameter(torch.zeros(len(board.directions) * DISTANCES))
-        # index of every id in a row [cells * planes | specials | 0]; RAY ids read the 0, `_add_ray_logits` adds their logit
+        # each id's index in [cells * planes | specials | 0]; RAY ids read the 0, `_add_ray_logits` adds their logit
         zero = self.cells * self.planes + at.SPECIALS
         place = np.full(board.actions.size, zero)
         channel = 0
@@ -218,12 +216,8 @@ class PolicyHead(nn.Module):
         lengths = np.diff(board.ray_start)
         distance = np.arange(len(board.ray_to)) - np.repeat(board.ray_start[:-1], lengths)
         bias = board.ray_direction * DISTANCES + np.minimum(distance, DISTANCES - 1)
-        for name, array in (
-            ("place_of", place),
-            ("ray_from", board.ray_from),
-            ("ray_to", board.ray_to),
-            ("ray_bias", bias),
-        ):
+        indices = {"place_of": place, "ray_from": board.ray_from, "ray_to": board.ray_to, "ray_bias": bias}
+        for name, array in indices.items():
             self.register_buffer(name, torch.from_numpy(np.asarray(array, np.int64)), persistent=False)
 
     def forward(self, cells: Tensor, pooled: Tensor, inputs: NetInputs) -> Tensor:
@@ -304,9 +298,7 @@ class Net(nn.Module):
         hidden = self.hidden(torch.cat([pooled, vector], 1))
         if self.arch.version == 1:
             return torch.relu(hidden)
-        return F.leaky_relu(
-            hidden - hidden.mean(1, keepdim=True), LEAKY_SLOPE
-        )  # centred units cannot all drift below zero
+        return F.leaky_relu(hidden - hidden.mean(1, keepdim=True), LEAKY_SLOPE)  # centred: not all can drift below zero
 
     def forward(self, inputs: NetInputs, *, auxiliary: bool = False, trunk: TrunkFn | None = None) -> NetOutputs:
         """Evaluate positions; heads for training are computed only if `auxiliary`. `trunk` is used instead of ours."""
@@ -322,7 +314,7 @@ class Net(nn.Module):
         return self.grid.to_cells(x), self.grid.pool(x)
 
     def heads(self, cells: Tensor, pooled: Tensor, vector: Tensor, inputs: NetInputs, *, auxiliary: bool) -> NetOutputs:
-        """What the heads say of the trunk's output [k, cells, channels], the same pooled, and the global features."""
+        """Apply the heads to the trunk's output [k, cells, channels], the same pooled, and the global features."""
         hidden = self.summary(pooled, vector)
         players = self.key.players
         return NetOutputs(

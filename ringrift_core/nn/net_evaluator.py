@@ -1,6 +1,6 @@
 """NetEvaluator: evaluates positions with a net, on a CPU or a GPU.
 
-It encodes the state rows of the search as raw fields (int8 per cell), legal ids and the cells of lines and regions. It
+It encodes the search's states as raw fields (int8 per cell), legal ids and the cells of lines and regions. It
 gets back one logit per legal id and one win probability per seat, from one of three backends: our own kernels
 (backends/cpu_net.py), PyTorch on a CPU, or a GPU (backends/gpu_net.py).
 """
@@ -79,7 +79,6 @@ class NetEvaluator:
         self._cpu_net = CpuNet(self.net, int8=self.dtype == torch.int8) if own_kernels else None
 
     def _ensure_gpu_net(self) -> "gpu_net.GpuNet":
-        """The copy of the net on the GPU, created if there is none."""
         if self._gpu_backend is None:
             self._gpu_backend = gpu_net.GpuNet(self.net, self.device, self.dtype, compiled=self.compiled)
         return self._gpu_backend
@@ -163,11 +162,8 @@ class NetEvaluator:
             # after the `except` block, because the exception keeps the tensors of the batch in memory
             cuda_devices.release_memory()
             self.batch //= 2
-            logger.warning(
-                "the GPU is low on memory: evaluating %d positions at a time from now on",
-                self.batch,
-                extra=ComputeFallback.BATCH.log_extra,
-            )
+            message = "the GPU is low on memory: evaluating %d positions at a time from now on"
+            logger.warning(message, self.batch, extra=ComputeFallback.BATCH.log_extra)
 
     def _evaluate_batch(self, positions: Positions) -> Evaluation:
         arrays = self.encode(positions)
@@ -187,10 +183,8 @@ class NetEvaluator:
             return self._compute_on_gpu(arrays)
         inputs = NetInputs.of(arrays)
         with torch.inference_mode():
-            compute = (
-                self.net if self._cpu_net is None or len(inputs.counts) < self._cpu_net.batch_min else self._cpu_net
-            )
-            outputs = compute(inputs)
+            backend = self._cpu_net
+            outputs = self.net(inputs) if backend is None or len(inputs.counts) < backend.batch_min else backend(inputs)
             self.computed_on = self.computed_on or tensor_device_name(outputs.logits)
             return outputs.logits.numpy(), torch.softmax(outputs.win, 1).numpy()
 
@@ -198,11 +192,8 @@ class NetEvaluator:
         outputs = self._ensure_gpu_net()(arrays)
         # without normalisation nothing bounds the activations, so a check on sample positions is not enough
         if self.dtype == torch.float16 and self.tuned_dtype is not None and not all_finite(*outputs):
-            logger.warning(
-                "this net for %s overflows in fp16: falling back to fp32",
-                self.net.key,
-                extra=ComputeFallback.PRECISION.log_extra,
-            )
+            extra = ComputeFallback.PRECISION.log_extra
+            logger.warning("this net for %s overflows in fp16: falling back to fp32", self.net.key, extra=extra)
             self.load_weights(self.net, torch.float32)
             outputs = self._ensure_gpu_net()(arrays)
         self.computed_on = self._ensure_gpu_net().computed_on
@@ -222,13 +213,6 @@ def split_positions(positions: Positions, batch: int) -> list[Positions]:
     for first in range(0, len(positions), batch):
         last = min(first + batch, len(positions))
         offsets = positions.legal.offsets[first : last + 1]
-        parts.append(
-            Positions(
-                positions.board,
-                positions.players,
-                positions.states,
-                positions.rows[first:last],
-                RaggedIds(positions.legal.ids[offsets[0] : offsets[-1]], offsets - offsets[0]),
-            )
-        )
+        legal = RaggedIds(positions.legal.ids[offsets[0] : offsets[-1]], offsets - offsets[0])
+        parts.append(Positions(positions.board, positions.players, positions.states, positions.rows[first:last], legal))
     return parts

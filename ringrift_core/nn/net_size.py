@@ -46,7 +46,7 @@ def inference_cost(game: str, size: str) -> float:
 
 @lru_cache
 def layer_shapes(game: str, size: str, version: int = NET_VERSION) -> tuple[LayerShape, ...]:
-    """The layers of a net; RulesError for an unknown game or size."""
+    """The layers of a net; RulesError for an unknown game, InvalidArgumentError for an unknown size."""
     key, arch = ConfigKey.parse(game), NetArch.parse(size, version)
     shape, channels = geo.SHAPES[key.board_type], arch.channels
     cells = len(geo.list_cells(shape))
@@ -62,9 +62,7 @@ def layer_shapes(game: str, size: str, version: int = NET_VERSION) -> tuple[Laye
         LayerShape(0, len(directions) * DISTANCES),  # the biases of rays
         LayerShape(2 * channels + GLOBALS, arch.value_units),
         LayerShape(arch.value_units, key.players),
-        LayerShape(
-            arch.value_units, 2 * key.players, times=0
-        ),  # this head and the next ones are computed in training alone
+        LayerShape(arch.value_units, 2 * key.players, times=0),  # this head and the next ones are for training only
         LayerShape(channels, key.players + 1, times=0),
         *([LayerShape(arch.value_units, key.players * len(FINISH_ROUNDS), times=0)] if version > 1 else []),
     )

@@ -16,7 +16,7 @@ from ringrift_core.nn.kernels import encode
 from ringrift_core.nn.tactics.kernels.observe import SCRATCH_ROWS, observe_tactics
 from ringrift_core.search.evaluator import Positions
 
-MEMBERS_CAPACITY = 4096  # initial room for the cells of lines and regions; it grows when needed
+MEMBERS_CAPACITY = 4096  # initial capacity for the cells of lines and regions; it grows when needed
 
 
 class PositionEncoder:
@@ -29,9 +29,8 @@ class PositionEncoder:
         self._g = jit.as_kernel_arg(board.flat)
         self._w = np.zeros((1, scratch_length(board)), np.int16)
         self._capacity = MEMBERS_CAPACITY
-        self._tactics_scratch = [
-            np.zeros((rows, board.cell_count + 1), np.int64) for rows in (len(board.directions), SCRATCH_ROWS)
-        ]
+        scratch_rows = len(board.directions), SCRATCH_ROWS
+        self._tactics_scratch = [np.zeros((rows, board.cell_count + 1), np.int64) for rows in scratch_rows]
 
     def encode(self, positions: Positions) -> dict[str, npt.NDArray[Any]]:
         """The fields of `NetInputs` as arrays."""
@@ -55,17 +54,10 @@ class PositionEncoder:
         }
 
     def _line_and_region_cells(self, positions: Positions) -> tuple[npt.NDArray[np.int32], npt.NDArray[np.int32]]:
+        legal = positions.legal
         while True:
             of, cells = np.empty(self._capacity, np.int32), np.empty(self._capacity, np.int32)
-            arrays = (
-                positions.states,
-                positions.rows,
-                self._w,
-                positions.legal.offsets,
-                positions.legal.ids,
-                of,
-                cells,
-            )
+            arrays = (positions.states, positions.rows, self._w, legal.offsets, legal.ids, of, cells)
             count = encode.list_action_cells(self._g, *(jit.as_kernel_arg(array) for array in arrays))
             if count <= self._capacity:
                 return of[:count], cells[:count]

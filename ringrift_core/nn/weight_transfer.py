@@ -1,11 +1,11 @@
 """Transfers the weights of a trained net to a larger size, a newer version or another game configuration.
 
-All weights carry over, since none depends on the size of a board. A seat that the net has never seen begins as a copy
-of the last one that it knows: to a net for two players, every other player is the opponent.
+`adapt_net`: all weights carry over, since none depends on the size of a board. A seat that the net has never seen
+begins as a copy of the last one that it knows: to a net for two players, every other player is the opponent.
 
-New parts start with random weights, so that new channels learn different things, and nothing reads them yet. The
-first steps of a training run change what reads them, and from then on they learn, too. A channel that is negative on
-all cells of all positions would never learn, since its ReLU passes no gradient; the random weights avoid that.
+`upgrade_net_version` and `grow_net` give a net with the same results until it is trained. A grown net's new parts start
+with random weights, so that new channels learn different things, and nothing reads them until training has changed the
+layers after them. The random weights also avoid channels that are negative everywhere, whose ReLU passes no gradient.
 """
 
 import re
@@ -73,11 +73,11 @@ def adapt_net(net: Net, key: ConfigKey) -> Net:
 
 def source_feature_indices(names: Sequence[str], known: int) -> list[int]:
     """For each feature the one whose weights it begins with: its own, or that of the last known seat."""
-    return [names.index(SEAT_PATTERN.sub(lambda found: _clamp_seat_in_name(found, known), name)) for name in names]
+    return [names.index(SEAT_PATTERN.sub(lambda match: _clamp_seat_in_name(match, known), name)) for name in names]
 
 
-def _clamp_seat_in_name(found: re.Match[str], known: int) -> str:
-    value, number, field, seat, rest = found.groups()
+def _clamp_seat_in_name(match: re.Match[str], known: int) -> str:
+    value, number, field, seat, rest = match.groups()
     return f"{value}{min(int(number), known)}" if value else f"{field}{min(int(seat), known - 1)}{rest}"
 
 
@@ -103,7 +103,7 @@ def upgrade_net_version(net: Net, version: int) -> Net:
 
 @torch.no_grad()
 def grow_net(net: Net, arch: str) -> Net:
-    """A net of a larger size that plays like this one; RulesError for a smaller size. The same size: this net."""
+    """A larger net that plays like this one; this net for the same size, InvalidArgumentError for a smaller one."""
     old, size = net.arch, NetArch.parse(arch).name
     if size == old.name:
         return net

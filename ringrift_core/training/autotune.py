@@ -37,22 +37,20 @@ TRY_S = 2.0  # length of a try with another number of threads, and of the first 
 TRY_STEPS = 3  # least number of steps in a try, and between two tries
 TRY_GAIN = 1.1  # another number of threads is kept if it is faster by this factor
 PAUSE_MAX_S = 64.0  # between two tries
-STEP_S = 0.2  # a timed step has as many rows as take this long in fp32 on one thread, at most a whole batch
+STEP_S = 0.2  # a timed step has as many samples as take this long in fp32 on one thread, at most a batch
 SETTINGS = TrainerSettings(steps=1 << 30)
 
-BatchSource = Callable[
-    [int], tuple[NetInputs, TrainingTargets]
-]  # returns this number of rows as tensors; at most a batch
+BatchSource = Callable[[int], tuple[NetInputs, TrainingTargets]]  # gives that many samples, at most a batch
 
 
 def make_benchmark_batches(stream: SampleStream, builder: BatchBuilder) -> BatchSource:
-    """A function that returns the first rows of a stream; it replays them at its first call and keeps them."""
+    """A function that returns the first samples of a stream; it replays them at its first call and keeps them."""
 
     @cache
-    def rows() -> TrainingSamples:
+    def first_batch() -> TrainingSamples:
         return next(stream.batches())
 
-    return lambda count: builder.build_tensors(rows().select(np.arange(count)), np.zeros(count, np.int64))
+    return lambda count: builder.build_tensors(first_batch().select(np.arange(count)), np.zeros(count, np.int64))
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +72,7 @@ class TuningOptions:
 
 @dataclass(frozen=True, slots=True)
 class StepTimer:
-    """Times the steps of a net on a device; the run has batches of `batch` rows."""
+    """Times the steps of a net on a device; the run has batches of `batch` samples."""
 
     net: Net
     device: torch.device
@@ -83,7 +81,7 @@ class StepTimer:
     quiet: Callable[[], AbstractContextManager[None]] = nullcontext  # pauses other work on the device
 
     def time_steps(self, precision: str, threads: int, rows: int) -> RunSettings:
-        """Measure the speed of steps with `rows` rows."""
+        """Measure the speed of steps with `rows` samples."""
         torch.set_num_threads(threads)
         trainer = Trainer(deepcopy(self.net), SETTINGS, self.device, bf16=precision == "bf16", fp16=precision == "fp16")
         on_gpu = self.device.type != CPU
@@ -139,7 +137,6 @@ class ThreadTuner:
             self._set_threads(self._next_count_to_try())
 
     def _keep_if_faster(self, speed: float) -> None:
-        """Keep the number of threads that was tried if it is clearly faster."""
         gained = speed > TRY_GAIN * self._speed
         if gained:
             self._count = self._current
@@ -148,7 +145,6 @@ class ThreadTuner:
         self._set_threads(self._count)
 
     def _next_count_to_try(self) -> int:
-        """The next number of threads to try: half as many, or twice as many."""
         if self._count == (self._threads_max if self._more else 1):
             self._more = not self._more
         return min(2 * self._count, self._threads_max) if self._more else self._count // 2
@@ -160,7 +156,7 @@ class ThreadTuner:
 
 
 def tune_training_settings(steps: StepTimer, allowed: TuningOptions, path: Path) -> RunSettings:
-    """The fastest precision and number of threads for a run; the file at `path` keeps the choice for a resumed run."""
+    """The fastest precision and number of threads for a run; the file at `path` keeps the result for a resumed run."""
     if allowed.precision != "auto" and allowed.threads == 1:
         return RunSettings(allowed.precision, steps.batch, 0.0)
     precisions = (*allowed.precisions, "fp16") if allowed.allows_fp16(steps.device) else allowed.precisions
@@ -168,9 +164,8 @@ def tune_training_settings(steps: StepTimer, allowed: TuningOptions, path: Path)
         f"training {steps.net.key} {steps.net.arch.name} in {' or '.join(precisions)}, batch {steps.batch}, "
         f"threads up to {allowed.threads}, {describe_hardware(steps.device)}"
     )
-    return load_or_pin_settings(
-        path, key, lambda: load_or_measure(key, steps.device, lambda: benchmark_training(steps, allowed))
-    )
+    measure = partial(benchmark_training, steps, allowed)
+    return load_or_pin_settings(path, key, lambda: load_or_measure(key, steps.device, measure))
 
 
 def benchmark_training(steps: StepTimer, allowed: TuningOptions) -> RunSettings:

@@ -13,13 +13,13 @@ from ringrift_core.errors import StorageError
 DILOCO_ROUNDS = 16  # of a run; each costs two transfers of the weights for each helper
 START_FILE = "start.weights"  # from which all machines begin a round
 DELTA_FILE = "change.weights"  # that a helper has made to them
-CLOSED_FILE = "closed.json"  # ends a round, and asks for the next one
+CLOSED_FILE = "closed.json"  # ends a round, and requests the next one
 HEADER_BYTES_MAX = 1024
 CLOSED_BYTES_MAX = 1 << 16
 
 
 class RoundHeader(BaseModel):
-    """The first line of a file of weights, or of changes to them."""
+    """The first line of a file of weights, or of their deltas."""
 
     model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False)
 

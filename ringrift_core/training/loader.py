@@ -1,9 +1,9 @@
 """`python -m ringrift_core.training.loader FILE RING_IN RING_OUT`: prepares batches for the training process.
 
-The arguments are descriptors, inherited from that process (loading/batch_feed.py). FILE holds the order at first, and batches
-from then on. Several loaders take blocks in turn. The symmetries of a batch depend on the number of its step, and so on
-the number of batches in all blocks before it. Each loader therefore passes the first step after its block to the next
-loader through the ring of pipes, as soon as the rows of the block are drawn.
+The arguments are descriptors, inherited from that process (loading/batch_feed.py). FILE holds the LoaderSpec at first,
+and batches from then on. Several loaders take blocks in turn. The symmetries of a batch depend on the number of its
+step, and so on the number of batches in all blocks before it. Each loader therefore passes the first step after its
+block to the next loader through the ring of pipes, as soon as the samples of the block are drawn.
 
 A loader writes the slot of each batch to standard output, and reads a byte from standard input for each batch that was
 taken. It exits when the training process does.
@@ -44,7 +44,7 @@ class LoaderSpec(BaseModel):
     root_share: float
     net_version: int
     cursor: StreamCursor
-    rank: int  # the process that trains takes every `ranks`-th row of a batch, from this one on
+    rank: int  # the process that trains takes every `ranks`-th sample of a batch, from this one on
     ranks: int
     loader: int
     loaders: int
@@ -78,7 +78,6 @@ class BatchLoader:
             at, number = self._stream.next_block_cursor(at), number + 1
 
     def _prepare_block(self, at: StreamCursor) -> None:
-        """Prepare the batches of a block from a cursor on."""
         spec, block = self._spec, self._stream.load_block(at)
         first = receive_int(self._ring[0])
         with suppress(BrokenPipeError):  # a dead loader is noticed by the training, after it has used up this block

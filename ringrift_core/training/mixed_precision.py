@@ -51,9 +51,8 @@ class MixedPrecision:
         self._scaler.update()
         next_scale = self._scaler.get_scale()  # lower only after a skipped step
         if next_scale < SCALE_MIN:
-            logger.warning(
-                "this net overflows in fp16: training continues in fp32", extra=ComputeFallback.PRECISION.log_extra
-            )
+            extra = ComputeFallback.PRECISION.log_extra
+            logger.warning("this net overflows in fp16: training continues in fp32", extra=extra)
             self.dtype, self._scaler = torch.float32, None
         return next_scale >= scale
 

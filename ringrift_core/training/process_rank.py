@@ -1,19 +1,19 @@
-"""Rank: this process's place among all processes of a run."""
+"""Rank: this process's position among all processes of a run."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
 class Rank:
-    """This process's number among all processes of a run; it takes every `world_size`-th row of a batch, from `number` on."""
+    """A process's number in its run; it takes every `world_size`-th sample of a batch, from `number` on."""
 
     number: int = 0
     world_size: int = 1
-    local: "Rank | None" = None  # its place on its own machine, if the run spans machines without a shared disk
+    local: "Rank | None" = None  # its rank on its own machine, if the run spans machines without a shared disk
 
     @property
     def local_rank(self) -> "Rank":
-        """Its place among the processes that share its cores and files."""
+        """Its rank among the processes that share its cores and files."""
         return self.local or self
 
     def loss_weight(self, batch: int) -> float:

@@ -1,7 +1,6 @@
-"""Limits the steps of a run by the number of rows: each row is used a few times, then training waits for new rows.
+"""Limits the steps of a run by the amount of data: each sample is drawn a few times, then training waits for new ones.
 
-The samples of a net's ancestors count too, so a chain of short runs cannot overfit the same rows (KataGo's train
-bucket).
+The draws of a net's ancestors count too, so a chain of short runs cannot overfit the same data (KataGo's train bucket).
 """
 
 from ringrift_core.errors import PreconditionError
@@ -11,9 +10,9 @@ DEFAULT_PASSES = 2.0  # over the window, when no number of steps is given
 
 
 def spent_sample_budget(samples: int, rows_total: int, passes: float) -> int:
-    """How many of the samples that a net and its ancestors have seen count against the rows here.
+    """How many of the samples that a net and its ancestors have seen count against the data here.
 
-    None, if there were never enough rows for them: then the net comes from elsewhere and begins with these rows.
+    0 if there was never enough data for them: then the net comes from elsewhere, and this data is new to it.
     """
     return samples if samples <= max(passes, PASSES_MAX) * rows_total else 0
 
@@ -23,8 +22,8 @@ def plan_training_steps(
 ) -> int:
     """The number of steps of a run: `wanted`, or when that is 0 as many as two passes over the window need.
 
-    RulesError when the rows allow fewer steps than wanted, or none. `rows_total` rows have ever been made, `window` of
-    them are in the window; the net's ancestors were trained on `samples_before` samples.
+    PreconditionError when the data allows fewer steps than wanted, or none. `rows_total` samples have ever been
+    generated, `window` of them are in the window; the net's ancestors have drawn `samples_before` for training.
     """
     samples_before = spent_sample_budget(samples_before, rows_total, passes)
     allowed = int((passes * rows_total - samples_before) // batch)

@@ -1,10 +1,10 @@
 """Trains one net with one optimiser, one step at a time, in micro-batches if memory is short.
 
-Every loss is a mean over rows, so the gradients of the parts, weighted by their shares of the rows, sum to those of the
-whole batch, apart from rounding.
+Every loss is a mean over samples, so the gradients of micro-batches, weighted by their shares of the samples, sum to
+those of the whole batch, apart from rounding.
 
-The published weights are an exponential moving average of the trained ones. Nothing here draws random numbers or looks
-at the clock: the same net, settings and batches give the same weights, on one thread bit for bit.
+The published weights are an exponential moving average of the trained ones. Nothing here draws random numbers or reads
+the clock: the same net, settings and batches give the same weights, on one thread bit for bit.
 """
 
 import logging
@@ -27,50 +27,21 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.backends.cpu_training import CpuTrainingNet
 from ringrift_core.nn.backends.device_transfer import tensor_device_name
-from ringrift_core.nn.net import Net, NetInputs
+from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from ringrift_core.training.loading.batch_builder import TrainingTargets
 from ringrift_core.training.loading.batch_encoder import sample_offsets
 from ringrift_core.training.losses import Losses, compute_losses
 from ringrift_core.training.mixed_precision import MixedPrecision
 from ringrift_core.training.muon_optimiser import Muon
 
-MicroBatch = tuple[NetInputs, TrainingTargets, float]  # the number is its share of the rows
-GRAD_NORM_MAX = 2.0  # largest norm of a gradient
+GRAD_NORM_MAX = 2.0
 WARMUP_STEPS = 100
 FINAL_LR_SHARE = 0.05  # share of the learning rate that is left at the last step
 MUON_DECAY = 0.04  # extra weight decay: Muon's steps do not shrink with the gradient, so weights would grow without end
 CONVOLUTION_DIMS = 4  # of a weight
 
+MicroBatch = tuple[NetInputs, TrainingTargets, float]  # the number is its share of the samples
 logger = logging.getLogger(__name__)
-
-
-def split_micro_batches(
-    inputs: NetInputs, targets: TrainingTargets, count: int, starts: IntArray | None = None
-) -> Iterator[MicroBatch]:
-    """The batch in `count` parts of about the same number of rows; a single part is the batch itself.
-
-    `starts` are the batch's `sample_offsets`. Without them they are read from the device, which waits for it.
-    """
-    if count == 1:
-        yield inputs, targets, 1.0
-        return
-    if starts is None:
-        starts = sample_offsets({name: getattr(inputs, name).cpu().numpy() for name in ("counts", "rays", "member_of")})
-    size = len(inputs.counts)
-    ends = [size * number // count for number in range(count + 1)]
-    for first, last in pairwise(ends):
-        legal, rays, members = (slice(*it) for it in starts[:, [first, last]].tolist())
-        part = NetInputs(
-            cells=inputs.cells[first:last],
-            globals=inputs.globals[first:last],
-            counts=inputs.counts[first:last],
-            ids=inputs.ids[legal],
-            rays=inputs.rays[rays] - legal.start,
-            member_of=inputs.member_of[members] - legal.start,
-            member_cell=inputs.member_cell[members],
-        )
-        rest = (it[first:last] for it in (targets.value, targets.ownership, targets.score, targets.finish))
-        yield part, TrainingTargets(targets.policy[legal], *rest), (last - first) / size
 
 
 class TrainerSettings(Hyperparameters):
@@ -118,9 +89,8 @@ class Trainer:
             ignore = DistributedDataParallel._set_params_and_buffers_to_ignore_for_model  # noqa: SLF001
             ignore(self._forward, constants)  # type: ignore[no-untyped-call]
             self._forward = DistributedDataParallel(self._forward, gradient_as_bucket_view=True)
-        self._optimiser = Muon(
-            parameter_groups(self.net, settings.weight_decay), lr=settings.learning_rate, betas=(0.9, 0.99)
-        )
+        groups = parameter_groups(self.net, settings.weight_decay)
+        self._optimiser = Muon(groups, lr=settings.learning_rate, betas=(0.9, 0.99))
 
     @property
     def computed_on(self) -> str:
@@ -186,11 +156,8 @@ class Trainer:
             # outside the `except` block, because the error keeps the tensors of the batch alive
             torch.cuda.empty_cache()
             self._micro_batches *= 2
-            logger.warning(
-                "the GPU is low on memory: splitting each batch into %d parts from now on",
-                self._micro_batches,
-                extra=ComputeFallback.BATCH.log_extra,
-            )
+            message = "the GPU is low on memory: splitting each batch into %d parts from now on"
+            logger.warning(message, self._micro_batches, extra=ComputeFallback.BATCH.log_extra)
 
     def _accumulate_gradients(
         self, forward: nn.Module, inputs: NetInputs, targets: TrainingTargets, share: float
@@ -215,14 +182,12 @@ class Trainer:
     def state_dict(self) -> dict[str, Any]:
         """Everything that a resumed run needs, as tensors and plain values; the same on every device."""
         optimiser = self._optimiser.state_dict()
+        moments = {key: dict(make_contiguous(it)) for key, it in optimiser["state"].items()}
         return {
             "step": self.step_number,
             "net": make_contiguous(self.net.state_dict()),
             "average": make_contiguous(self.average.state_dict()),
-            "optimiser": {
-                **optimiser,
-                "state": {key: dict(make_contiguous(it)) for key, it in optimiser["state"].items()},
-            },
+            "optimiser": {**optimiser, "state": moments},
             **self._precision.scaler_state(),
         }
 
@@ -240,14 +205,9 @@ class Trainer:
                     moments[name] = moment.contiguous(memory_format=self._format)
         self.step_number = int(state["step"])
 
-    def _compute_losses(self, outputs: Any, inputs: NetInputs, targets: TrainingTargets) -> Losses:  # noqa: ANN401 - a module's output
-        return compute_losses(
-            outputs,
-            inputs,
-            targets,
-            ownership_weight=self.settings.ownership_weight,
-            score_weight=self.settings.score_weight,
-        )
+    def _compute_losses(self, outputs: NetOutputs, inputs: NetInputs, targets: TrainingTargets) -> Losses:
+        ownership, score = self.settings.ownership_weight, self.settings.score_weight
+        return compute_losses(outputs, inputs, targets, ownership_weight=ownership, score_weight=score)
 
     @torch.no_grad()
     def _update_ema(self) -> None:
@@ -256,14 +216,42 @@ class Trainer:
         torch._foreach_lerp_(list(self.average.parameters()), list(self.net.parameters()), 1 - decay)
 
 
+def split_micro_batches(
+    inputs: NetInputs, targets: TrainingTargets, count: int, starts: IntArray | None = None
+) -> Iterator[MicroBatch]:
+    """The batch in `count` parts of about the same number of samples; a single part is the batch itself.
+
+    `starts` are the batch's `sample_offsets`. Without them they are read from the device, which waits for it.
+    """
+    if count == 1:
+        yield inputs, targets, 1.0
+        return
+    if starts is None:
+        starts = sample_offsets({name: getattr(inputs, name).cpu().numpy() for name in ("counts", "rays", "member_of")})
+    size = len(inputs.counts)
+    ends = [size * number // count for number in range(count + 1)]
+    for first, last in pairwise(ends):
+        legal, rays, members = (slice(*it) for it in starts[:, [first, last]].tolist())
+        part = NetInputs(
+            cells=inputs.cells[first:last],
+            globals=inputs.globals[first:last],
+            counts=inputs.counts[first:last],
+            ids=inputs.ids[legal],
+            rays=inputs.rays[rays] - legal.start,
+            member_of=inputs.member_of[members] - legal.start,
+            member_cell=inputs.member_cell[members],
+        )
+        rest = (it[first:last] for it in (targets.value, targets.ownership, targets.score, targets.finish))
+        yield part, TrainingTargets(targets.policy[legal], *rest), (last - first) / size
+
+
 def agree_on_fp16(*, wanted: bool) -> bool:
     """Whether all ranks want fp16: scaled and unscaled gradients cannot be averaged."""
     unanimous = torch.tensor(int(wanted))
     dist.all_reduce(unanimous, dist.ReduceOp.MIN)
     if wanted and not unanimous:
-        logger.warning(
-            "another rank does not use fp16, so this rank trains in fp32", extra=ComputeFallback.PRECISION.log_extra
-        )
+        extra = ComputeFallback.PRECISION.log_extra
+        logger.warning("another rank does not use fp16, so this rank trains in fp32", extra=extra)
     return bool(unanimous)
 
 

@@ -2,7 +2,7 @@
 
 A process gets a GPU when it starts: among those that admit it (ledger.py), preferably one without a training run,
 then the one with the fewest processes. A run with large batches gets several. Training and matches ignore the slots
-that selfplay has, and selfplay makes room if they lack memory (selfplay_pool.py).
+that selfplay has, and selfplay is preempted if they lack memory (selfplay_pool.py).
 """
 
 import asyncio
@@ -25,10 +25,10 @@ from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT
 from ringrift_core.system.capacity import usable_cores
 
 CPU = "cpu"  # the device that a job reports when its net computes on cores
-WHOLE_GPU_PREFIX = "GPU-"  # prefix of the UUID of a whole card; that of a slice begins with MIG-
-DEVICE_CHARS_MAX = 100  # characters of a device's name
+WHOLE_GPU_PREFIX = "GPU-"  # prefix of the UUID of a whole GPU; that of a slice begins with MIG-
+DEVICE_CHARS_MAX = 100  # of a device's name
 POLL_S = 0.25  # between two checks by a process that waits for a GPU
-PREEMPTION_S = 60.0  # for selfplay to make room
+PREEMPTION_S = 60.0  # for selfplay to exit after its preemption
 
 logger = logging.getLogger(__name__)
 
@@ -64,7 +64,7 @@ class GpuAllocator:
         devices: Callable[[], tuple[Gpu, ...]],
         host_bytes: Callable[[], int | None] = lambda: None,
     ) -> "GpuAllocator":
-        """The grants of a node with these settings on this machine, which has `host_bytes()` of memory if known."""
+        """The allocator of a node with these settings on this machine, which has `host_bytes()` of memory if known."""
         live = settings if isinstance(settings, LiveSettings) else LiveSettings(settings)
         cores = live.local.node.cores or usable_cores()
 
@@ -73,9 +73,10 @@ class GpuAllocator:
                 return None
             return selfplay_processes_max(memory, len(devices())) if (memory := host_bytes()) else inf
 
-        return cls(
-            lambda count: slots_per_device(cores, count, live.for_own_jobs), devices=devices, selfplay_max=selfplay_max
-        )
+        def slots(count: int) -> int:
+            return slots_per_device(cores, count, live.for_own_jobs)
+
+        return cls(slots, devices=devices, selfplay_max=selfplay_max)
 
     @property
     def usable_gpu_count(self) -> int:
@@ -121,7 +122,7 @@ class GpuAllocator:
         return self._grants[job].gpus if job in self._grants else ()
 
     def try_allocate(self, job: str, kind: str, count: int = 1, *, preemptible: bool = True) -> tuple[Gpu, ...]:
-        """Grant a process up to `count` GPUs, without making room on them; only selfplay can be `preemptible`."""
+        """Grant a process up to `count` GPUs, without preempting others; only selfplay can be `preemptible`."""
         now, ledgers = self._monotonic(), self._refresh_ledgers()
         slots, preemptible = self._slots(len(ledgers)), preemptible and kind == "selfplay"
         fitting = [ledger for ledger in ledgers if ledger.can_admit(kind, slots, now)]
@@ -134,26 +135,19 @@ class GpuAllocator:
             return ledger.is_training, is_short, len(ledger.grants), -(ledger.gpu.memory_free_bytes or 0)
 
         if count > 1 and not all(cuda_device_id(ledger.gpu).startswith(WHOLE_GPU_PREFIX) for ledger in fitting):
-            count = 1  # slices of a card cannot train together
+            count = 1  # slices of a GPU cannot train together
         chosen = sorted(fitting, key=penalties)[:count]
-        grant = GpuGrant(
-            tuple(ledger.gpu for ledger in chosen), kind, preemptible, is_exclusive=job == self._crowded_out
-        )
-        for ledger in chosen:
+        gpus = tuple(ledger.gpu for ledger in chosen)
+        grant = GpuGrant(gpus, kind, preemptible, is_exclusive=job == self._crowded_out)
+        for ledger, gpu in zip(chosen, gpus, strict=True):
             self._grants[job] = ledger.grants[job] = grant
-            logger.info(
-                "job %s was assigned GPU %d (%s, %s)",
-                job,
-                ledger.gpu.index,
-                ledger.gpu.name,
-                cuda_device_id(ledger.gpu),
-            )
+            logger.info("job %s was assigned GPU %d (%s, %s)", job, gpu.index, gpu.name, cuda_device_id(gpu))
         return grant.gpus
 
     async def acquire(
         self, job: str, task: Task, parent_size: str | None = None, devices: int | None = None
     ) -> tuple[Gpu, ...]:
-        """Grant a job its GPUs and wait until selfplay has made room on them; none if there is no room.
+        """Grant a job its GPUs and wait until preempted selfplay has freed their memory; none if they lack capacity.
 
         `parent_size` is that of the net from which a run continues. Call `release` even after a cancellation.
         `devices` overrides the number of GPUs that the task can use.
@@ -172,7 +166,7 @@ class GpuAllocator:
         return gpus
 
     def handle_job_report(self, job: str, report: JobMessage) -> None:
-        """Check a job's report: logs a device that was not granted, and rests one on which the job has failed."""
+        """Check a job's report: logs a device that was not granted, and starts a cooldown for one that has failed."""
         grant, event, device = self._grants.get(job), report.get("event"), reported_device(report)
         if warning := describe_device_mismatch("" if grant is None else cuda_visible_devices(grant.gpus), device):
             logger.warning("job %s: %s", job, warning)
@@ -251,5 +245,5 @@ def describe_device_mismatch(granted: str, device: str) -> str:
             f"it was granted {granted} but is running on CPU cores: install a CUDA build of PyTorch that supports "
             "this machine's driver; `python -c 'import torch; torch.cuda.init()'` shows what is missing"
         )
-    # CUDA may give a slice the UUID of its card
+    # CUDA may give a slice the UUID of its GPU
     return f"it was granted {granted} but is running on {device}" if granted.startswith(WHOLE_GPU_PREFIX) else ""

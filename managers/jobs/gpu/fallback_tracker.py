@@ -8,7 +8,9 @@ from ringrift_core.fallback_reports import FALLBACK_EVENT, ComputeFallback
 
 LINGER_S = 600.0  # after the job's last report: the next job probably falls back too, and must not raise a new alarm
 REMEDIES: Mapping[str, str] = {
-    ComputeFallback.COMPILE: "install Triton, a C compiler and Python's headers, then check with `ringrift-p2p doctor --gpu`",
+    ComputeFallback.COMPILE: (
+        "install Triton, a C compiler and Python's headers, then check with `ringrift-p2p doctor --gpu`"
+    ),
     ComputeFallback.PRECISION: "results stay correct; if this persists with later nets, lower the learning rate",
     ComputeFallback.BATCH: "stop other programs on the GPU, or lower jobs.gpu_slots_per_device",
     ComputeFallback.PRIORITY: "check the free space and the permissions of the data folder",
@@ -24,11 +26,10 @@ class GpuFallbackTracker:
         self._reported_at: dict[tuple[str, str], float] = {}  # by kind and affected job
 
     def record_report(self, job: str, report: JobMessage) -> None:
-        """Take any report of a job that runs on a GPU."""
+        """Record any report of a job that runs on a GPU."""
         now, kind = self._monotonic(), str(report.get(FALLBACK_EVENT))
-        self._reported_at = {
-            key: now if key[1] == job else at for key, at in self._reported_at.items() if now - at < LINGER_S
-        }
+        recent = {key: at for key, at in self._reported_at.items() if now - at < LINGER_S}
+        self._reported_at = {key: now if key[1] == job else at for key, at in recent.items()}
         if report.get("event") == FALLBACK_EVENT and kind in REMEDIES:
             self._reported_at[kind, job] = now
             self._latest[kind] = Condition(

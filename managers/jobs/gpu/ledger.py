@@ -84,7 +84,7 @@ class GpuLedger:
 
     @property
     def preemptible_grants(self) -> list[GpuGrant]:
-        """The selfplay that can make room, oldest first."""
+        """The selfplay that can be preempted, oldest first."""
         return [grant for grant in self.grants.values() if grant.preemptible]
 
     def free_bytes(self, without: str = "") -> float:
@@ -120,7 +120,7 @@ class GpuLedger:
         return ""
 
     def can_admit(self, kind: str, slots: int, now: float) -> bool:
-        """Whether a process may start here; for all but selfplay, if need be after selfplay has made room."""
+        """Whether a process may start here; for all but selfplay, if need be after preempting selfplay."""
         if self.cannot_train_reason(now) if kind == "training" else not self.is_healthy(now):
             return False
         if kind == "selfplay":
@@ -135,11 +135,8 @@ class GpuLedger:
         spare_bytes = (self.gpu.memory_bytes or inf) - self.reserve_bytes
         if kind != "training" and matches and (matches + 1) * PROCESS_BYTES > spare_bytes:
             return False
-        return (
-            self.free_bytes() >= required_gpu_bytes(kind)
-            or bool(self.preemptible_grants)
-            or now - self.released_at < PROBE_S
-        )
+        may_get_more = bool(self.preemptible_grants) or now - self.released_at < PROBE_S
+        return self.free_bytes() >= required_gpu_bytes(kind) or may_get_more
 
     def needs_more_selfplay(self, now: float) -> bool:
         """Whether one more selfplay process would get more work out of this GPU."""
@@ -155,7 +152,7 @@ class GpuLedger:
         return starting < STARTING_MAX and not would_fill
 
     def record_probe(self, gpu: Gpu, now: float) -> None:
-        """Take over the latest probe."""
+        """Record the latest probe."""
         self.gpu = gpu
         if self.is_training or (gpu.busy_percent or 0.0) >= FULL_PERCENT:  # paused selfplay hides its load
             self.full_at = now
@@ -182,7 +179,7 @@ class GpuLedger:
         return not surplus
 
     def record_failure(self, kind: str, now: float) -> None:
-        """Rest the GPU after a process has failed on it; only a failed run keeps runs away."""
+        """Start a cooldown after a process has failed on the GPU; only a failed run keeps runs away."""
         self.cooldown_until = now + COOLDOWN_S
         if kind == "training" and now >= self.training_cooldown_until:  # each rank reports the same failure
             self.training_cooldown_until = now + self.training_cooldown_s

@@ -95,7 +95,7 @@ class SelfplayPool:
 
 
 class PooledProcess:
-    """Implements Child for a process that is launched and stopped as its placement changes; totals span launches."""
+    """A JobProcess that is launched and stopped as its placement changes; totals span launches."""
 
     def __init__(self, pool: SelfplayPool, request: ports.LaunchRequest) -> None:
         self._pool, self._request = pool, request
@@ -103,11 +103,9 @@ class PooledProcess:
         self._gpu = ""  # of the latest launch
         self._launches = 0
         self._launching = asyncio.Lock()
-        self._is_moving = False  # the child was told to exit because its placement has changed
+        self._is_moving = False  # the child was signalled to exit because its placement has changed
         self._is_stopped = False
-        self._ending = ports.JobExit(
-            ports.ExitCause.STOPPED, 0, None, "", 0.0
-        )  # without a child; has the CPU time of earlier ones
+        self._exit = ports.JobExit(ports.ExitCause.STOPPED, 0, None, "", 0.0)  # with the CPU time of past launches
         self._totals = {"games": 0}
 
     @property
@@ -144,10 +142,10 @@ class PooledProcess:
                 if (child := self._child) is not None:
                     async for report in self._relay_reports(child):
                         yield report
-                    ending = await self.wait()
+                    child_exit = await self.wait()
                     if not self._is_moving:
                         return
-                    self._child, self._ending, reported_at = None, replace(self._ending, cpu_s=ending.cpu_s), -inf
+                    self._child, self._exit, reported_at = None, replace(self._exit, cpu_s=child_exit.cpu_s), -inf
                     self._pool.requeue_if_revoked(self.name)
                 if clock() - reported_at >= REPORT_EVERY_S:
                     reported_at = clock()
@@ -155,16 +153,16 @@ class PooledProcess:
                 await asyncio.sleep(POLL_S)
                 await self.launch()
         except (ports.LaunchError, StorageError) as error:
-            self._ending = replace(self._ending, cause=ports.ExitCause.FAILED, code=None, error=str(error))
+            self._exit = replace(self._exit, cause=ports.ExitCause.FAILED, code=None, error=str(error))
         finally:
             self._pool.remove(self.name)
 
     async def wait(self) -> ports.JobExit:
         """How the process has ended; call this after the last report."""
         if self._child is None:
-            return self._ending
-        ending = await self._child.wait()
-        return replace(ending, cpu_s=ending.cpu_s + self._ending.cpu_s)
+            return self._exit
+        child_exit = await self._child.wait()
+        return replace(child_exit, cpu_s=child_exit.cpu_s + self._exit.cpu_s)
 
     async def stop(self, grace_s: float) -> None:
         """Stop the process for good."""
@@ -179,7 +177,7 @@ class PooledProcess:
     def usage(self) -> ports.JobUsage:
         """The resources that it uses; standby does not count as silence."""
         usage = ports.JobUsage(0, 0.0, 0.0) if self._child is None else self._child.usage()
-        return replace(usage, cpu_s=usage.cpu_s + self._ending.cpu_s)
+        return replace(usage, cpu_s=usage.cpu_s + self._exit.cpu_s)
 
     async def _relay_reports(self, child: ports.JobProcess) -> AsyncIterator[ports.JobMessage]:
         earlier, watching = self._totals, asyncio.ensure_future(self._stop_when_reassigned(child))
@@ -198,7 +196,7 @@ class PooledProcess:
         return self._pool.placement(self.name) == self._gpu
 
     async def _stop_when_reassigned(self, child: ports.JobProcess) -> None:
-        while self._has_same_placement():  # noqa: ASYNC110 - placements follow probes and the clock, which have no event
+        while self._has_same_placement():  # noqa: ASYNC110 - probes and the clock have no event to wait for
             await asyncio.sleep(POLL_S)
         if not self._is_stopped:
             logger.info("job %s is saving its games to %s", self.name, "free its GPU" if self._gpu else "move to a GPU")

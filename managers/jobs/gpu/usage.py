@@ -11,6 +11,6 @@ from ringrift_core.system.capacity import usable_cores
 def count_jobs_per_gpu(jobs: JobManager, settings: Settings) -> GpuUse:
     """How the jobs use the GPUs now; it reads files, so call it in a thread."""
     running = tuple(jobs.running.values())
-    found = Counter(index for job in running if "device" in job.progress for index in job.gpus)  # not while starting
+    counts = Counter(index for job in running if "device" in job.progress for index in job.gpus)  # not while starting
     slots = settings.jobs.gpu_slots_per_device
-    return GpuUse(found, None if slots == "auto" else slots, settings.node.cores or usable_cores())
+    return GpuUse(counts, None if slots == "auto" else slots, settings.node.cores or usable_cores())

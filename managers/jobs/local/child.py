@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 
 
 class LocalChild:
-    """One job's process; see `managers.state.ports.JobProcess`. Its launcher runs `monitor_until_exit` and sets `exited`."""
+    """The `JobProcess` of a local job. Its launcher runs `monitor_until_exit` and sets `exited`."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class LocalChild:
         self._formatter = report_stream.ReportLogFormatter(request.kind)
         self._activity = report_stream.ActivityTracker(monotonic())
         self._end_cause: tuple[ExitCause, str] | None = None  # why the node ended it, if it did
-        self._load = ProcessUsage(0, 0.0)
+        self._usage = ProcessUsage(0, 0.0)
         self._reported_out_of_memory = False
 
     @property
@@ -78,10 +78,10 @@ class LocalChild:
 
     def usage(self) -> JobUsage:
         """Memory and CPU time, as last sampled, and the time without a sign of work."""
-        return JobUsage(self._load.rss_bytes, self._load.cpu_s, self._activity.silent_s(self._monotonic()))
+        return JobUsage(self._usage.rss_bytes, self._usage.cpu_s, self._activity.silent_s(self._monotonic()))
 
     async def terminate(self, cause: ExitCause, reason: str, grace_s: float) -> None:
-        """Stop the job's processes; the first cause that was given is the one in the job's Ending."""
+        """Stop the job's processes; the first cause that was given is the one in the job's JobExit."""
         if not self.is_ending:
             self._end_cause = cause, reason
         for number, wait_s in ((signal.SIGTERM, grace_s), (signal.SIGKILL, REAP_S)):
@@ -92,12 +92,12 @@ class LocalChild:
                 return
         log.error("job %s: process %d is still running after SIGKILL", self.name, self.pid)
 
-    def record_usage(self, load: ProcessUsage) -> None:
+    def record_usage(self, usage: ProcessUsage) -> None:
         """Store a sample; CPU time never falls, although a sample lacks that of some ended processes."""
-        self._load = ProcessUsage(load.rss_bytes, max(load.cpu_s, self._load.cpu_s))
+        self._usage = ProcessUsage(usage.rss_bytes, max(usage.cpu_s, self._usage.cpu_s))
 
     async def monitor_until_exit(self, clear: Callable[[], Awaitable[None]]) -> None:
-        """Read the job's output until it has ended, remove its record by `clear`, then publish its Ending."""
+        """Read the job's output until it has ended, remove its record by `clear`, then publish its JobExit."""
         pumps = [asyncio.create_task(self._read_stdout()), asyncio.create_task(self._read_stderr())]
         try:
             done = await self.exited
@@ -109,25 +109,24 @@ class LocalChild:
                 pump.cancel()
             await asyncio.gather(*pumps, return_exceptions=True)
         await clear()
-        cpu_s = max(done.cpu_s, self._load.cpu_s)
+        cpu_s = max(done.cpu_s, self._usage.cpu_s)
         starved = done.oom_killed or self._reported_out_of_memory
         self._publish_exit(classify_exit(done.status, cpu_s, self._end_cause, self._tail, starved=starved))
 
     def mark_abandoned(self) -> None:
-        """Publish an Ending when `monitor_until_exit` was cancelled or never ran, so that `wait` returns."""
+        """Publish a JobExit when `monitor_until_exit` was cancelled or never ran, so that `wait` returns."""
         if not self._ended.done():
             cause = self._end_cause[0] if self._end_cause else ExitCause.KILLED
-            self._publish_exit(
-                JobExit(cause, None, None, "the node stopped before this job finished", self._load.cpu_s)
-            )
+            error = "the node stopped before this job finished"
+            self._publish_exit(JobExit(cause, None, None, error, self._usage.cpu_s))
 
-    def _publish_exit(self, ending: JobExit) -> None:
+    def _publish_exit(self, job_exit: JobExit) -> None:
         self.group.close()
         self._queue.close()
-        self._ended.set_result(ending)
+        self._ended.set_result(job_exit)
 
     async def _read_stdout(self) -> None:
-        """Read standard output: reports go to their reader and in words to the log, everything else to the log."""
+        """Reports go to their reader and, formatted, to the log, everything else to the log."""
         lines = report_stream.LineSplitter(report_stream.REPORT_BYTES_MAX)
         async with aclosing(_read_pipe_chunks(self.group.stdout)) as chunks:
             async for chunk in chunks:
@@ -154,7 +153,7 @@ class LocalChild:
             await self._queue.put(report)
 
     async def _read_stderr(self) -> None:
-        """Read standard error: all of it goes to the log, and its last lines are kept for the Ending."""
+        """All of it goes to the log, and its last lines are kept for the JobExit."""
         async with aclosing(_read_pipe_chunks(self.group.stderr)) as chunks:
             async for chunk in chunks:
                 self._tail.feed(chunk)

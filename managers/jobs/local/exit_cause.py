@@ -6,7 +6,7 @@ from collections import deque
 from managers.jobs.report_stream import LineSplitter
 from managers.state.ports import ExitCause, JobExit
 
-ERROR_PREFIX = b"error: "  # prefix of the line with which a job says why it could not continue
+ERROR_PREFIX = b"error: "  # prefix of the line with which a job reports why it could not continue
 LINE_BYTES_MAX = 2000
 LINES_KEPT = 20  # last lines of standard error, for jobs without such a line: the end of a traceback
 CRASH_SIGNALS = frozenset({"SIGSEGV", "SIGABRT", "SIGBUS", "SIGFPE", "SIGILL", "SIGSYS", "SIGTRAP"})
@@ -22,7 +22,7 @@ class StderrTail:
         self._error = b""
 
     def feed(self, chunk: bytes) -> None:
-        """Take the next bytes; an empty chunk means the end."""
+        """Add the next bytes; an empty chunk means the end."""
         for line in self._lines.feed(chunk) if chunk else self._lines.flush():
             if line.text.startswith(ERROR_PREFIX) and not self._error:
                 self._error = line.text
@@ -39,9 +39,9 @@ class StderrTail:
 def classify_exit(
     status: int, cpu_s: float, end_cause: tuple[ExitCause, str] | None, tail: StderrTail, *, starved: bool = False
 ) -> JobExit:
-    """The ending of a process; `status` is its exit code, or minus the signal that ended it.
+    """The JobExit of a process; `status` is its exit code, or minus the signal that ended it.
 
-    `end_cause` is why the node stopped the process, with a message, if it did. A job that was asked to stop
+    `end_cause` is why the node stopped the process, with a message, if it did. A job that was requested to stop
     but exits with an error still counts as failed. `starved`: the kernel or the job reported a lack of memory.
     """
     code, number = (status, None) if status >= 0 else (None, -status)

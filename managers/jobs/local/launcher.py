@@ -2,8 +2,8 @@
 
 Rules of this file: the event loop starts no process, waits for none and touches no disk. One writer thread starts
 processes and writes files. It lives as long as the launcher, because the kernel terminates jobs along with the thread
-that started them (ringrift_core/jobs/runtime/job_control.py). One thread per job waits for it to exit. One thread samples memory and
-CPU time.
+that started them (ringrift_core/jobs/runtime/job_control.py). One thread per job waits for it to exit. One thread
+samples memory and CPU time.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ from ringrift_core.storage import make_folder, write_atomic
 
 JOB_COMMAND = (sys.executable, "-P", "-m", "ringrift_core.jobs")  # before the path of the spec
 SLURM_COMMAND = (sys.executable, "-P", "-m", "managers.jobs.slurm_job")  # the same job on another machine
-SAMPLE_S_MAX = 30.0  # for one sample of all processes; /proc answers in milliseconds
+SAMPLE_S_MAX = 30.0  # for one sample of all processes; /proc responds in milliseconds
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
@@ -120,21 +120,21 @@ class LocalLauncher:
                 self._writer.shutdown(wait=False)
                 self._sampler.shutdown(wait=False, cancel_futures=True)
 
-    async def start(self, order: LaunchRequest) -> LocalChild:
+    async def start(self, request: LaunchRequest) -> LocalChild:
         """Start a job; see `managers.state.ports.Launcher.start`."""
-        if order.folder.parent != self._jobs_folder:
-            raise InvariantError(f"job {order.name}: {order.folder} is not in {self._jobs_folder}")
-        if order.name in self._starting or order.name in self._children:
-            raise PreconditionError(f"job {order.name} is already running here: stop it first")
-        if any(order.folder == child.request.folder for child in self._children.values()):
-            raise PreconditionError(f"job {order.name}: another job is running in {order.folder}")
-        self._starting.add(order.name)
+        if request.folder.parent != self._jobs_folder:
+            raise InvariantError(f"job {request.name}: {request.folder} is not in {self._jobs_folder}")
+        if request.name in self._starting or request.name in self._children:
+            raise PreconditionError(f"job {request.name} is already running here: stop it first")
+        if any(request.folder == child.request.folder for child in self._children.values()):
+            raise PreconditionError(f"job {request.name}: another job is running in {request.folder}")
+        self._starting.add(request.name)
         try:
-            job_log = RotatingJobLog(self._log_folder / f"{order.name}.log", self._settings.log_bytes_max)
-            group = await self._spawn_in_writer(partial(self._spawn, order, job_log))
-            return self._register_child(order, group, job_log)
+            job_log = RotatingJobLog(self._log_folder / f"{request.name}.log", self._settings.log_bytes_max)
+            group = await self._spawn_in_writer(partial(self._spawn, request, job_log))
+            return self._register_child(request, group, job_log)
         finally:
-            self._starting.discard(order.name)
+            self._starting.discard(request.name)
 
     async def sweep(self) -> list[LeftoverJob]:
         """End leftover processes of this node's earlier sessions; PreconditionError when jobs of this session run."""
@@ -180,9 +180,8 @@ class LocalLauncher:
                     f"job {request.name}: processes {leftover.pids} of an earlier attempt cannot be stopped"
                 )
         spec = request.folder / orphan_sweeper.SPEC_FILE
-        record = orphan_sweeper.JobPidRecord(
-            name=request.name, fence=request.fence, mark=mark, spec=str(spec), boot_id=read_boot_id()
-        )
+        name, fence = request.name, request.fence
+        record = orphan_sweeper.JobPidRecord(name=name, fence=fence, mark=mark, spec=str(spec), boot_id=read_boot_id())
         write_atomic(spec, request.spec)
         orphan_sweeper.write_pid_record(request.folder, record)
         prune_old_logs(self._log_folder, self._settings.logs_max)
@@ -202,8 +201,7 @@ class LocalLauncher:
 
         child = LocalChild(request, group, write, self._monotonic)
         reaping = (child, self._oom_detector, asyncio.get_running_loop())
-        reaper = threading.Thread(target=_reap_child, args=reaping, name=f"reap-{request.name}")
-        reaper.daemon = True
+        reaper = threading.Thread(target=_reap_child, args=reaping, name=f"reap-{request.name}", daemon=True)
         try:
             reaper.start()
         except RuntimeError:
@@ -220,10 +218,9 @@ class LocalLauncher:
         return child
 
     async def _monitor_child(self, child: LocalChild) -> None:
+        remove_record = partial(orphan_sweeper.remove_pid_record, child.request.folder)
         try:
-            await child.monitor_until_exit(
-                partial(self._run_in_writer, partial(orphan_sweeper.remove_pid_record, child.request.folder))
-            )
+            await child.monitor_until_exit(partial(self._run_in_writer, remove_record))
         finally:
             child.mark_abandoned()
             del self._children[child.name]  # before those that wait for its end continue
@@ -235,8 +232,8 @@ class LocalLauncher:
             watched = {child.pid: child for child in self._children.values() if not child.is_ending}
             if not watched:
                 continue
-            for pid, load in (await self._sample_usage(list(watched))).items():
-                watched[pid].record_usage(load)
+            for pid, usage in (await self._sample_usage(list(watched))).items():
+                watched[pid].record_usage(usage)
             for child in watched.values():
                 self._enforce_limits(child)
 

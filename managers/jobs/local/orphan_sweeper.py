@@ -123,16 +123,15 @@ def _terminate_processes(records: list[JobPidRecord], grace_s: float) -> dict[st
         processes = _find_live_processes(records)
         if not processes:
             break
-        for mark, its in processes.items():
-            found[mark] |= {process.pid for process in its}
-        everybody = [process for its in processes.values() for process in its]
-        _signal_groups(everybody, number)
-        wait_for_exit(everybody, grace_s if number == signal.SIGTERM else END_S / ROUNDS)
+        for mark, marked in processes.items():
+            found[mark] |= {process.pid for process in marked}
+        targets = [process for marked in processes.values() for process in marked]
+        _signal_groups(targets, number)
+        wait_for_exit(targets, grace_s if number == signal.SIGTERM else END_S / ROUNDS)
     return found
 
 
 def _find_live_processes(records: list[JobPidRecord]) -> dict[str, list[psutil.Process]]:
-    """The living processes of these records, by mark."""
     marks = {record.mark for record in records}
     found: dict[str, list[psutil.Process]] = {}
     for process, mark in iter_marked_processes():
@@ -151,9 +150,8 @@ def _find_recorded_process(record: JobPidRecord) -> psutil.Process | None:
         return None
     with suppress(psutil.Error, OSError):
         process = psutil.Process(record.pid)
-        if process.status() != psutil.STATUS_ZOMBIE and is_recorded_process(
-            record, process.create_time(), process.cmdline()
-        ):
+        is_alive = process.status() != psutil.STATUS_ZOMBIE
+        if is_alive and is_recorded_process(record, process.create_time(), process.cmdline()):
             return process
     return None
 

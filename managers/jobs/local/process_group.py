@@ -1,9 +1,9 @@
 """Starts, signals, samples and reaps the processes of one job, and detects kills by the OOM killer.
 
 Linux and macOS. A process belongs to a job by its group, by its ancestors, or by the mark in its environment, which
-children inherit even into a session of their own.
+children inherit even into a session of their own. No other process is ever touched.
 
-Both end with SIGKILL. The kernel counts its kills, but not per process, so timing is used to attribute them.
+Both the OOM killer and people use SIGKILL. The kernel counts its kills, but not per process, so timing attributes them.
 """
 
 import errno
@@ -69,7 +69,7 @@ class ProcessGroup:
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
                 bufsize=PIPE_BUFFER_BYTES,
-                process_group=0,  # in a session of its own, nice would have no effect (ringrift_core/system/cpu_priority.py)
+                process_group=0,  # in its own session, nice has no effect (ringrift_core/system/cpu_priority.py)
             )
         except OSError as error:
             reason = f"{arguments[0]}: cannot be started ({error.strerror}); run fewer jobs here"
@@ -201,18 +201,17 @@ def _sum_usage(pids: Iterable[int]) -> ProcessUsage:
 
 
 class OomKillDetector:
-    """Watches the count; look often, so that it is known when it rose. Reads files: not for the event loop's thread."""
+    """Watches the kernel's kill count; poll often, to know when it rose. Reads files: not for the event loop."""
 
     def __init__(
         self, count: Callable[[], int] = oom_kill_count, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
-        self._count = count
-        self._monotonic = monotonic
+        self._count, self._monotonic = count, monotonic
         self._known: int | None = None
         self._rose_at = -math.inf
 
     def poll(self) -> None:
-        """Notice whether the count has risen since the last look."""
+        """Notice whether the count has risen since the last poll."""
         count = self._count()
         if self._known is not None and count > self._known:
             self._rose_at = self._monotonic()

@@ -77,9 +77,8 @@ class DdpHelper:
 
     def _train_generation(self, host: HostConnection, generation: GroupGeneration) -> None:
         """Run the ranks of one generation; TrainingError if this machine makes it fail."""
-        rendezvous = Rendezvous(
-            self._endpoint.address, generation.port, 1 + len(generation.helpers), 1 + generation.helpers.index(host.key)
-        )
+        machines, node_rank = 1 + len(generation.helpers), 1 + generation.helpers.index(host.key)
+        rendezvous = Rendezvous(self._endpoint.address, generation.port, machines, node_rank)
         current_at = monotonic()
         with TorchrunProcess(self._path, self._processes, require_interface(self._group.network), rendezvous) as launch:
             for report in launch.poll_reports():

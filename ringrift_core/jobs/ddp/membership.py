@@ -88,14 +88,12 @@ class HostConnection(Thread):
                 has_left = self._leaving.wait(HEARTBEAT_S)
                 changes = {"beat": beat, "generation": self.seen_generation, "has_left": has_left}
                 store.set(self.key, self._status.model_copy(update=changes).model_dump_json())
-                self.generation, self._heard_at = (
-                    GroupGeneration.model_validate_json(store.get(GENERATION)),
-                    monotonic(),
-                )
+                self.generation = GroupGeneration.model_validate_json(store.get(GENERATION))
+                self._heard_at = monotonic()
                 if has_left:
                     return
 
     def leave(self) -> None:
-        """Tell the host not to wait for this helper."""
+        """Notify the host that it need not wait for this helper."""
         self._leaving.set()
         self.join(LEAVE_S)

@@ -39,9 +39,7 @@ def join_process_group(spec: TrainingSpec) -> Iterator[Rank]:
         yield rank
     except RuntimeError as error:
         if spans_machines and is_connection_error(error):
-            detail = re.sub(
-                r"^\[.*?\] |(\. |\n).*", "", str(error), flags=re.DOTALL
-            )  # the first sentence, no source path
+            detail = re.sub(r"^\[.*?\] |(\. |\n).*", "", str(error), flags=re.DOTALL)  # first sentence, no source path
             raise TrainingError(f"{PEER_LOST}: {detail}") from error
         raise
     finally:
@@ -72,7 +70,7 @@ def broadcast_file(path: Path, rank: Rank) -> None:
 
 
 def select_rank_gpu(local_rank: int, devices: int) -> None:
-    """Make the GPU with this local rank the default of the process; RulesError when there are fewer GPUs than ranks."""
+    """Make the GPU with this local rank the default of the process; PreconditionError if there are too few GPUs."""
     if local_rank >= devices:
         raise PreconditionError(
             f"process {local_rank + 1} of this machine has no GPU of its own: PyTorch sees {devices}; start one "
@@ -97,16 +95,16 @@ def broadcast_tensor(value: torch.Tensor) -> torch.Tensor:
 
 
 class StopAllReduce:
-    """Tells all ranks at the same step that one of them was asked to stop.
+    """Notifies all ranks at the same step that one of them was requested to stop.
 
-    The answer arrives one step later. So no rank waits in the middle of a step, and no GPU waits at all.
+    The result arrives one step later. So no rank waits in the middle of a step, and no GPU waits at all.
     """
 
     def __init__(self, rank: Rank) -> None:
         self._alone = rank.world_size == 1
         self._vote: tuple[dist.Work, torch.Tensor] | None = None  # of the last step
 
-    def __call__(self, stop: bool) -> bool:  # noqa: FBT001 - this rank's own answer
+    def __call__(self, stop: bool) -> bool:  # noqa: FBT001 - this rank's own vote
         """Call this after each step; True when any rank was asked to stop before the last call, or a single one now."""
         if self._alone:
             return stop

@@ -24,9 +24,8 @@ class StepRateReporter:
             return
         self._steps += 1
         if now - self._since >= REPORT_EVERY_S:
-            self._report(
-                SPEED_EVENT, timed_steps=self._steps, seconds=now - self._since, remaining_steps=remaining_steps
-            )
+            elapsed_s = now - self._since
+            self._report(SPEED_EVENT, timed_steps=self._steps, seconds=elapsed_s, remaining_steps=remaining_steps)
             self._since, self._steps = now, 0
 
 

@@ -3,7 +3,7 @@
 The node that granted the job a GPU compares this report with its grant. So the name comes from the tensors that a net
 has returned, never from the environment or from the device that was requested.
 
-Switches a long-running GPU job to compiled nets where they are faster.
+It also switches a long-running GPU job to compiled nets where they are faster.
 """
 
 from collections.abc import Callable, Iterable
@@ -29,8 +29,7 @@ class DeviceReporter:
         may_compile: bool = True,
     ) -> None:
         """`evaluators` without a net compute on no device and are never reported."""
-        self._stopped = stopped
-        self._emit = emit
+        self._stopped, self._emit = stopped, emit
         self._evaluators = [it for it in evaluators if it is not None]
         self._to_compile: list[NamedEvaluator] = []
         self._compile_at = monotonic() + COMPILE_AFTER_S if may_compile else inf
@@ -47,10 +46,9 @@ class DeviceReporter:
         return stopped
 
     def _compile_nets(self) -> None:
-        from ringrift_core.nn.autotune.torch_compile import compile_if_faster  # noqa: PLC0415 - torch takes seconds to import
+        from ringrift_core.nn.autotune.torch_compile import compile_if_faster  # noqa: PLC0415 - imports torch
         from ringrift_core.nn.net_evaluator import NetEvaluator  # noqa: PLC0415
 
-        evaluators = [it.evaluator for it in self._to_compile if isinstance(it.evaluator, NetEvaluator)]
-        for evaluator in evaluators:
+        for evaluator in [it.evaluator for it in self._to_compile if isinstance(it.evaluator, NetEvaluator)]:
             compile_if_faster(evaluator, self._stopped)
         self._compile_at = monotonic() + COMPILE_EVERY_S

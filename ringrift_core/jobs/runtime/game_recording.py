@@ -1,4 +1,4 @@
-"""Lets a job keep some of its games with what the search saw, if its spec asks for it."""
+"""Lets a job record some of its games with their search data, if its spec requests it."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -10,7 +10,7 @@ from ringrift_core.play.game_recorder import GameRecorder
 
 @contextmanager
 def record_games(spec: SelfplaySpec | GauntletSpec, players: Sequence[SeatInfo] = ()) -> Iterator[GameRecorder | None]:
-    """What keeps the games until the block ends; None if none are to be kept. `players`: see GameRecorder."""
+    """A recorder that is closed when the block ends; None if no games are recorded. `players`: see GameRecorder."""
     record = spec.record
     if record is None:
         yield None

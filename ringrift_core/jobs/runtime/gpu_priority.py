@@ -84,9 +84,8 @@ class GpuPriorityLease:
                     file.truncate(self._quota.processes)
                 os.utime(self._path, (expiry, expiry))
         except OSError as error:
-            logger.warning(
-                "other jobs will not yield the GPU to this one: %s", error, extra=ComputeFallback.PRIORITY.log_extra
-            )
+            extra = ComputeFallback.PRIORITY.log_extra
+            logger.warning("other jobs will not yield the GPU to this one: %s", error, extra=extra)
             self._path = None
 
     def release(self) -> None:
@@ -119,7 +118,7 @@ class SelfplayPauser:
         self._paused_s = 0.0
 
     def unpaused_time_s(self) -> float:
-        """A monotonic clock, in seconds, that stands still during pauses."""
+        """A monotonic clock, in seconds, that does not advance during pauses."""
         return monotonic() - self._paused_s
 
     def pause_between(self, ticks: Iterable[list[Item]]) -> Iterator[list[Item]]:
@@ -202,8 +201,7 @@ class MatchThrottle:
         try:
             self._lock = _try_lock(path)
         except OSError as error:
-            logger.warning(
-                "this job will not yield the GPU to training: %s", error, extra=ComputeFallback.PRIORITY.log_extra
-            )
+            extra = ComputeFallback.PRIORITY.log_extra
+            logger.warning("this job will not yield the GPU to training: %s", error, extra=extra)
             self._lock_path = None
         return self._lock is not None

@@ -20,8 +20,9 @@ from types import FrameType
 ALIVE_EVERY_S = 10.0  # time without another report after which a heartbeat is due
 READER_EVERY_S = 1.0  # between two checks that the reports still have a reader
 OUT_OF_MEMORY_EVENT = "out_of_memory"  # reported before a job exits for that cause
-EmitReport = Callable[[dict[str, object]], None]
 PR_SET_PDEATHSIG = 1  # prctl(2)
+
+EmitReport = Callable[[dict[str, object]], None]
 
 
 class JobStopped(Exception):  # noqa: N818 - nothing is wrong
@@ -64,7 +65,7 @@ class JobControl:
 
 
 def make_stop_check(stopped: Callable[[], bool]) -> Callable[[], None]:
-    """A callback for matches, called after each decision: raises Stopped when the job should end."""
+    """A callback for matches, called after each decision: raises JobStopped when the job should end."""
 
     def beat() -> None:
         if stopped():
@@ -83,7 +84,7 @@ def is_stdout_closed() -> bool:
 
 
 def exit_with_parent(on_orphaned: Callable[[], None]) -> bool:
-    """Have the kernel send SIGTERM when the parent ends; False where it cannot. Calls `on_orphaned` if it has ended already."""
+    """Have the kernel send SIGTERM when the parent ends; False if it cannot. Calls `on_orphaned` if it is too late."""
     if sys.platform != "linux":
         return False
     parent = os.getppid()

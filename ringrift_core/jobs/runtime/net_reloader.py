@@ -38,14 +38,14 @@ class NetReloader:
         if model == self.model or (model == self._failed_model and monotonic() < self._retry_at):
             return None
         try:
-            found = load_next_net(current, model, self._key, self._device)
+            evaluator = load_next_net(current, model, self._key, self._device)
         except (RulesError, StorageError) as error:
             if model != self._failed_model:
                 logger.warning("the next net cannot be loaded, so %s keeps playing: %s", current.name, error)
             self._failed_model, self._retry_at = model, monotonic() + RETRY_S
             return None
         self.model, self._failed_model = model, ""
-        return found
+        return evaluator
 
     def _read_link_target(self) -> str:
         """Where the link points; the net that is playing now if the link is missing."""
@@ -56,7 +56,7 @@ class NetReloader:
 
 
 def load_next_net(current: NamedEvaluator, model: str, key: ConfigKey, device: str) -> NamedEvaluator:
-    """Load the net at `model` in place of that of `current`; RulesError or StorageError if that is not possible.
+    """Load the net at `model` in place of that of `current`; RulesError or StorageError if that fails.
 
     A net of the same size takes over the evaluator, with what was measured for it and a trunk that was compiled for it.
     For another size, the old net's GPU memory is released first.

@@ -36,14 +36,14 @@ CPU_FIRST = 16  # positions of the first call on a CPU, where it does not matter
 CUDA_BATCHES = (256, 512, 1024, 2048)
 BATCH_LIMIT_S = 1.0  # expected duration above which a batch size is not tried: every game in a batch waits for it
 PLIES = 30  # length of the random games whose positions are used for measuring
-PRECISION_ERROR_MAX = 0.02  # of the policy distance from fp32; with more, honest guests could seem to lie
+PRECISION_ERROR_MAX = 0.02  # of the policy distance from fp32; with more, honest guests could fail audits
 CHECK_POSITIONS = 64  # positions on which that is measured
 
 DETERMINISTIC = RunSettings("fp32", 256, 0.0)
 
 
 def get_tuned_settings(net: Net, device: torch.device) -> RunSettings:
-    """The fastest way to evaluate positions with a net of this size on this machine, measured or read from a file."""
+    """The fastest inference settings for a net of this size on this machine, measured or read from the cache."""
     cache_key = (
         f"judging {net.key} {net.arch.name} in {' or '.join(supported_precisions(device))}, "
         f"threads {torch.get_num_threads()}, {describe_hardware(device)}"
@@ -57,7 +57,7 @@ def supported_precisions(device: torch.device) -> dict[str, torch.dtype]:
 
 
 def benchmark_inference(net: Net, device: torch.device) -> RunSettings:
-    """Time each precision with growing batches; of the ways that are almost as fast as the best, the smallest batch.
+    """Time each precision with growing batches; of the settings that are almost the fastest, the smallest batch.
 
     Processes that share a GPU keep it busy with small batches, too, and games in small batches end sooner.
     """
@@ -72,10 +72,8 @@ def benchmark_inference(net: Net, device: torch.device) -> RunSettings:
             if results and batch / results[-1].positions_per_s > BATCH_LIMIT_S:
                 break
             evaluator.batch = batch
-            part, first = (
-                split_positions(positions, batch)[0],
-                split_positions(positions, CPU_FIRST if device.type == CPU else batch)[0],
-            )
+            part = split_positions(positions, batch)[0]
+            first = split_positions(positions, CPU_FIRST if device.type == CPU else batch)[0]
             speed = measure_throughput(partial(evaluator.evaluate, part), len(part), partial(evaluator.evaluate, first))
             results.append(RunSettings(precision, batch, speed))
             if timings and SLOWDOWN_MAX * results[0].positions_per_s < timings[0].positions_per_s:

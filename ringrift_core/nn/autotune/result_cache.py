@@ -1,10 +1,10 @@
-"""Keeps measured choices in files, so that not every job has to measure.
+"""Caches tuned settings in files, so that not every job has to measure.
 
-A file has the `question` that its choice answers: a string with everything that affects the speed, such as the work,
-the net, the processor, the instructions that torch uses on it, and the version of torch. A choice for another question
-is ignored, for example one from another machine with the same home folder.
+A file stores its cache key (`question`): a string with everything that affects the speed, such as the work, the net,
+the processor, the instructions that torch uses on it, and the version of torch. An entry with another key is ignored,
+for example one from another machine with the same home folder.
 
-A measurement can be disturbed by other work on the machine. So a choice in the cache folder is valid for VALID_S only,
+A measurement can be disturbed by other work on the machine. So an entry in the cache folder is valid for VALID_S only,
 and twice as long after each measurement that confirms it.
 """
 
@@ -12,7 +12,7 @@ import fcntl
 import json
 import platform
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import astuple, dataclass
 from datetime import UTC, datetime
 from hashlib import sha256
@@ -30,10 +30,10 @@ from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.backends.device_transfer import CPU
 from ringrift_core.storage import make_folder, read_bounded, write_atomic
 
-VALID_S = 600.0  # a choice that no second measurement has confirmed
+VALID_S = 600.0  # an entry that no second measurement has confirmed
 VALID_S_MAX = 30 * 86_400.0
 WAIT_S = 60.0  # longest wait for another process that measures the same device
-POLL_S = 0.1  # between two looks during that wait
+POLL_S = 0.1  # between two polls during that wait
 FORMAT = "ringrift.tuning/1"
 FILE_BYTES_MAX = 1 << 16
 
@@ -42,7 +42,7 @@ Measure = Callable[[], RunSettings]
 
 @dataclass(frozen=True, slots=True)
 class CachedTuning:
-    """A choice and for how long it is valid."""
+    """Tuned settings, and for how long they are valid."""
 
     choice: RunSettings
     measured_at: float = 0.0  # seconds since 1970
@@ -71,9 +71,9 @@ def load_or_measure(
     *,
     meanwhile: RunSettings | None = None,
 ) -> RunSettings:
-    """The valid choice for `key` in the cache folder; else call `measure` and store its result there.
+    """The valid settings for `key` in the cache folder; else call `measure` and store its result there.
 
-    Only one process at a time measures a device. The others use the last choice even if it is no longer valid, or wait
+    Only one process at a time measures a device. The others use the last entry even if it is no longer valid, or wait
     for the first one. Where nothing can be written every process measures.
 
     `meanwhile` is used instead of waiting. It is also stored before measuring, and stays if that ends the process.
@@ -101,7 +101,7 @@ def load_or_measure(
 
 
 def load_or_pin_settings(path: Path, key: str, choose: Measure) -> RunSettings:
-    """The choice for `key` in the file at `path`, which stays valid; else call `choose` and store its result."""
+    """The settings for `key` in the file at `path`, which never expire; else call `choose` and store its result."""
     known = _read_entry(path, key)
     if known is not None:
         return known.choice
@@ -142,7 +142,7 @@ def _try_lock(lock: TextIO | None) -> bool:
 
 
 def _read_entry(path: Path, key: str) -> CachedTuning | None:
-    """The stored choice if the file is valid and answers this question, else None."""
+    """None unless the file is valid and has this cache key."""
     try:
         entry = json.loads(read_bounded(path, FILE_BYTES_MAX))
     except (StorageError, ValueError, RecursionError):
@@ -162,13 +162,11 @@ def _read_entry(path: Path, key: str) -> CachedTuning | None:
     return CachedTuning(choice)  # of a version that stored no times, or of a training run
 
 
-def _write_entry(path: Path, key: str, found: CachedTuning) -> None:
-    """Store a choice, if the folder can be written to."""
-    entry: dict[str, object] = {"form": FORMAT, "question": key, "choice": astuple(found.choice)}
-    if found.valid_s:
-        entry |= {"measured_at": found.measured_at, "valid_s": found.valid_s}
-    try:
+def _write_entry(path: Path, key: str, tuning: CachedTuning) -> None:
+    """Does nothing if the folder is not writable."""
+    entry: dict[str, object] = {"form": FORMAT, "question": key, "choice": astuple(tuning.choice)}
+    if tuning.valid_s:
+        entry |= {"measured_at": tuning.measured_at, "valid_s": tuning.valid_s}
+    with suppress(StorageError):
         make_folder(path.parent)
         write_atomic(path, json.dumps(entry, indent=1).encode())
-    except StorageError:
-        pass

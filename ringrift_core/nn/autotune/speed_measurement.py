@@ -1,4 +1,4 @@
-"""Measures the speed of one way to run a net on this machine; result_cache.py caches the fastest."""
+"""Measures the speed of a net with given run settings on this machine; result_cache.py caches the fastest."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -21,7 +21,7 @@ FP16_GAIN = 1.15  # fp16 can overflow, so it is chosen only if it is faster than
 PASSES_MIN = 3  # timed at least, unless they are long
 SHORT_S = 0.05  # short passes are repeated for at least this time
 LONG_S = 0.5  # after this time no further pass is timed
-SLOWDOWN_MAX = 2.0  # a way that is more than this many times slower than another one is not tried further
+SLOWDOWN_MAX = 2.0  # settings that are more than this many times slower than others are not tried further
 SPEEDUP_MIN = 1.03  # more threads or a larger batch are chosen only if they are faster by more than this factor
 
 
@@ -44,7 +44,7 @@ def describe_hardware(device: torch.device) -> str:
     """Describe what affects the speed of nets on a device: its model, its instructions, and what computes there."""
     if device.type != CPU:
         return f"torch {torch.__version__} on {cuda_devices.gpu_model(device)}"
-    features = " ".join(sorted(name for name, there in get_host_cpu_features().items() if there))
+    features = " ".join(sorted(name for name, present in get_host_cpu_features().items() if present))
     return (
         f"own kernels for {target_cpu()[1]}, torch {torch.__version__} with {torch.backends.cpu.get_cpu_capability()}, "
         f"oneDNN up to {onednn_isa_max() or 'any'} on {get_host_cpu_name()}: {features}"

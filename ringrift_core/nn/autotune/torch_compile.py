@@ -17,7 +17,7 @@ from ringrift_core.nn.backends.compiled_trunk import describe_toolchain
 from ringrift_core.nn.net_evaluator import NetEvaluator
 
 COMPILED_GAIN = 1.05  # a compiled net is used only if it is faster by more than this factor
-HEARTBEAT_S = 5.0  # between two signs of work
+HEARTBEAT_S = 5.0  # between two heartbeats
 HEARTBEATS_MAX = 120  # a compiler that hangs for longer is to be noticed
 
 Beat = Callable[[], object]
@@ -30,9 +30,8 @@ def compile_if_faster(evaluator: NetEvaluator, beat: Beat) -> None:
     precision = evaluator.precision
     plain = RunSettings(precision, 1, 0.0)  # for batches of any size
     net, device = evaluator.net, evaluator.device
-    cache_key = (
-        f"compiling {net.key} {net.arch.name} in {precision}, {describe_hardware(device)}, {describe_toolchain()}"
-    )
+    toolchain = describe_toolchain()
+    cache_key = f"compiling {net.key} {net.arch.name} in {precision}, {describe_hardware(device)}, {toolchain}"
     with background_heartbeat(beat):
         # `plain` is stored first: if compiling kills this process, the next ones do without for a while
         choice = load_or_measure(cache_key, device, partial(benchmark_compiled, evaluator, plain), meanwhile=plain)

@@ -26,12 +26,7 @@ BACKEND: dict[str, Any] = {
     "backend": "inductor",
     "options": {"compile_threads": 1},  # otherwise it starts up to 32 processes, each with its own PyTorch
 }
-COMPILE_ERRORS = (
-    RuntimeError,
-    OSError,
-    ImportError,
-    SubprocessError,
-)  # no C compiler, no Triton, an old GPU, a full disk
+COMPILE_ERRORS = (RuntimeError, OSError, ImportError, SubprocessError)  # no C compiler or Triton, old GPU, full disk
 REMEDY = "compiling needs Triton, a C compiler and Python's headers (Debian, Ubuntu: apt install gcc python3-dev)"
 
 logger = logging.getLogger(__name__)
@@ -71,9 +66,9 @@ class CompiledTrunk:
         """Compile the trunk by computing a first batch."""
         fused = torch.compile(self._eager, dynamic=True, **BACKEND)
         with use_compiler_cache():
-            found = fused(x)
+            outputs = fused(x)
         self._fused = fused
-        return found
+        return outputs
 
 
 def use_compiler_cache() -> AbstractContextManager[None]:

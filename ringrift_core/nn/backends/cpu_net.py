@@ -1,7 +1,7 @@
 """CpuNet: evaluates positions with our own kernels, on a CPU in fp32 or int8.
 
-torch convolves a whole grid, with the places around a hex board and the two taps that are not neighbours there: half of
-its work is wasted. The layers of small nets are also so short that the overhead between them matters.
+torch convolves a whole grid, with the padding around a hex board and the two taps that are not neighbours there: half
+of its work is wasted. The layers of small nets are also so short that the overhead between them matters.
 """
 
 import numpy as np
@@ -30,16 +30,10 @@ class CpuNet:
         board, matrices = Board.of(net.key.board_type), kernel_weights.PackedMatrices()
         blocks, biases = kernel_weights.pack_residual_blocks(net, matrices)
         self._policy = pack_policy_head(net, board, matrices)
-        weights = torch.cat(matrices.parts)
+        weights, table = torch.cat(matrices.parts), kernel_weights.cell_embedding_table(net)
         pairs = kernel_weights.list_neighbour_taps(board)
-        self._trunk = kernel_weights.pack_trunk(
-            net,
-            kernel_weights.cell_embedding_table(net),
-            weights,
-            blocks,
-            biases,
-            kernel_weights.pack_neighbour_taps(pairs, net),
-        )
+        neighbours = kernel_weights.pack_neighbour_taps(pairs, net)
+        self._trunk = kernel_weights.pack_trunk(net, table, weights, blocks, biases, neighbours)
         self._quantized = kernel_weights.pack_int8_trunk(net, pairs, used=int8)
         self._scratch = kernel_weights.allocate_scratch(net, len(self._policy.planes_bias))
 
@@ -59,9 +53,8 @@ class CpuNet:
             logits,
             pooled,
         )
-        forward.run_forward_pass(
-            self._trunk, self._quantized, self._policy, self._scratch, *map(jit.as_kernel_arg, arrays)
-        )
+        kernel_args = map(jit.as_kernel_arg, arrays)
+        forward.run_forward_pass(self._trunk, self._quantized, self._policy, self._scratch, *kernel_args)
         win = net.win(net.summary(kernel_weights.trim_channels(net, torch.from_numpy(pooled)), vector))
         return NetOutputs(torch.from_numpy(logits), win, None, None)
 
@@ -89,13 +82,13 @@ def broadcast_bias_to_lanes(bias: Tensor) -> kernel_weights.Array:
 
 
 def build_logit_index(policy: PolicyHead, board: Board) -> kernel_weights.Array:
-    """`ids` of a policy head."""
+    """The `ids` of `PolicyArrays`: where the kernel finds the logit of each action."""
     first = board.actions.first
-    found = np.full((board.actions.size, 4), layers.NONE, np.int32)
-    found[:, layers.CELL], found[:, layers.PLANE] = np.divmod(policy.place_of.numpy(), policy.planes)
-    special = found[first[ActionKind.SPECIAL] :]
+    index = np.full((board.actions.size, 4), layers.NONE, np.int32)
+    index[:, layers.CELL], index[:, layers.PLANE] = np.divmod(policy.place_of.numpy(), policy.planes)
+    special = index[first[ActionKind.SPECIAL] :]
     special[:, layers.CELL], special[:, layers.PLANE] = board.cell_count, np.arange(len(special))
-    rays = found[first[ActionKind.RAY] : first[ActionKind.LINE_ALL]]
+    rays = index[first[ActionKind.RAY] : first[ActionKind.LINE_ALL]]
     rays[:, layers.CELL], rays[:, layers.PLANE] = policy.ray_from.numpy(), policy.planes
     rays[:, layers.LANDING], rays[:, layers.BIAS] = policy.ray_to.numpy(), policy.ray_bias.numpy()
-    return found
+    return index

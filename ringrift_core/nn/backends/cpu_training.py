@@ -41,7 +41,7 @@ class CpuTrainingNet(nn.Module):
     def __init__(self, net: Net) -> None:
         super().__init__()
         self.net = net
-        self._plan = TrunkLayout(net)
+        self._layout = TrunkLayout(net)
 
     def forward(self, inputs: NetInputs, *, auxiliary: bool = False) -> NetOutputs:
         """Evaluate positions, as the net does."""
@@ -50,12 +50,12 @@ class CpuTrainingNet(nn.Module):
         _, biases = pack_residual_blocks(net, matrices)
         weights = cell_embedding_table(net), torch.cat(matrices.parts), biases
         shift = pad_channels(net, net.stem.globals(vector), 1)
-        cells, pooled = TrunkFunction.apply(self._plan, inputs.cells.flatten(1), shift, *weights)  # type: ignore[no-untyped-call]
+        cells, pooled = TrunkFunction.apply(self._layout, inputs.cells.flatten(1), shift, *weights)  # type: ignore[no-untyped-call]
         return net.heads(trim_channels(net, cells), trim_channels(net, pooled), vector, inputs, auxiliary=auxiliary)
 
 
 class TrunkLayout:
-    """What stays the same during a training run."""
+    """The layout of a net's packed trunk, which stays the same during a training run."""
 
     def __init__(self, net: Net) -> None:
         self.net = net
@@ -66,15 +66,13 @@ class TrunkLayout:
         for cell, pairs in enumerate(seen):
             for other, tap in pairs:
                 seeing[other].append((cell, tap))
-        self.neighbours, self.reverse_neighbours = (
-            pack_neighbour_taps(seen, net),
-            pack_neighbour_taps(seeing, net),
-        )  # what cells see, and what sees them
+        self.neighbours = pack_neighbour_taps(seen, net)  # the cells that each cell reads
+        self.reverse_neighbours = pack_neighbour_taps(seeing, net)  # the cells that read it
         self.spare: list[Array] = []  # the large array of the last step: new memory takes time
 
     @property
     def matrix_slices(self) -> list[tuple[slice, int, int]]:
-        """Place, inputs and taps of each matrix of the blocks; all have as many outputs as the net has channels."""
+        """Slice, inputs and taps of each matrix of the blocks; all have as many outputs as the net has channels."""
         channels = padded_channels(self.net)
         kinds = (
             (layers.FIRST, channels, layers.TAPS),
@@ -90,23 +88,23 @@ class TrunkLayout:
 
     def transpose_weights(self, weights: Tensor) -> Tensor:
         """The matrices with inputs and outputs exchanged, each in the same place."""
-        found = torch.empty_like(weights)
-        for place, inputs, taps in self.matrix_slices:
-            matrix = weights[place].view(-1, taps, inputs, OUTPUTS).permute(2, 0, 3, 1).reshape(inputs, -1, taps)
+        transposed = torch.empty_like(weights)
+        for span, inputs, taps in self.matrix_slices:
+            matrix = weights[span].view(-1, taps, inputs, OUTPUTS).permute(2, 0, 3, 1).reshape(inputs, -1, taps)
             packed = PackedMatrices()
             packed.add(matrix)
-            found[place] = packed.parts[0]
-        return found
+            transposed[span] = packed.parts[0]
+        return transposed
 
     def reorder_gradients(self, gradients: Tensor) -> Tensor:
-        """The gradients that `trunk_backward` finds, in the order of the matrices."""
-        found = torch.empty_like(gradients)
-        for place, inputs, taps in self.matrix_slices:
-            tiles = gradients[place].view(taps, inputs // OUTPUTS, -1, OUTPUTS, LANES).permute(2, 4, 1, 3, 0)
+        """The gradients that `trunk_backward` computes, in the order of the matrices."""
+        reordered = torch.empty_like(gradients)
+        for span, inputs, taps in self.matrix_slices:
+            tiles = gradients[span].view(taps, inputs // OUTPUTS, -1, OUTPUTS, LANES).permute(2, 4, 1, 3, 0)
             packed = PackedMatrices()
             packed.add(tiles.reshape(-1, inputs, taps))
-            found[place] = packed.parts[0]
-        return found
+            reordered[span] = packed.parts[0]
+        return reordered
 
     def activation_buffer(self, groups: int) -> Array:
         """An array for what a gradient needs of the forward pass."""
@@ -117,16 +115,8 @@ class TrunkLayout:
     def gradient_scratch(self) -> backprop.GradScratch:
         """Scratch memory of a gradient."""
         cells, channels = self.net.grid.cells, padded_channels(self.net)
-        rows = {
-            "x": cells,
-            "active": cells,
-            "hidden": cells,
-            "pooled": 2,
-            "of_pooled": 2,
-            "shift": 1,
-            "inputs": cells,
-            "outputs": cells,
-        }
+        rows = dict.fromkeys(("x", "active", "hidden", "inputs", "outputs"), cells)
+        rows |= {"pooled": 2, "of_pooled": 2, "shift": 1}
         arrays: dict[str, Any] = {name: aligned_zeros(count, channels * LANES) for name, count in rows.items()}
         arrays |= {name: aligned_zeros(channels * LANES) for name in ("ties", "nothing", "turned")}
         return backprop.GradScratch(**arrays)
@@ -137,50 +127,48 @@ class TrunkFunction(torch.autograd.Function):
 
     @staticmethod
     def forward(
-        context: Any, plan: TrunkLayout, cells: Tensor, shift: Tensor, *weights: Tensor  # noqa: ANN401
+        context: Any, layout: TrunkLayout, cells: Tensor, shift: Tensor, *weights: Tensor  # noqa: ANN401
     ) -> tuple[Tensor, Tensor]:  # fmt: skip
         """The output [k, cells, channels] and its pooled features [k, 2 * channels]."""
         table, matrices, biases = weights
-        trunk: Any = pack_trunk(plan.net, table, matrices, plan.blocks, biases, plan.neighbours)
-        saved = plan.activation_buffer(-(-len(cells) // LANES))
-        seen, channels = cells.numpy(), padded_channels(plan.net)
+        trunk: Any = pack_trunk(layout.net, table, matrices, layout.blocks, biases, layout.neighbours)
+        saved = layout.activation_buffer(-(-len(cells) // LANES))
+        seen, channels = cells.numpy(), padded_channels(layout.net)
         moved = shift.detach().numpy()
-        out, pooled = (np.empty((len(cells), rows * channels), np.float32) for rows in (plan.net.grid.cells, 2))
+        out, pooled = (np.empty((len(cells), rows * channels), np.float32) for rows in (layout.net.grid.cells, 2))
 
         def work(groups: slice, rows: slice) -> None:
             arrays: Any = (seen[rows], moved[rows], saved[groups], out[rows], pooled[rows])
-            backprop.trunk_forward(trunk, allocate_scratch(plan.net), *arrays)
+            backprop.trunk_forward(trunk, allocate_scratch(layout.net), *arrays)
 
         run_in_threads(work, len(saved))
-        context.plan, context.kept = plan, saved
+        context.layout, context.activations = layout, saved
         context.save_for_backward(cells, *weights)
         return torch.from_numpy(out).view(len(cells), -1, channels), torch.from_numpy(pooled)
 
     @staticmethod
     def backward(context: Any, out: Tensor, pooled: Tensor) -> tuple[Tensor | None, ...]:  # noqa: ANN401
         """The gradients of shift, table, matrices and biases."""
-        plan, saved = context.plan, context.kept
+        layout, saved = context.layout, context.activations
         cells, table, matrices, biases = context.saved_tensors
-        trunk: Any = pack_trunk(
-            plan.net, table, plan.transpose_weights(matrices.detach()), plan.blocks, biases, plan.reverse_neighbours
-        )
+        transposed = layout.transpose_weights(matrices.detach())
+        trunk: Any = pack_trunk(layout.net, table, transposed, layout.blocks, biases, layout.reverse_neighbours)
         given: list[Any] = [it.contiguous().flatten(1).numpy() for it in (cells, out, pooled)]
-        shift: Any = np.zeros((len(cells), padded_channels(plan.net)), np.float32)
-        found: list[tuple[Array, ...]] = []
+        shift: Any = np.zeros((len(cells), padded_channels(layout.net)), np.float32)
+        partials: list[tuple[Array, ...]] = []
 
         def work(groups: slice, rows: slice) -> None:
             own: Any = tuple(aligned_zeros(*it.shape) for it in (table, matrices, trunk.biases))
-            found.append(own)
+            partials.append(own)
             seen, of_out, of_pooled = (it[rows] for it in given)
-            backprop.trunk_backward(
-                trunk, plan.gradient_scratch(), seen, saved[groups], of_out, of_pooled, shift[rows], *own
-            )
+            scratch = layout.gradient_scratch()
+            backprop.trunk_backward(trunk, scratch, seen, saved[groups], of_out, of_pooled, shift[rows], *own)
 
         run_in_threads(work, len(saved))
-        plan.spare = [saved]
-        of_table, of_matrices, of_biases = (torch.from_numpy(np.sum(it, 0)) for it in zip(*found, strict=True))
+        layout.spare = [saved]
+        of_table, of_matrices, of_biases = (torch.from_numpy(np.sum(it, 0)) for it in zip(*partials, strict=True))
         of_biases = of_biases.view(*biases.shape, LANES).sum(2)
-        return None, None, torch.from_numpy(shift), of_table, plan.reorder_gradients(of_matrices), of_biases
+        return None, None, torch.from_numpy(shift), of_table, layout.reorder_gradients(of_matrices), of_biases
 
 
 def run_in_threads(work: SliceWorker, groups: int) -> None:

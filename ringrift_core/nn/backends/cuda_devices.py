@@ -1,7 +1,7 @@
-"""What the rest of the program asks the driver about GPUs ("cards"): how many there are, which one, and to wait.
+"""The program's calls to the CUDA driver: counts, identifies, selects and synchronises GPUs.
 
 Only this module and gpu_net.py use torch.cuda for evaluation, and callers look its functions up in the module. A test
-on a machine without a GPU can therefore replace them, together with `card_net.GpuNet`.
+on a machine without a GPU can therefore replace them, together with `gpu_net.GpuNet`.
 """
 
 import torch
@@ -21,7 +21,7 @@ def gpu_uuid(device: torch.device) -> str:
     """The UUID of a GPU as the driver writes it (GPU-...).
 
     It comes from the device itself, so environment variables that select or renumber devices do not change it. A slice
-    of a card may have the card's UUID.
+    of a GPU may have the UUID of the whole GPU.
     """
     return f"GPU-{torch.get_device_module(device).get_device_properties(device).uuid}"
 
@@ -33,7 +33,7 @@ def set_current_gpu(device: torch.device) -> None:
 
 
 def synchronize(device: torch.device) -> None:
-    """Wait until a GPU has finished everything that this process has asked of it."""
+    """Wait until a GPU has finished all work that this process has queued."""
     torch.get_device_module(device).synchronize(device)
 
 

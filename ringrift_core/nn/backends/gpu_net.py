@@ -53,7 +53,7 @@ class GpuNet:
             self._net.freeze()
 
     def __call__(self, arrays: Mapping[str, npt.NDArray[Any]]) -> NetResult:
-        """Evaluate the arrays of `Encoder.encode`.
+        """Evaluate the arrays of `PositionEncoder.encode`.
 
         Returns logits [legal] and win probabilities [k, players], with seats relative to the mover. Raises
         torch.OutOfMemoryError when the batch does not fit into the GPU's memory.
@@ -65,15 +65,13 @@ class GpuNet:
             return self._copy_to_host(*result)
 
     def _copy_to_gpu(self, arrays: Mapping[str, npt.NDArray[Any]]) -> NetInputs:
-        """Copy arrays to the GPU, without waiting for the end of the copy."""
         block = pack_arrays(arrays, pinned=self._pinned).to(self._device, non_blocking=True)
         return NetInputs(**unpack_tensors(block, arrays))
 
     def _copy_to_host(self, logits: Tensor, win: Tensor) -> NetResult:
-        """Copy results from the GPU and wait until they can be read."""
-        found = [torch.empty(it.shape, dtype=it.dtype, pin_memory=self._pinned) for it in (logits, win)]
-        for here, there in zip(found, (logits, win), strict=True):
-            here.copy_(there, non_blocking=True)
+        copies = [torch.empty(it.shape, dtype=it.dtype, pin_memory=self._pinned) for it in (logits, win)]
+        for target, source in zip(copies, (logits, win), strict=True):
+            target.copy_(source, non_blocking=True)
         self._fetched.record(self._stream)
         self._fetched.synchronize()
-        return found[0].numpy(), found[1].numpy()
+        return copies[0].numpy(), copies[1].numpy()

@@ -27,7 +27,7 @@ class PackedMatrices:
         self._count = 0
 
     def add(self, weight: Tensor) -> int:
-        """Keep weights [output, input, taps...] as [part][tap][input][output of the part]; returns where they begin."""
+        """Add weights [output, input, taps...] as [part][tap][input][output of the part]; returns their offset."""
         weight = weight.reshape(*weight.shape[:2], -1)
         weight = F.pad(weight, (0, 0, 0, 0, 0, -len(weight) % OUTPUTS))
         parts = weight.view(-1, OUTPUTS, *weight.shape[1:]).permute(0, 3, 2, 1).flatten()
@@ -63,19 +63,18 @@ def trim_channels(net: Net, tensor: Tensor) -> Tensor:
 
 
 def pack_residual_blocks(net: Net, matrices: PackedMatrices) -> tuple[Array, Tensor]:
-    """Keep the matrices of the residual blocks; returns where they begin, and the biases [2 * blocks, channels]."""
-    places: list[list[int]] = []
+    """Add the matrices of the residual blocks; returns their offsets, and the biases [2 * blocks, channels]."""
+    offsets: list[list[int]] = []
     biases: list[Tensor] = []
     for block in net.blocks:
         assert isinstance(block, ResidualBlock)
         pool, bias = block.pool, block.first.bias
         assert bias is not None and block.second.bias is not None  # noqa: PT018 - for the type checker
         first, second = (matrices.add(pad_channels(net, conv.weight, 0, 1)) for conv in (block.first, block.second))
-        places.append(
-            [first, second, layers.NONE if pool is None else matrices.add(pad_channels(net, pool.weight, 0, 1))]
-        )
+        pool_offset = layers.NONE if pool is None else matrices.add(pad_channels(net, pool.weight, 0, 1))
+        offsets.append([first, second, pool_offset])
         biases += [bias if pool is None else bias + pool.bias, block.second.bias]
-    return np.array(places, np.int64), pad_channels(net, torch.stack(biases), 1)
+    return np.array(offsets, np.int64), pad_channels(net, torch.stack(biases), 1)
 
 
 def cell_embedding_table(net: Net) -> Tensor:
@@ -116,7 +115,7 @@ def allocate_scratch(net: Net, planes: int = 0) -> layers.Scratch:
 
 
 def pack_int8_trunk(net: Net, pairs: NeighbourTaps, *, used: bool) -> layers.Int8Trunk:
-    """The blocks of a net in int8, given what its cells see; without matrices unless they are `used`."""
+    """The blocks of a net in int8, given the neighbours of its cells; without matrices unless they are `used`."""
     channels, cells, taps = padded_channels(net), len(pairs), sorted({tap for it in pairs for _, tap in it})
     blocks = net.blocks if used else net.blocks[:1]  # unused arrays need only the right types
     weights = torch.stack([it.weight for it in blocks.modules() if isinstance(it, nn.Conv2d)]).flatten(3)[..., taps]

@@ -40,17 +40,6 @@ UNKNOWN_TIME = "1970-01-01T00:00:00+00:00"  # exports do not record when the net
 ALLOCATION_FAILURES = ("can't allocate memory", "bad_alloc")  # in torch's RuntimeError
 NAMES_MAX = 2  # of weights in a message
 
-
-@dataclass(frozen=True, slots=True)
-class Checkpoint:
-    """A net with its metadata, as read from a file."""
-
-    net: Net
-    head: checkpoint_metadata.CheckpointMetadata
-    sha256: str  # of the file
-    is_standard: bool = True  # False: the file must be converted before other nodes get it
-
-
 # what torch raises for a damaged file, or for one with values of unexpected types
 CORRUPTION_ERRORS = (
     RuntimeError,
@@ -65,6 +54,16 @@ CORRUPTION_ERRORS = (
     ImportError,
     struct.error,
 )
+
+
+@dataclass(frozen=True, slots=True)
+class Checkpoint:
+    """A net with its metadata, as read from a file."""
+
+    net: Net
+    head: checkpoint_metadata.CheckpointMetadata
+    sha256: str  # of the file
+    is_standard: bool = True  # False: the file must be converted before other nodes get it
 
 
 def save_checkpoint(path: Path, net: Net, head: checkpoint_metadata.CheckpointMetadata) -> str:
@@ -82,9 +81,8 @@ def save_checkpoint(path: Path, net: Net, head: checkpoint_metadata.CheckpointMe
 def encode_checkpoint(path: Path, net: Net, head: checkpoint_metadata.CheckpointMetadata) -> bytes:
     """The content that `save_checkpoint` writes; errors name `path`."""
     content = io.BytesIO()
-    stored = checkpoint_metadata.description_to_dict(
-        checkpoint_metadata.NetDescription(net.key, net.arch.name, head, net.arch.version)
-    )
+    description = checkpoint_metadata.NetDescription(net.key, net.arch.name, head, net.arch.version)
+    stored = checkpoint_metadata.description_to_dict(description)
     checkpoint_metadata.parse_description(path, stored)
     _check_weights_finite(path, net)
     weights = {name: tensor.detach().float().cpu() for name, tensor in net.state_dict().items()}
@@ -110,11 +108,8 @@ def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -
         raise StorageError(describe_original_data(path, CHECKPOINT))
     with _as_memory_errors(path):
         header = file_detection.parse_safetensors_header(content)
-        stored = (
-            parse_torch_file(path, content, *checkpoint_metadata.FORMATS.values())
-            if header is None
-            else _parse_safetensors(path, content, *header)
-        )
+        formats = checkpoint_metadata.FORMATS.values()
+        stored = _parse_safetensors(path, content, *header) if header else parse_torch_file(path, content, *formats)
         description = checkpoint_metadata.parse_description(path, stored, key)
         if header is None:
             _check_zip_comment(path, stored, content)
@@ -150,7 +145,7 @@ def parse_torch_file(path: Path, content: bytes, *formats: str) -> dict[str, Any
 
 @contextmanager
 def _as_memory_errors(path: Path) -> Iterator[None]:
-    """Raise every failed allocation as a MemoryError, so that no caller discards a sound file as damaged."""
+    """Raise every failed allocation as a MemoryError, so that no caller discards an intact file as damaged."""
     try:
         yield
     except (MemoryError, RuntimeError) as error:
@@ -168,12 +163,9 @@ def _check_zip_archive(path: Path, content: bytes, name: str) -> None:
                 is_compressed = any(part.compress_type != zipfile.ZIP_STORED for part in container.infolist())
                 damage = "it is compressed" if is_compressed else container.testzip()
         except (zipfile.BadZipFile, zlib.error, NotImplementedError, *CORRUPTION_ERRORS) as error:
-            is_truncated = (
-                content.startswith(file_detection.ZIP_MAGIC) and checkpoint_metadata.read_zip_comment(content) is None
-            )
-            damage = (
-                "it is truncated; copy or download it again" if is_truncated else str(error) or type(error).__name__
-            )
+            damage = str(error) or type(error).__name__
+            if content.startswith(file_detection.ZIP_MAGIC) and checkpoint_metadata.read_zip_comment(content) is None:
+                damage = "it is truncated; copy or download it again"
     if kind in file_detection.DAMAGE_SIGNATURES.values():
         damage = f"it is {kind}"
     elif kind is not None:
@@ -183,7 +175,6 @@ def _check_zip_archive(path: Path, content: bytes, name: str) -> None:
 
 
 def _describe_wrong_content(stored: object) -> str:
-    """What a PyTorch file holds instead of the expected format."""
     if not isinstance(stored, dict):
         return f"it contains a value of type {type(stored).__name__}"
     if isinstance(mark := stored.get("format"), str):
@@ -200,12 +191,9 @@ def _describe_wrong_content(stored: object) -> str:
 
 def _parse_safetensors(path: Path, content: bytes, header: dict[str, Any], offset: int) -> dict[str, Any]:
     """The fields of a checkpoint from a safetensors file, whose library nodes do not install."""
-    metadata = header.pop("__metadata__", None)
-    if not isinstance(metadata, dict) or not (
-        version := checkpoint_metadata.find_format_version(
-            file_detection.EXPORT_FORMATS, metadata.get("ringrift_format")
-        )
-    ):
+    metadata: Any = header.pop("__metadata__", None)
+    mark = metadata.get("ringrift_format") if isinstance(metadata, dict) else None
+    if not (version := checkpoint_metadata.find_format_version(file_detection.EXPORT_FORMATS, mark)):
         raise StorageError(f"{path}: this safetensors file lacks the metadata that `ringrift net export` writes")
     data, weights = np.frombuffer(content, np.uint8, offset=offset).copy(), {}
     try:
@@ -221,13 +209,11 @@ def _parse_safetensors(path: Path, content: bytes, header: dict[str, Any], offse
 
 
 def _check_zip_comment(path: Path, stored: dict[str, Any], content: bytes) -> None:
-    """Once a node has read the file whole, others believe its comment."""
+    """Once a node has read the whole file, others trust its comment."""
     if checkpoint_metadata.read_zip_comment(content) is None:
         raise StorageError(f"{path}: damaged: the end of the ZIP archive is missing")
-    comment = checkpoint_metadata.parse_zip_comment(content)
-    if comment is not None and comment != json.loads(
-        json.dumps({name: stored[name] for name in checkpoint_metadata.FIELDS})
-    ):
+    comment, fields = checkpoint_metadata.parse_zip_comment(content), checkpoint_metadata.FIELDS
+    if comment is not None and comment != json.loads(json.dumps({name: stored[name] for name in fields})):
         raise StorageError(f"{path}: damaged: its ZIP comment describes a different net")
 
 
@@ -238,22 +224,15 @@ def _check_weight_types(path: Path, stored: dict[str, Any]) -> None:
     if not isinstance(weights, dict):
         raise StorageError(f"{path}: its weights are invalid: they are not a mapping")
     for name, weight in weights.items():
-        dense = (
-            isinstance(weight, torch.Tensor)
-            and weight.layout is torch.strided
-            and not weight.is_nested
-            and weight.device.type == "cpu"
-        )
-        if type(name) is not str or not dense or weight.dtype is not torch.float32:
+        is_dense = isinstance(weight, torch.Tensor) and weight.layout is torch.strided and not weight.is_nested
+        if type(name) is not str or not is_dense or weight.device.type != "cpu" or weight.dtype is not torch.float32:
             raise StorageError(f"{path}: its weights are invalid: {name!r} is not a dense float32 tensor")
 
 
 def _load_weights(path: Path, net: Net, saved: dict[str, torch.Tensor]) -> None:
     """Copy weights into a net; StorageError names those that do not fit."""
-    weights = {
-        ".".join(part for part in name.split(".") if part not in file_detection.WRAPPER_PREFIXES): saved[name]
-        for name in saved
-    }
+    prefixes = file_detection.WRAPPER_PREFIXES
+    weights = {".".join(part for part in name.split(".") if part not in prefixes): saved[name] for name in saved}
     expected = net.state_dict()
     faults = {
         "wrong shape": [
@@ -283,7 +262,10 @@ def _check_weights_finite(path: Path, net: Net) -> None:
 
 @torch.no_grad()
 def round_to_bfloat16(net: Net) -> None:
-    """Round in place; the tensors remain float32. Biases stay exact, because they are few."""
+    """Round in place to bfloat16, in which GPUs compute anyway, so that the net's file compresses to a third.
+
+    The tensors remain float32. Biases stay exact, because they are few.
+    """
     for weight in net.parameters():
         if weight.ndim > 1:
             weight.copy_(weight.bfloat16())

@@ -1,9 +1,6 @@
 """Everything that a checkpoint records about its net except the weights; readable without torch.
 
-It is written down here, so that it is known without computing the planes. tests/unit/nn/test_planes.py recomputes it
-and prints the expected value.
-
-It is stored twice: with the weights, and as JSON in the ZIP comment, which can be read without torch.
+It is stored twice: with the weights, and as JSON in the ZIP comment.
 """
 
 import json
@@ -19,12 +16,12 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 
-ENCODER_DIGESTS = {1: "planes-d9e228a0d6ea", 2: "planes-3b74c330c539"}  # by net version
+# By net version; spelled out, so that they are known without computing the planes. tests/unit/nn/test_planes.py
+# recomputes them and prints the expected values.
+ENCODER_DIGESTS = {1: "planes-d9e228a0d6ea", 2: "planes-3b74c330c539"}
 FORMATS = {version: f"ringrift.checkpoint/{version}" for version in ENCODER_DIGESTS}  # by net version
 DEPTH_MAX = 8  # levels of nested mappings and lists
-ZIP_END = (
-    b"PK\x05\x06"  # begins the last record of a zip file, which ends with the length of the comment and the comment
-)
+ZIP_END = b"PK\x05\x06"  # begins the last record of a zip file, which ends with the comment's length and the comment
 ZIP_END_BYTES = 22  # of that record without the comment
 COMMENT_MAX = 0xFFFF  # bytes
 
@@ -57,7 +54,7 @@ FIELDS = ("format", *METADATA_FIELDS, "config_key", "arch", "encoder", "rules_di
 
 @dataclass(frozen=True, slots=True)
 class NetDescription:
-    """What a checkpoint says of its net."""
+    """The game, size, version and metadata of the net in a checkpoint."""
 
     key: ConfigKey
     arch: str

@@ -29,7 +29,7 @@ def export_net(checkpoint: Checkpoint, path: Path) -> None:
 
 
 def export_metadata(checkpoint: Checkpoint) -> dict[str, str]:
-    """What both formats say about the net."""
+    """The metadata that both formats store with the net."""
     return {
         "ringrift_format": EXPORT_FORMATS[checkpoint.net.arch.version],
         "config_key": str(checkpoint.net.key),

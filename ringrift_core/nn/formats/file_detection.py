@@ -47,13 +47,12 @@ def identify_file_type(content: bytes) -> str | None:
     start = content[:1024].removeprefix(b"\xef\xbb\xbf")
     if start.startswith(ZIP_MAGIC):
         return None
-    return next(
-        (kind for signature, kind in (SIGNATURES | DAMAGE_SIGNATURES).items() if re.match(signature, start)), None
-    )
+    signatures = SIGNATURES | DAMAGE_SIGNATURES
+    return next((kind for signature, kind in signatures.items() if re.match(signature, start)), None)
 
 
 def identify_zip_type(names: list[str]) -> str | None:
-    """The same for a ZIP archive with these members."""
+    """As `identify_file_type`, for a ZIP archive with these members."""
     if any(name.endswith("/constants.pkl") for name in names):
         return "a TorchScript model; use the checkpoint that it was made from"
     if any(name.endswith("data.pkl") for name in names):
@@ -74,7 +73,7 @@ def parse_safetensors_header(content: bytes) -> tuple[dict[str, Any], int] | Non
 
 
 def needs_conversion(path: Path) -> bool:
-    """Whether a file looks like a net in a form that nodes do not exchange; StorageError if it cannot be read."""
+    """Whether a file looks like a net in a format that nodes do not exchange; StorageError if it cannot be read."""
     start, tail = _read_start_and_tail(path)
     if start.startswith(ZIP_MAGIC):
         return parse_zip_comment(tail) is None and WRAPPED_NAME.search(start) is not None

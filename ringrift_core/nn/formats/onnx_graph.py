@@ -59,9 +59,8 @@ def build_onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
         x = _add_residual_block(graph, x, block, grid)
     x = graph.op("Relu", x)
     pooled = _add_pooling(graph, x, grid)
-    cells = graph.op(
-        "Gather", graph.op("Transpose", graph.op("Reshape", x, [0, 0, -1]), perm=[0, 2, 1]), grid.place, axis=1
-    )
+    flat = graph.op("Transpose", graph.op("Reshape", x, [0, 0, -1]), perm=[0, 2, 1])
+    cells = graph.op("Gather", flat, grid.place, axis=1)
     _add_policy_head(graph, cells, pooled, net.policy, board)
     hidden = _add_value_features(graph, pooled, vector, net)
     graph.op("Softmax", graph.linear(hidden, net.win), axis=1, to_name="chances")
@@ -84,7 +83,7 @@ def build_onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
 
 
 def _add_global_features(graph: OnnxGraphBuilder, stem: Stem) -> str:
-    """As `Stem.vector`."""
+    """As `Stem.encode_globals`."""
     pairs = graph.op("Equal", graph.op("Gather", "globals", stem.pair_field, axis=1), stem.pair_value.int())
     counts = graph.op("Cast", graph.op("Gather", "globals", stem.count_field, axis=1), to=TensorProto.FLOAT)
     scaled = graph.op("Mul", counts, stem.count_scale)
@@ -108,19 +107,19 @@ def _add_cells_to_grid(graph: OnnxGraphBuilder, cells: str, grid: BoardGrid) -> 
 def _add_residual_block(graph: OnnxGraphBuilder, x: str, block: ResidualBlock, grid: BoardGrid) -> str:
     """As `ResidualBlock.forward`."""
 
-    def convolved(value: str, conv: nn.Conv2d) -> str:
+    def convolve(value: str, conv: nn.Conv2d) -> str:
         assert conv.bias is not None
         return graph.op("Conv", value, conv.weight * grid.taps, conv.bias, pads=[1, 1, 1, 1])
 
-    def cut(value: str) -> str:
+    def zero_off_board(value: str) -> str:
         return graph.op("Mul", value, grid.mask) if grid.hexagonal else value
 
     active = graph.op("Relu", x)
-    hidden = convolved(active, block.first)
+    hidden = convolve(active, block.first)
     if block.pool is not None:
         shift = graph.op("Unsqueeze", graph.linear(_add_pooling(graph, active, grid), block.pool), [2, 3])
         hidden = graph.op("Add", hidden, shift)
-    return cut(graph.op("Add", convolved(cut(graph.op("Relu", hidden)), block.second), x))
+    return zero_off_board(graph.op("Add", convolve(zero_off_board(graph.op("Relu", hidden)), block.second), x))
 
 
 def _add_pooling(graph: OnnxGraphBuilder, x: str, grid: BoardGrid) -> str:

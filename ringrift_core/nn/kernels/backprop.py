@@ -19,7 +19,7 @@ from ringrift_core.nn.kernels.trunk import add_matmul, convolve, mean_max_pool, 
 Activations = Sequence[Sequence[FloatRows]]
 """[group][step][cell][channel][lane]: for each block its input and what is between its convolutions, then the output.
 
-All without their negative numbers.
+All after ReLU.
 """
 ARGUMENTS["kept"] = types.Array(types.float32, 4, "C")
 
@@ -94,7 +94,7 @@ def transpose_panels(x: FloatRows, width: int, out: FloatRows) -> None:
 
 @kernel
 def relu_backward(gradient: FloatRows, active: FloatRows) -> None:
-    """Set the gradient to zero where negative numbers were left out."""
+    """Set the gradient to zero where ReLU has cut off the activation."""
     for row in range(len(gradient)):
         source, target = active[row], gradient[row]
         for i in range(len(source)):
@@ -129,7 +129,7 @@ def pool_backward(active: FloatRows, pooled: FloatRows, gradient: FloatRows, tie
 
 @kernel
 def add_outer_product(s: GradScratch, x: int, grad: int, inputs: int, out: Floats, start: int) -> None:
-    """Add to out[start:][part of inputs][part of outputs] the gradient of a matrix, given turned panels."""
+    """Add to out[start:][part of inputs][part of outputs] the gradient of a matrix, given transposed panels."""
     parts = len(s.turned) // LANES**2
     for part in range(inputs // OUTPUTS):
         for other in range(parts):
@@ -146,15 +146,15 @@ def add_conv_gradient(t: TrunkArrays, s: GradScratch, x: FloatRows, grad: FloatR
     channels = len(s.turned) // LANES
     for cell in range(len(x)):
         for pair in range(t.first[cell], t.first[cell + 1]):
-            place, tap = t.seen[pair][0], t.seen[pair][1]
-            add_outer_product(s, cell * channels * LANES, place, channels, out, start + tap * channels**2)
+            offset, tap = t.seen[pair][0], t.seen[pair][1]
+            add_outer_product(s, cell * channels * LANES, offset, channels, out, start + tap * channels**2)
 
 
 @kernel
 def block_backward(
     t: TrunkArrays, s: GradScratch, block: int, active: FloatRows, hidden: FloatRows, out: Floats, biases: FloatRows
 ) -> None:
-    """Turn the gradient of x behind a block into that before it; add those of its weights to `out` and `biases`."""
+    """Turn the gradient of x after a block into that before it; add those of its weights to `out` and `biases`."""
     matrices, channels, shift = t.blocks[block], len(s.turned) // LANES, s.shift[0]
     add_bias_gradient(s.x, biases[2 * block + 1])
     add_conv_gradient(t, s, hidden, s.x, out, matrices[at.SECOND])
@@ -201,12 +201,12 @@ def stem_backward(
 
 @entry("trunk slopes bytes kept floats_rows floats_rows floats_rows floats_rows floats floats_rows")
 def trunk_backward(
-    t: TrunkArrays, s: GradScratch, cells: Rows, saved: Activations, out: FloatRows, pooled: FloatRows, shift: FloatRows,
-    table: FloatRows, matrices: Floats, biases: FloatRows,
+    t: TrunkArrays, s: GradScratch, cells: Rows, saved: Activations, out: FloatRows, pooled: FloatRows,
+    shift: FloatRows, table: FloatRows, matrices: Floats, biases: FloatRows,
 ) -> None:  # fmt: skip
-    """Add to the last four the gradients of the weights, given those of `out` and `pooled`, as trunk_forward wrote them.
+    """Add to the last four the gradients of the weights, given those of trunk_forward's `out` and `pooled`.
 
-    `t` has the matrices with inputs and outputs exchanged, and for each cell the cells that see it. Gradients of
+    `t` has the matrices with inputs and outputs exchanged, and for each cell the cells that read it. Gradients of
     matrices are [tap][part of inputs][part of outputs][OUTPUTS][LANES], those of biases [channel][lane].
     """
     steps = 2 * len(t.blocks)

@@ -46,21 +46,20 @@ def matmul_tile(
         add = cgutils.get_or_insert_function(
             builder.module, ir.FunctionType(VECTOR, [VECTOR] * 3), f"llvm.fmuladd.v{LANES}f32"
         )
-        places = [vector(out, plus(tile, output * LANES)) for output in range(OUTPUTS)]
-        sums = [cgutils.alloca_once(builder, VECTOR) for _ in places]  # LLVM makes registers of them
-        for place, total in zip(places, sums, strict=True):
-            builder.store(builder.load(place, align=4), total)
+        pointers = [vector(out, plus(tile, output * LANES)) for output in range(OUTPUTS)]
+        sums = [cgutils.alloca_once(builder, VECTOR) for _ in pointers]  # LLVM makes registers of them
+        for pointer, total in zip(pointers, sums, strict=True):
+            builder.store(builder.load(pointer, align=4), total)
         with cgutils.for_range_slice(builder, LONG(0), depth, LONG(1), LONG) as (row, _):
             values = builder.load(vector(x, builder.add(start, builder.mul(row, LONG(LANES)))), align=4)
             factors = builder.add(first, builder.mul(row, LONG(OUTPUTS)))
             for output, total in enumerate(sums):
                 factor = builder.load(builder.gep(matrix, [plus(factors, output)]))
-                factor = builder.shuffle_vector(
-                    builder.insert_element(UNDEFINED, factor, INT(0)), UNDEFINED, SPLAT_MASK
-                )
+                first_lane = builder.insert_element(UNDEFINED, factor, INT(0))
+                factor = builder.shuffle_vector(first_lane, UNDEFINED, SPLAT_MASK)
                 builder.store(builder.call(add, [factor, values, builder.load(total)]), total)
-        for place, total in zip(places, sums, strict=True):
-            builder.store(builder.load(total), place, align=4)
+        for pointer, total in zip(pointers, sums, strict=True):
+            builder.store(builder.load(total), pointer, align=4)
         return context.get_dummy_value()
 
     return types.void(out, tile, x, start, matrix, first, depth), generate

@@ -66,8 +66,8 @@ def mean_logit_over_cells(
 
 @entry("trunk rounded policy work bytes floats_rows longs ints longs longs floats floats_rows")
 def run_forward_pass(
-    n: TrunkArrays, r: Int8Trunk, p: PolicyArrays, w: Scratch, cells: Rows, shift: FloatRows, offsets: Words, ids: Words,
-    member_of: Words, member_cell: Words, logits: Floats, pooled: FloatRows,
+    n: TrunkArrays, r: Int8Trunk, p: PolicyArrays, w: Scratch, cells: Rows, shift: FloatRows, offsets: Words,
+    ids: Words, member_of: Words, member_cell: Words, logits: Floats, pooled: FloatRows,
 ) -> None:  # fmt: skip
     """Write the logits [legal] and the pooled features [k][2 * channels] of k positions.
 

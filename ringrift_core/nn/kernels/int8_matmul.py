@@ -29,7 +29,7 @@ def convolve_tile(
 ) -> Value:  # fmt: skip
     """Set a tile at the start of out[cell][channel] to shift + scale * (convolution of x), or add that to it.
 
-    around[tap][cell] is where the bytes begin in x that a cell sees; `matrix` is [tap][quad][output].
+    around[tap][cell] is where the bytes begin in x that a cell reads; `matrix` is [tap][quad][output].
     """
 
     def generate(context: Value, builder: Value, signature: Value, arguments: Value) -> Value:
@@ -39,12 +39,12 @@ def convolve_tile(
         channels, adds = arguments[6:]
         taps, quads = builder.extract_value(around.shape, 0), builder.udiv(channels, LONG(QUAD))
 
-        def place(kind: Value, array: Value, row: Value, width: Value, column: Value) -> Value:
+        def pointer(kind: Value, array: Value, row: Value, width: Value, column: Value) -> Value:
             index = builder.add(builder.mul(row, width), column)
             return builder.bitcast(builder.gep(array.data, [index]), kind.as_pointer())
 
         def read(kind: Value, array: Value, row: Value, width: int, column: Value) -> Value:
-            return builder.load(place(kind, array, row, LONG(width), column), align=4)
+            return builder.load(pointer(kind, array, row, LONG(width), column), align=4)
 
         columns = range(0, CHANNELS, WORDS)
         places = [(cell, column) for cell in range(CELLS) for column in columns]
@@ -60,10 +60,10 @@ def convolve_tile(
                     builder.store(emit_int8_dot_product(builder, builder.load(total), values, weights[column]), total)
         for (cell, column), total in sums.items():
             factors, added = (read(FLOATS, it, LONG(0), 0, LONG(column)) for it in (scale, shift))
-            found = builder.fadd(builder.fmul(builder.sitofp(builder.load(total), FLOATS), factors), added)
-            target = place(FLOATS, out, LONG(cell), channels, LONG(column))
+            result = builder.fadd(builder.fmul(builder.sitofp(builder.load(total), FLOATS), factors), added)
+            target = pointer(FLOATS, out, LONG(cell), channels, LONG(column))
             before = builder.select(adds, builder.load(target, align=4), FLOATS(None))
-            builder.store(builder.fadd(before, found), target, align=4)
+            builder.store(builder.fadd(before, result), target, align=4)
         return context.get_dummy_value()
 
     return types.void(out, x, around, matrix, scale, shift, channels, adds), generate

@@ -23,7 +23,7 @@ LEAST_BITS = 1 << 29  # of about 1e-19, which counts as the largest value where 
 
 @kernel
 def add_pooling_bias(r: Int8Trunk, block: int, cells: int) -> None:
-    """Add to the shift what a block reads from the mean and the largest value of x without its negative numbers."""
+    """Add to the shift what a block reads from the mean and the largest value of relu(x)."""
     shift, pooled, channels = r.shift, r.pooled, len(r.shift)
     mean, largest = pooled[:channels], pooled[channels:]
     for i in range(len(pooled)):
@@ -56,7 +56,7 @@ def quantization_scale(x: Any, scratch: Any) -> float:  # noqa: ANN401 - arrays 
 
 @kernel
 def convolve_int8(r: Int8Trunk, number: int, x: Floats, out: Floats, adds: bool) -> None:
-    """Set `out` to the shift and a convolution of x without its negative numbers, or add them to it."""
+    """Set `out` to the shift and a convolution of relu(x), or add them to it."""
     channels, scaled, rounded = len(r.shift), r.scaled, r.rounded
     copy_row(scaled, x)
     for first in range(0, len(x), channels):
@@ -76,7 +76,7 @@ def convolve_int8(r: Int8Trunk, number: int, x: Floats, out: Floats, adds: bool)
 
 @kernel
 def run_int8_block(n: TrunkArrays, r: Int8Trunk, block: int, cells: int) -> None:
-    """Add to x what a block finds in it."""
+    """Add to x the residual of a block."""
     for step in range(2):
         number, is_second = 2 * block + step, step == 1
         for i in range(len(r.shift)):

@@ -21,7 +21,7 @@ FIRST = 0
 SECOND = 1
 POOL = 2  # NONE for a block that does not pool
 # ---- columns of `ids`: where the logit of an id comes from ----
-CELL = 0  # row of `planes`; behind the cells there is one for SPECIAL ids
+CELL = 0  # row of `planes`; after the cells there is one for SPECIAL ids
 PLANE = 1
 LANDING = 2  # cell of a RAY id, NONE for others
 BIAS = 3  # its number in `reach`
@@ -38,7 +38,7 @@ class TrunkArrays(NamedTuple):
     matrices: Floats  # those of the heads, too
     blocks: Rows  # int64 [blocks, 3]
     biases: FloatRows  # [2 * blocks][channel][lane]
-    seen: Rows  # int64 [pairs, 2] what cells see, themselves included: place of the cell, tap
+    seen: Rows  # int64 [pairs, 2] the neighbours of cells, themselves included: offset of the cell, tap
     first: Words  # int64 [cells + 1] the first pair of each cell
 
 
@@ -57,7 +57,7 @@ class Scratch(NamedTuple):
     """Scratch memory for a group of positions."""
 
     x: FloatRows  # [cell][channel][lane]
-    active: FloatRows  # x without its negative numbers
+    active: FloatRows  # relu(x)
     hidden: FloatRows  # between the convolutions of a block
     pooled: FloatRows  # [2][channel][lane] mean and largest value over the cells
     shift: Floats  # [channel][lane] what a convolution adds to each cell
@@ -84,12 +84,10 @@ class Int8Trunk(NamedTuple):
 
 FLOATS, FLOAT_ROWS, LONGS, LONG_ROWS = (ARGUMENTS[it] for it in ("floats", "floats_rows", "longs", "longs_rows"))
 ARGUMENTS["trunk"] = types.NamedTuple(
-    (FLOAT_ROWS, LONG_ROWS, FLOATS, LONG_ROWS, FLOAT_ROWS, LONG_ROWS, LONGS),
-    TrunkArrays,
+    (FLOAT_ROWS, LONG_ROWS, FLOATS, LONG_ROWS, FLOAT_ROWS, LONG_ROWS, LONGS), TrunkArrays
 )
 ARGUMENTS["policy"] = types.NamedTuple(
-    (ARGUMENTS["int"], FLOATS, ARGUMENTS["int"], FLOATS, FLOATS, ARGUMENTS["ints_rows"]),
-    PolicyArrays,
+    (ARGUMENTS["int"], FLOATS, ARGUMENTS["int"], FLOATS, FLOATS, ARGUMENTS["ints_rows"]), PolicyArrays
 )
 ARGUMENTS["rounded"] = types.NamedTuple(
     (
@@ -109,6 +107,5 @@ ARGUMENTS["rounded"] = types.NamedTuple(
     Int8Trunk,
 )
 ARGUMENTS["work"] = types.NamedTuple(
-    (FLOAT_ROWS, FLOAT_ROWS, FLOAT_ROWS, FLOAT_ROWS, FLOATS, FLOATS, FLOAT_ROWS),
-    Scratch,
+    (FLOAT_ROWS, FLOAT_ROWS, FLOAT_ROWS, FLOAT_ROWS, FLOATS, FLOATS, FLOAT_ROWS), Scratch
 )

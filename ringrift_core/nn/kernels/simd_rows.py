@@ -30,8 +30,8 @@ def make_elementwise_op(combine: Callable[[Value, Value, Value], Value]) -> Valu
         out, x = (context.make_array(signature.args[at])(context, builder, arguments[at]) for at in (0, 1))
         with cgutils.for_range_slice(builder, LONG(0), x.nitems, LONG(LANES), LONG) as (first, _):
             target, source = (builder.bitcast(builder.gep(it.data, [first]), VECTOR.as_pointer()) for it in (out, x))
-            found = combine(builder, builder.load(target, align=4), builder.load(source, align=4))
-            builder.store(found, target, align=4)
+            result = combine(builder, builder.load(target, align=4), builder.load(source, align=4))
+            builder.store(result, target, align=4)
         return context.get_dummy_value()
 
     return intrinsic(lambda _typing, out, x: (types.void(out, x), generate))
@@ -51,20 +51,20 @@ def transpose_square(_typing: Value, out: Value, rows: Value, x: Value, columns:
     """Copy the first SIDE by SIDE numbers of x[row][column] to out[column][row]."""
 
     def generate(context: Value, builder: Value, signature: Value, arguments: Value) -> Value:
-        def places(at: int) -> list[Value]:
+        def pointers(at: int) -> list[Value]:
             data = context.make_array(signature.args[at])(context, builder, arguments[at]).data
             starts = [builder.mul(arguments[at + 1], LONG(row)) for row in range(SIDE)]
             return [builder.bitcast(builder.gep(data, [it]), ROW.as_pointer()) for it in starts]
 
-        square = [builder.load(it, align=4) for it in places(2)]
+        square = [builder.load(it, align=4) for it in pointers(2)]
         for _ in range(SIDE.bit_length() - 1):  # each round turns one bit of the row number into one of the column
             square = [
                 builder.shuffle_vector(square[row], square[SIDE // 2 + row], ORDER(half))
                 for row in range(SIDE // 2)
                 for half in (INTERLEAVED[:SIDE], INTERLEAVED[SIDE:])
             ]
-        for row, place in zip(square, places(0), strict=True):
-            builder.store(row, place, align=4)
+        for row, pointer in zip(square, pointers(0), strict=True):
+            builder.store(row, pointer, align=4)
         return context.get_dummy_value()
 
     return types.void(out, rows, x, columns), generate

@@ -20,7 +20,7 @@ def embed_cell(n: TrunkArrays, seen: Words, cell: int, shift: Floats, out: Float
 
 @kernel
 def relu(x: FloatRows, active: FloatRows) -> None:
-    """Copy x without its negative numbers; what is not a number stays so."""
+    """Write max(x, 0) to `active`; NaN stays NaN."""
     for cell in range(len(x)):
         out = active[cell]
         copy_row(out, x[cell])  # a loop from one to the other would not use vectors where both are the same array
@@ -51,24 +51,24 @@ def add_matmul(n: TrunkArrays, x: FloatRows, start: int, depth: int, matrix: int
 
 @kernel
 def convolve(n: TrunkArrays, x: FloatRows, matrix: int, shift: Floats, out: FloatRows, adds: bool) -> None:
-    """Set `out` to the shift and the products with all that each cell sees, or add them to it."""
+    """Set `out` to the shift and the products with all neighbours of each cell, or add them to it."""
     channels = len(shift) // LANES
     for cell in range(len(x)):
         target = out[cell]
         for i in range(len(shift)):
             target[i] = shift[i] + (target[i] if adds else ZERO)
         for pair in range(n.first[cell], n.first[cell + 1]):
-            place, tap = n.seen[pair][0], n.seen[pair][1]
-            for part in range(channels // OUTPUTS):  # inside, so that the cell seen stays in the nearest cache
+            offset, tap = n.seen[pair][0], n.seen[pair][1]
+            for part in range(channels // OUTPUTS):  # inside, so that the neighbour stays in the nearest cache
                 first = matrix + (part * at.TAPS + tap) * channels * OUTPUTS
-                matmul_tile(target, part * TILE, x, place, n.matrices, first, channels)
+                matmul_tile(target, part * TILE, x, offset, n.matrices, first, channels)
 
 
 @kernel
 def run_residual_block(
     n: TrunkArrays, block: int, w: Scratch, x: FloatRows, active: FloatRows, hidden: FloatRows
 ) -> None:
-    """Add to x what a block finds in `active`, which is x without its negative numbers."""
+    """Add to x the residual that a block computes from `active`, which is relu(x)."""
     matrices, bias = n.blocks[block], n.biases[2 * block]
     copy_row(w.shift, bias)
     if matrices[at.POOL] != at.NONE:

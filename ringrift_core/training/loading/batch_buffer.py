@@ -1,8 +1,8 @@
 """Lays out batches as blocks of bytes, and passes them between processes through an anonymous file in memory.
 
 The file has no name, so it vanishes with the last process that has it open, however that process exits. It needs no
-room in /dev/shm, which is limited to 64 MB in many containers. It is read and written by system calls and never mapped,
-so its memory counts once and not for each process.
+space in /dev/shm, which is limited to 64 MB in many containers. It is read and written by system calls and never
+mapped, so its memory counts once and not for each process.
 """
 
 import ctypes
@@ -32,7 +32,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class ArraySpan:
-    """The place of an array in a block."""
+    """The position of an array in a block."""
 
     dtype: str
     shape: tuple[int, ...]
@@ -46,13 +46,13 @@ class ArraySpan:
 
 @dataclass(frozen=True)
 class BufferLayout:
-    """The places of all arrays, by name, one after the other."""
+    """The spans of all arrays, by name, one after the other."""
 
     spans: Mapping[str, ArraySpan]
 
     @classmethod
     def from_arrays(cls, arrays: Mapping[str, npt.NDArray[Any]]) -> Self:
-        """A layout with room for these arrays."""
+        """A layout for these arrays."""
         return cls.from_shapes({name: (it.dtype.str, it.shape) for name, it in arrays.items()})
 
     @classmethod
@@ -74,12 +74,12 @@ class BufferLayout:
         return {name: block[it.first : it.end].view(it.dtype).reshape(it.shape) for name, it in self.spans.items()}
 
     def to_json(self) -> bytes:
-        """The JSON form."""
+        """The layout as JSON."""
         return json.dumps({name: (it.dtype, it.shape) for name, it in self.spans.items()}).encode()
 
     @classmethod
     def from_json(cls, content: bytes) -> Self:
-        """Read the JSON form, which another process of the same run has written."""
+        """Read the JSON that another process of the same run has written."""
         return cls.from_shapes(json.loads(content))
 
 
@@ -93,9 +93,9 @@ class SharedBatchBuffer:
         """Write a batch; returns its size in bytes."""
         layout, first = BufferLayout.from_arrays(arrays), slot * SLOT_BYTES
         self._write_at(first, layout.to_json().ljust(HEADER_BYTES))
-        for name, place in layout.spans.items():
+        for name, span in layout.spans.items():
             content = np.ascontiguousarray(arrays[name]).reshape(-1).view(np.uint8)
-            self._write_at(first + HEADER_BYTES + place.first, content.data)
+            self._write_at(first + HEADER_BYTES + span.first, content.data)
         return HEADER_BYTES + layout.size_bytes
 
     def read_layout(self, slot: int) -> BufferLayout:
@@ -125,7 +125,7 @@ class SharedBatchBuffer:
 
 
 def create_memory_file(name: str) -> int:
-    """Return the descriptor of a new file without a path; a temporary file where the system has none in memory."""
+    """The descriptor of a new anonymous file in memory; a temporary file where the system has none."""
     try:
         return _memfd_create(name)
     except OSError as error:
@@ -135,7 +135,7 @@ def create_memory_file(name: str) -> int:
 
 
 def _memfd_create(name: str) -> int:
-    if hasattr(os, "memfd_create"):
+    if hasattr(os, "memfd_create"):  # conda's Python lacks it
         return os.memfd_create(name)
     libc = ctypes.CDLL(None, use_errno=True)
     if not hasattr(libc, "memfd_create"):  # macOS

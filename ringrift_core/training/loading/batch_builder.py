@@ -1,4 +1,4 @@
-"""Turns rows into tensors for the net, and copies them to its device."""
+"""Turns samples into tensors for the net, and copies them to its device."""
 
 from dataclasses import dataclass, fields
 
@@ -37,7 +37,7 @@ class BatchBuilder(BatchEncoder):
         self._device = device
 
     def build_tensors(self, samples: TrainingSamples, symmetries: IntArray) -> tuple[NetInputs, TrainingTargets]:
-        """Map the rows by their symmetries and return them as tensors on the device."""
+        """Map the samples by their symmetries and return them as tensors on the device."""
         return self.to_device(self.encode(samples, symmetries))
 
     def to_device(self, arrays: BatchArrays) -> tuple[NetInputs, TrainingTargets]:
@@ -60,11 +60,11 @@ class BatchBuilder(BatchEncoder):
         The copy is on the stream that computes, so the kernels of a step follow it. PyTorch reuses pinned memory only
         after the copies from it are done, so the block needs no further reference.
         """
-        there = block.to(self._device, non_blocking=True)
+        on_device = block.to(self._device, non_blocking=True)
         tensors = {}
         for name, span in layout.spans.items():
             kind = torch.from_numpy(np.empty(0, span.dtype)).dtype
-            tensors[name] = there[span.first : span.end].view(kind).view(span.shape)
+            tensors[name] = on_device[span.first : span.end].view(kind).view(span.shape)
         return split_inputs_targets(tensors)
 
 

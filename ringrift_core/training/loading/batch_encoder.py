@@ -1,4 +1,4 @@
-"""BatchEncoder: turns rows into the arrays of a batch, each row mapped by a random symmetry of the board.
+"""BatchEncoder: turns samples into the arrays of a batch, each sample mapped by a random symmetry of the board.
 
 Every symmetry preserves the legal decisions. On hex8, eight of the twelve can change which border markers a claim
 takes, but the variety gains more than that error costs. Version 1 keeps to the exact four, so that the runs of earlier
@@ -31,42 +31,40 @@ class BatchEncoder:
         self.net_version = net_version
         start = GameBatch.start(key, 1)
         self._board, self._variant = start.board, start.variant
-        self._symmetries = np.array(
-            start.board.exact_symmetries if net_version == 1 else range(len(start.board.symmetries))
-        )
-        self._encoder = PositionEncoder(start.board, net_version)
+        board = start.board
+        self._symmetries = np.array(board.exact_symmetries if net_version == 1 else range(len(board.symmetries)))
+        self._encoder = PositionEncoder(board, net_version)
 
     def draw_symmetries(self, count: int, rng: np.random.Generator) -> IntArray:
-        """One symmetry of the board for each row, [rows]."""
+        """One symmetry of the board for each sample, [samples]."""
         drawn: IntArray = self._symmetries[rng.integers(len(self._symmetries), size=count)]
         return drawn
 
     def draw_step_symmetries(self, count: int, seed: int, step: int) -> IntArray:
-        """The symmetries of a run's whole batch at a step, [rows]: a resumed run draws the same ones."""
-        return self.draw_symmetries(
-            count, np.random.Generator(np.random.Philox(key=philox_key(seed, SYMMETRIES | step)))
-        )
+        """The symmetries of a run's whole batch at a step, [samples]: a resumed run draws the same ones."""
+        rng = np.random.Generator(np.random.Philox(key=philox_key(seed, SYMMETRIES | step)))
+        return self.draw_symmetries(count, rng)
 
-    def encode(self, rows: TrainingSamples, symmetries: IntArray) -> BatchArrays:
-        """Map the rows by their symmetries; returns the fields of `NetInputs` and `TrainingTargets` as arrays."""
-        batch = GameBatch(self._board, self._variant, rows.states)
+    def encode(self, samples: TrainingSamples, symmetries: IntArray) -> BatchArrays:
+        """Map the samples by their symmetries; returns the fields of `NetInputs` and `TrainingTargets` as arrays."""
+        batch = GameBatch(self._board, self._variant, samples.states)
         images = batch.mapped(symmetries).states.copy()  # kernels accept writable arrays only
-        legal = RaggedIds(batch.map_ids(symmetries, rows.legal), rows.legal.offsets)
-        positions = Positions(self._board, self._variant.players, images, np.arange(len(rows)), legal)
-        ownership = np.zeros_like(rows.ownership)
-        np.put_along_axis(ownership, self._board.symmetries[symmetries].astype(np.int64), rows.ownership, axis=1)
+        legal = RaggedIds(batch.map_ids(symmetries, samples.legal), samples.legal.offsets)
+        positions = Positions(self._board, self._variant.players, images, np.arange(len(samples)), legal)
+        ownership = np.zeros_like(samples.ownership)
+        np.put_along_axis(ownership, self._board.symmetries[symmetries].astype(np.int64), samples.ownership, axis=1)
         return {
             **self._encoder.encode(positions),
-            "policy": rows.policy,
-            "value": rows.value,
+            "policy": samples.policy,
+            "value": samples.value,
             "ownership": ownership.astype(np.int64),
-            "score": rows.score,
-            "finish": rows.finish,
+            "score": samples.score,
+            "finish": samples.finish,
         }
 
 
 def sample_offsets(arrays: BatchArrays) -> IntArray:
-    """Where each row of a batch begins among its legal ids, rays and members, and where they end, [3, rows + 1].
+    """Where each sample of a batch begins among its legal ids, rays and members, and where they end, [3, samples + 1].
 
     A batch can be split with it without reading anything back from the device.
     """

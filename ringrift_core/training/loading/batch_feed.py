@@ -12,7 +12,6 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
-from types import TracebackType
 from typing import Self
 
 import numpy as np
@@ -60,9 +59,7 @@ class LoaderPool:
                 os.close(descriptor)
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         """Stop the processes, whatever they are doing."""
         self._running.close()
 
@@ -102,7 +99,7 @@ class LoaderProcess:
     """One loader, as the process that trains sees it."""
 
     def __init__(self, spec: LoaderSpec, ring: tuple[int, int]) -> None:
-        """Start it, in its own group: a signal to the job's group asks the job to save, which needs batches."""
+        """Start it, in its own group: a signal to the job's group makes the job save, which needs batches."""
         self._descriptor = create_memory_file("ringrift-batches")
         self._errors = create_memory_file("ringrift-errors")
         try:
@@ -127,7 +124,7 @@ class LoaderProcess:
         self._file = SharedBatchBuffer(self._descriptor)
 
     def wait_for_batch(self) -> int:
-        """Wait for the next batch and return its slot, or END or EMPTY_BLOCK; an error that names the cause if it died."""
+        """Wait for the next batch; returns its slot, END or EMPTY_BLOCK. If the loader died, the error says why."""
         with selectors.DefaultSelector() as selector:
             selector.register(self._slots, selectors.EVENT_READ)
             ready = selector.select(SILENT_S)
@@ -159,7 +156,6 @@ class LoaderProcess:
         os.close(self._errors)
 
     def _exit_error(self) -> RingriftError:
-        """The error for a loader that has closed its pipe."""
         try:
             code = self._process.wait(END_S)
         except subprocess.TimeoutExpired:

@@ -1,7 +1,7 @@
 """Yields the batches of a training run; their order is a pure function of window, seed and batch size.
 
 A pass goes through the window's segments (a few games of one shard each) in random order, one block of segments at a
-time. The rows of a block are replayed into memory, repeated according to their weights, shuffled and cut into batches.
+time. The samples of a block are replayed into memory, repeated by their weights, shuffled and cut into batches.
 So a batch mixes games of the whole window while memory holds only one block, and a cursor of three numbers is enough to
 resume a run.
 """
@@ -25,15 +25,15 @@ from ringrift_core.training.replay_window.window import ReplayWindow, ShardReade
 IntArray = npt.NDArray[np.int64]
 Float32Array = npt.NDArray[np.float32]
 
-SEGMENT_SAMPLES = 2_048  # about this many rows are replayed at a time
-BLOCK_CELLS = 1 << 22  # rows of a block times cells of the board: 65,536 rows on the smallest, 9,000 on the largest
-BLOCK_BATCHES = 4  # a block has rows for at least this many batches, or is the whole window
+SEGMENT_SAMPLES = 2_048  # about this many samples are replayed at a time
+BLOCK_CELLS = 1 << 22  # samples of a block times cells of the board: 65,536 on the smallest, 9,000 on the largest
+BLOCK_BATCHES = 4  # a block has samples for at least this many batches, or is the whole window
 VALIDATION_PARTS = 20  # one game in 20, chosen by its id, is kept for validation
 VALIDATION_SAMPLES = 4_096
-WEIGHT_EVEN = 0.5  # part of the weight that is equal for all rows; the rest is proportional to surprise (KataGo)
+WEIGHT_EVEN = 0.5  # part of the weight that is equal for all samples; the rest is proportional to surprise (KataGo)
 WEIGHT_MAX = 4.0
 ALL = slice(None)
-REPEATS_MAX = 8  # a position that is in more rows of a block, as in openings, has the weight of only this many
+REPEATS_MAX = 8  # a position that is in more samples of a block, as in openings, has the weight of only this many
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ class StreamSegment:
 
 @dataclass(frozen=True, slots=True)
 class TrainingSamples:
-    """R training rows in memory: positions with their targets."""
+    """R training samples in memory: positions with their targets."""
 
     states: Int16Array  # [R, words]
     legal: RaggedIds
@@ -72,7 +72,7 @@ class TrainingSamples:
         return len(self.states)
 
     def select(self, which: IntArray) -> "TrainingSamples":
-        """Some of the rows, which may repeat."""
+        """Some of the samples, which may repeat."""
         sizes = np.diff(self.legal.offsets)[which]
         offsets = np.concatenate([[0], np.cumsum(sizes)])
         entries = np.repeat(self.legal.offsets[which] - offsets[:-1], sizes) + np.arange(offsets[-1])
@@ -91,10 +91,10 @@ class TrainingSamples:
 
 @dataclass(frozen=True, slots=True)
 class ShuffledBlock:
-    """The rows of a block in memory, and the order in which they are drawn."""
+    """The samples of a block in memory, and the order in which they are drawn."""
 
     samples: TrainingSamples
-    draws: IntArray  # row numbers, which may repeat
+    draws: IntArray  # sample numbers, which may repeat
     batch: int
 
     def __len__(self) -> int:
@@ -102,7 +102,7 @@ class ShuffledBlock:
         return len(self.draws) // self.batch
 
     def get_batch(self, number: int, which: slice = ALL) -> TrainingSamples:
-        """The rows of a batch, or some of them."""
+        """The samples of a batch, or some of them."""
         return self.samples.select(self.draws[number * self.batch : (number + 1) * self.batch][which])
 
 
@@ -129,7 +129,7 @@ class SampleStream:
     def batches(self) -> Iterator[TrainingSamples]:
         """Yield batches from the cursor on, without end; the cursor is moved past each batch before it is yielded.
 
-        StorageError when a shard is not what the window names, or the window has fewer rows than a batch.
+        StorageError when a shard is not what the window names, or the window has fewer samples than a batch.
         """
         empty = 0  # consecutive blocks without a full batch
         while empty < self.blocks:
@@ -143,7 +143,7 @@ class SampleStream:
         raise self.too_few_samples_error()
 
     def load_block(self, at: StreamCursor) -> "ShuffledBlock":
-        """Replay the block of a cursor and draw its rows; StorageError when a shard is not what the window names."""
+        """Replay the block of a cursor and draw its samples; StorageError when a shard is not what the window names."""
         samples = self._load_training_samples(self._block_segments(at.epoch, at.block))
         return ShuffledBlock(samples, draw_sample_indices(samples, self._make_rng(at.epoch, at.block + 1)), self.batch)
 
@@ -154,8 +154,8 @@ class SampleStream:
     def too_few_samples_error(self) -> StorageError:
         """The error for a window in which no block fills a batch."""
         return StorageError(
-            f"the window's {self.window.sample_count} rows, without duplicates and validation games, do not fill a batch "
-            f"of {self.batch}: play more games, or choose a smaller batch"
+            f"the window's {self.window.sample_count} rows, without duplicates and validation games, do not fill a "
+            f"batch of {self.batch}: play more games, or choose a smaller batch"
         )
 
     def _block_segments(self, epoch: int, block: int) -> list[StreamSegment]:
@@ -164,31 +164,31 @@ class SampleStream:
         return [self._segments[number] for number in np.array_split(order, self.blocks)[block]]
 
     def validation_samples(self) -> TrainingSamples:
-        """Rows of games that are never trained on, the newest segments first."""
-        found: list[TrainingSamples] = []
+        """Samples of games that are never trained on, the newest segments first."""
+        parts: list[TrainingSamples] = []
         for samples in self._replay_segments(self._segments, validation=True):
-            found.append(samples)
-            if sum(map(len, found)) >= VALIDATION_SAMPLES:
+            parts.append(samples)
+            if sum(map(len, parts)) >= VALIDATION_SAMPLES:
                 break
-        return concatenate_samples(found)
+        return concatenate_samples(parts)
 
     def _load_training_samples(self, segments: list[StreamSegment]) -> TrainingSamples:
-        """The rows for training in some segments, in their order; each shard is read once and then forgotten."""
+        """The samples for training in some segments, in their order; each shard is read once and then forgotten."""
         order = sorted(range(len(segments)), key=lambda number: segments[number].shard.sha256)
-        found = zip(order, self._replay_segments([segments[it] for it in order], validation=False), strict=True)
-        return concatenate_samples([samples for _, samples in sorted(found, key=itemgetter(0))])
+        replayed = zip(order, self._replay_segments([segments[it] for it in order], validation=False), strict=True)
+        return concatenate_samples([samples for _, samples in sorted(replayed, key=itemgetter(0))])
 
     def _replay_segments(self, segments: Iterable[StreamSegment], *, validation: bool) -> Iterator[TrainingSamples]:
-        """Yield the rows of each segment; a shard is read once for all of its segments that follow each other."""
+        """Yield the samples of each segment; a shard is read once for all of its segments that follow each other."""
         for _, group in groupby(segments, key=lambda it: it.shard.sha256):
             same = list(group)
             named = same[0].shard
             shard = self.store.read(named)
-            held = np.array([int(game, 16) % VALIDATION_PARTS == 0 for game in shard.game_ids()])
-            held[list(named.duplicates)] = not validation
+            is_held_out = np.array([int(game, 16) % VALIDATION_PARTS == 0 for game in shard.game_ids()])
+            is_held_out[list(named.duplicates)] = not validation
             for segment in same:
                 samples = shard.samples(segment.first, segment.last)
-                wanted = np.flatnonzero(held[samples.row_of[:, 0]] == validation)
+                wanted = np.flatnonzero(is_held_out[samples.row_of[:, 0]] == validation)
                 yield add_training_targets(samples, self.root_share if named.searched_by_net else 0.0).select(wanted)
 
     def _make_rng(self, epoch: int, block: int) -> np.random.Generator:
@@ -201,13 +201,13 @@ def philox_key(seed: int, counter: int) -> npt.NDArray[np.uint64]:
 
 
 def split_into_segments(shard: WindowShard) -> list[StreamSegment]:
-    """Cut a shard's games into segments of about SEGMENT_SAMPLES rows."""
+    """Cut a shard's games into segments of about SEGMENT_SAMPLES samples."""
     games = max(1, shard.games * SEGMENT_SAMPLES // max(1, shard.samples))
     return [StreamSegment(shard, first, min(first + games, shard.games)) for first in range(0, shard.games, games)]
 
 
 def add_training_targets(samples: Samples, root_share: float) -> TrainingSamples:
-    """Turn samples into rows; `root_share` as for `value_targets`."""
+    """Add the training targets to a shard's samples; `root_share` as for `value_targets`."""
     return TrainingSamples(
         samples.states,
         samples.legal,
@@ -229,25 +229,25 @@ def finish_targets(samples: Samples) -> Float32Array:
 
 
 def value_targets(samples: Samples, root_share: float) -> Float32Array:
-    """Temporal-difference targets, [R, players]: `root_share` of a row's root value, the rest the next row's target.
+    """Temporal-difference targets, [R, players]: `root_share` of a sample's root value, the rest the next one's target.
 
-    What follows the last row of a game is the winner. So a position is judged by what the search found in the decisions
+    The winner follows the last sample of a game. So a position is evaluated by what the search found in the decisions
     after it, and less by the end of the game, which says little about the positions long before.
     """
     if root_share == 0 or not len(samples):
         return samples.win
-    found = np.zeros_like(samples.win)  # by agent, because the mover changes from row to row
+    values = np.zeros_like(samples.win)  # by agent, because the mover changes from sample to sample
     after = np.zeros_like(samples.win)
-    np.put_along_axis(found, samples.agents, samples.root_value, axis=1)
+    np.put_along_axis(values, samples.agents, samples.root_value, axis=1)
     np.put_along_axis(after, samples.agents, samples.win, axis=1)
     game = samples.row_of[:, 0]
     indices = np.flatnonzero(np.append(game[1:] != game[:-1], [True]))  # the last one of each game
     following = after[indices]
     while len(indices):
-        found[indices] = following = root_share * found[indices] + (1 - root_share) * following
-        goes_on = (indices > 0) & (game[indices - 1] == game[indices])
-        indices, following = indices[goes_on] - 1, following[goes_on]
-    targets: Float32Array = np.take_along_axis(found, samples.agents, axis=1)
+        values[indices] = following = root_share * values[indices] + (1 - root_share) * following
+        has_previous = (indices > 0) & (game[indices - 1] == game[indices])
+        indices, following = indices[has_previous] - 1, following[has_previous]
+    targets: Float32Array = np.take_along_axis(values, samples.agents, axis=1)
     return targets
 
 
@@ -257,7 +257,7 @@ def hash_multipliers(words: int) -> IntArray:
 
 
 def concatenate_samples(parts: list[TrainingSamples]) -> TrainingSamples:
-    """Concatenate rows."""
+    """Concatenate samples."""
     starts = np.cumsum([0, *(len(part.legal.ids) for part in parts)])
     offsets = [part.legal.offsets[:-1] + start for part, start in zip(parts, starts, strict=False)]
     return TrainingSamples(
@@ -274,19 +274,19 @@ def concatenate_samples(parts: list[TrainingSamples]) -> TrainingSamples:
 
 
 def sampling_weights(samples: TrainingSamples) -> Float32Array:
-    """The expected number of times that each row is drawn, [R]: more with surprise, less for repeated positions."""
+    """The expected number of times that each sample is drawn, [R]: more with surprise, less for repeated positions."""
     if not len(samples):
         return np.zeros(0, np.float32)
     mean = float(samples.surprise.mean())
     surprise = samples.surprise / mean if mean > 0 else np.ones(len(samples), np.float32)
     weights = np.minimum(WEIGHT_EVEN + (1 - WEIGHT_EVEN) * surprise, WEIGHT_MAX)
     _, position, counts = np.unique(samples.position, return_inverse=True, return_counts=True)
-    held: Float32Array = (weights * np.minimum(1.0, REPEATS_MAX / counts[position])).astype(np.float32)
-    return held
+    capped: Float32Array = (weights * np.minimum(1.0, REPEATS_MAX / counts[position])).astype(np.float32)
+    return capped
 
 
 def draw_sample_indices(samples: TrainingSamples, rng: np.random.Generator) -> IntArray:
-    """Row numbers in random order, repeated by weight: 2.3 means twice, and a third time with probability 0.3."""
+    """Sample numbers in random order, repeated by weight: 2.3 means twice, and a third time with probability 0.3."""
     weights = sampling_weights(samples)
     times = np.floor(weights).astype(np.int64)
     times += rng.random(len(weights)) < weights - times

@@ -1,8 +1,8 @@
-"""Finds the shards of one configuration in several folders, and reads no more manifests than a choice among them needs.
+"""Finds the shards of one configuration in several folders, and reads no more manifests than the selection needs.
 
-Folders may hold 100,000 shards after months, and reading a manifest takes longer than replaying 40 rows. The names of
-the files determine which shards are drawn, and their modification times the reading order: a manifest is written after
-the games in its shard, so it is newer than they are.
+Folders may hold 100,000 shards after months, and reading a manifest takes longer than replaying 40 samples. The names
+of the files determine which shards are drawn, and their modification times the reading order: a manifest is written
+after the games in its shard, so it is newer than they are.
 """
 
 import os
@@ -41,7 +41,7 @@ class ScannedShard:
 
     @property
     def rows(self) -> int:
-        """Its rows."""
+        """Its number of samples."""
         return self.manifest.counts.samples
 
 
@@ -55,7 +55,7 @@ class ShardScanner:
         self._key = key
         self.refused: dict[Path, str] = {}  # with the reason
         self._unread: dict[str, list[Path]] = {}  # the folders that have a shard, by its name
-        self._found: dict[str, ScannedShard] = {}
+        self._scanned: dict[str, ScannedShard] = {}
         for folder in folders:
             for stem in _list_shard_names(folder):
                 self._unread.setdefault(stem, []).append(folder)
@@ -66,8 +66,8 @@ class ShardScanner:
     @property
     def scanned_shards(self) -> list[ScannedShard]:
         """The shards that were read, without those that a merged one of them has replaced."""
-        merged = {stem for it in self._found.values() for stem in it.parts}
-        return [it for stem, it in self._found.items() if stem not in merged]
+        merged = {stem for it in self._scanned.values() for stem in it.parts}
+        return [it for stem, it in self._scanned.items() if stem not in merged]
 
     def read_all_manifests(self) -> None:
         """Read every manifest."""
@@ -75,9 +75,11 @@ class ShardScanner:
             self._scan_shard(stem)
 
     def iter_by_priority(self, selector: ShardSelector) -> Iterator[ScannedShard]:
-        """Yield what `ShardSelector.iter_by_priority` would for all shards, and read manifests as they are needed."""
+        """Yield what `ShardSelector.order_by_priority` would for all shards, and read manifests as they are needed."""
         for drawn in (True, False):
-            ready = [(newest_first_key(it), it) for stem, it in self._found.items() if selector.is_drawn(stem) is drawn]
+            ready = [
+                (newest_first_key(it), it) for stem, it in self._scanned.items() if selector.is_drawn(stem) is drawn
+            ]
             heapify(ready)
             stems = [stem for stem in self._unread if selector.is_drawn(stem) is drawn]
             unread = sorted((self._manifest_mtime(stem), stem) for stem in stems)
@@ -106,11 +108,11 @@ class ShardScanner:
                 continue
             parts = self._names.intersection(part.stem for part in manifest.parts)
             manifest = replace(manifest, parts=())
-            it = self._found.setdefault(stem, ScannedShard(manifest, parts))
+            it = self._scanned.setdefault(stem, ScannedShard(manifest, parts))
             if it.paths:
                 it.manifest = min(it.manifest, manifest, key=lambda it: (it.header.created_at, it.to_json()))
             it.paths.append(path)
-        return self._found.get(stem)
+        return self._scanned.get(stem)
 
     def _read_usable_manifest(self, path: Path) -> ShardManifest | None:
         """The manifest of a shard of our configuration, None when it has another one or is refused."""
@@ -122,9 +124,8 @@ class ShardScanner:
         if manifest.header.config_key != self._key:
             return None
         if manifest.rules_digest != RULES_DIGEST:
-            self.refused[path] = (
-                f"played under rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
-            )
+            theirs, ours = manifest.rules_digest[:16], RULES_DIGEST[:16]
+            self.refused[path] = f"played under rules {theirs}, but this version has {ours}"
         elif manifest.counts.samples == 0:
             self.refused[path] = "none of its rows has a policy target"
         elif path.stem != manifest.stem:

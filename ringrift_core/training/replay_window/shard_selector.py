@@ -1,8 +1,8 @@
 """Chooses the shards that a training run reads: all of its replay window, or a part of it. Pure.
 
 The node that trains fetches what this chooses among the shards of the cluster. Then the run chooses among those in its
-folders, and gets the same ones: the place of a shard in the order depends on nothing but this shard, the seed and the
-number of rows ever made, so shards that only one side knows do not change the order of the others.
+folders, and gets the same ones: the position of a shard in the order depends only on this shard, the seed and the
+number of samples ever made, so shards that only one side knows do not change the order of the others.
 """
 
 import hashlib
@@ -14,14 +14,14 @@ from typing import Protocol, TypeVar
 from ringrift_core.selfplay.shard_manifest import STEM_DIGITS
 from ringrift_core.training.replay_window.window_size import WINDOW_MIN, recent_window_size, replay_window_size
 
-# A run reads at least so many rows, if its window has them. They come from eight merged shards or more, so the games of
-# no single net make up most of them.
+# A run reads at least this many samples, if its window has them. They come from eight merged shards or more, so that no
+# single net's games make up most of them.
 SAMPLES_READ_MIN = 500_000
 STEM_BITS = 4 * STEM_DIGITS
 
 
 class SelectableShard(Protocol):
-    """What the choice needs to know of a shard."""
+    """What the selector needs to know of a shard."""
 
     @property
     def sha256(self) -> str:
@@ -33,7 +33,7 @@ class SelectableShard(Protocol):
 
     @property
     def rows(self) -> int:
-        """Its rows."""
+        """Its number of samples."""
 
     @property
     def parts(self) -> Collection[str]:
@@ -41,7 +41,7 @@ class SelectableShard(Protocol):
 
 
 class SamplingSettings(Protocol):
-    """What the choice needs to know of a run: the task of its job and the spec of its process both have it."""
+    """What the selector needs to know of a run: the task of its job and the spec of its process both have it."""
 
     @property
     def seed(self) -> int:
@@ -49,7 +49,7 @@ class SamplingSettings(Protocol):
 
     @property
     def steps(self) -> int:
-        """How many steps it makes; 0: as many as its rows allow."""
+        """How many steps it makes; 0: as many as its samples allow."""
 
     @property
     def batch(self) -> int:
@@ -57,11 +57,11 @@ class SamplingSettings(Protocol):
 
     @property
     def rows_made(self) -> int:
-        """Rows ever made in the whole cluster; 0: those in the run's folders."""
+        """Samples ever made in the whole cluster; 0: those in the run's folders."""
 
     @property
     def recent_window(self) -> bool:
-        """Whether it draws only from the `recent_window_size`; successive runs on a fixed set of games would overfit them."""
+        """Whether it draws only from the newest samples, which successive runs on fixed games would overfit."""
 
 
 Shard = TypeVar("Shard", bound=SelectableShard)
@@ -69,7 +69,7 @@ Shard = TypeVar("Shard", bound=SelectableShard)
 
 @dataclass(frozen=True)
 class ShardSelector:
-    """The choice of one run, which draws `samples`; 0: as many as its rows allow, so it reads the whole window."""
+    """Selects the shards of a run that draws `samples_drawn`; 0: as many as allowed, so it reads the whole window."""
 
     rows_made: int  # ever, in the whole cluster
     samples_drawn: int = 0
@@ -78,21 +78,19 @@ class ShardSelector:
 
     @staticmethod
     def from_run(run: SamplingSettings) -> "ShardSelector":
-        """The choice of a run."""
+        """The selector of a run."""
         return ShardSelector(run.rows_made, run.steps * run.batch, run.seed, run.recent_window)
 
     @cached_property
     def samples_to_read(self) -> int:
-        """The number of rows that the run reads, in whole shards."""
-        return (
-            min(self.window_samples, max(SAMPLES_READ_MIN, self.samples_drawn))
-            if self.samples_drawn
-            else self.window_samples
-        )
+        """The number of samples that the run reads, in whole shards."""
+        if not self.samples_drawn:
+            return self.window_samples
+        return min(self.window_samples, max(SAMPLES_READ_MIN, self.samples_drawn))
 
     @cached_property
     def window_samples(self) -> int:
-        """The rows of the window. A small one has all rows, also those that were not counted yet."""
+        """The samples of the window. A small one has all samples, also those that were not counted yet."""
         whole = replay_window_size(max(self.rows_made, WINDOW_MIN))
         if self.recent_window and self.samples_drawn:
             return min(whole, recent_window_size(self.rows_made, self.samples_drawn))
@@ -104,26 +102,25 @@ class ShardSelector:
 
     @cached_property
     def _draw_threshold(self) -> int:
-        """The part of all names that is drawn: that of the window's rows which the run reads."""
+        """The part of all names that is drawn: that of the window's samples which the run reads."""
         return (self.samples_to_read << STEM_BITS) // self.window_samples
 
     def is_drawn(self, stem: str) -> bool:
-        """Whether the shard of this name is drawn; the others are taken only where the drawn ones have too few rows."""
+        """Whether the shard of this name is drawn; others are taken only if the drawn ones have too few samples."""
         return int(stem, 16) ^ self._seed_hash < self._draw_threshold
 
     def order_by_priority(self, shards: Collection[Shard]) -> Iterator[Shard]:
         """Yield shards in the order in which a run takes them: the drawn ones, then the others, newest first."""
         for drawn in (True, False):
-            yield from sorted(
-                (it for it in shards if self.is_drawn(it.sha256[:STEM_DIGITS]) is drawn), key=newest_first_key
-            )
+            group = (it for it in shards if self.is_drawn(it.sha256[:STEM_DIGITS]) is drawn)
+            yield from sorted(group, key=newest_first_key)
 
     def select_shards(
         self, ordered: Iterable[Shard], is_sound: Callable[[Shard], bool] = lambda _: True
     ) -> list[Shard]:
-        """Take shards, as from `order_by_priority`, until they have enough rows; the result has the newest first.
+        """Take shards, as from `order_by_priority`, until they have enough samples; the result has the newest first.
 
-        Passes over those that are not sound, and over those whose games a merged one has taken over.
+        Skips those that fail `is_sound`, and those whose games a merged one has taken over.
         """
         chosen, samples, merged = list[Shard](), 0, set[str]()
         for shard in ordered:

@@ -1,7 +1,7 @@
-"""Checks the shards of a window before a run begins: damage, duplicate games and signs of broken selfplay.
+"""Checks the shards of a window before a run begins: they are read, replayed and compared, on several cores.
 
-Digests and replay are checked elsewhere. The checks here look at all games of a shard together; each one covers a fault
-of selfplay that is known from other projects and that no other check notices.
+`find_quality_problem` finds shards that are undamaged but unfit for training. It looks at all games of a shard
+together; each check covers a fault of selfplay that is known from other projects and that no other check notices.
 """
 
 from collections import deque
@@ -25,33 +25,13 @@ SAMPLES_MIN = 200  # fewer policy targets are not checked
 SOFT_SHARE_MIN = 0.05  # of policy targets that give weight to more than one decision
 
 
-def find_quality_problem(shard: Shard) -> str:
-    """The reason why a shard is unfit for training; "" when it is fit."""
-    columns = shard.columns
-    if len(shard) >= GAMES_MIN:
-        wins = np.bincount(columns.winners, minlength=2)
-        if wins.max() > WIN_SHARE_MAX * len(shard):
-            return f"agent {wins.argmax()} wins {wins.max()} of {len(shard)} games"
-        if np.median(columns.counts) < CHOICES_MIN:
-            return f"its games are suspiciously short: a median of {np.median(columns.counts):.0f} choices per game"
-    samples = len(columns.policy_counts)
-    if samples >= SAMPLES_MIN:
-        offsets = counts_to_offsets(columns.policy_counts)
-        soft = np.add.reduceat((columns.policy > 0).astype(np.int64), offsets[:-1]) > 1
-        if soft.mean() < SOFT_SHARE_MIN:
-            return (
-                f"its selfplay seems broken: only {soft.mean():.1%} of its policy targets cover more than one decision"
-            )
-    return ""
-
-
 class ShardValidator:
     """Decides which shards are fit to train on, and finds games that are in several of them."""
 
     def __init__(self, pool: Executor, cores: int) -> None:
         self.duplicates: dict[str, tuple[int, ...]] = {}  # of each fit shard, by digest
         self.refused: dict[str, tuple[str, str]] = {}  # file and reason of the unfit ones, by digest
-        self._seen_games: set[str] = set()  # games
+        self._seen_games: set[str] = set()
         self._pool, self._cores = pool, cores
         self._checks: dict[str, Future[list[str]]] = {}
 
@@ -88,10 +68,27 @@ def _verify_and_list_games(it: ScannedShard) -> list[str]:
     """Replay a shard and return the ids of its games; StorageError when it is unfit for training."""
     shard = read_first_intact_copy(it.paths)
     shard.replayer().check_all_games()
-    problem = find_quality_problem(shard)
-    if problem:
+    if problem := find_quality_problem(shard):
         raise StorageError(problem)
     return shard.game_ids()
+
+
+def find_quality_problem(shard: Shard) -> str:
+    """The reason why a shard is unfit for training; "" when it is fit."""
+    columns = shard.columns
+    if len(shard) >= GAMES_MIN:
+        wins = np.bincount(columns.winners, minlength=2)
+        if wins.max() > WIN_SHARE_MAX * len(shard):
+            return f"agent {wins.argmax()} wins {wins.max()} of {len(shard)} games"
+        if np.median(columns.counts) < CHOICES_MIN:
+            return f"its games are suspiciously short: a median of {np.median(columns.counts):.0f} choices per game"
+    samples = len(columns.policy_counts)
+    if samples >= SAMPLES_MIN:
+        offsets = counts_to_offsets(columns.policy_counts)
+        soft = np.add.reduceat((columns.policy > 0).astype(np.int64), offsets[:-1]) > 1
+        if (share := soft.mean()) < SOFT_SHARE_MIN:
+            return f"its selfplay seems broken: only {share:.1%} of its policy targets cover more than one decision"
+    return ""
 
 
 def read_first_intact_copy(paths: Sequence[Path]) -> Shard:

@@ -1,8 +1,8 @@
 """Commits the window of a training run: the list of shards that it reads (docs/formats/training.md).
 
-shard_selector.py chooses them; here they are checked, and an unusable one is replaced by the next. Rows of the heuristic
-count only while nets have made few. The list names its shards by digest and a run reads exactly those, so the same
-window and seed give the same net.
+shard_selector.py chooses them; here they are checked, and an unusable one is replaced by the next. Samples of the
+heuristic count only while nets have made few. The list names its shards by digest and a run reads exactly those, so the
+same window and seed give the same net.
 """
 
 import hashlib
@@ -89,7 +89,7 @@ class ReplayWindow(WindowRecord):
 
     @property
     def sample_count(self) -> int:
-        """Rows in the window, duplicates included."""
+        """Samples in the window, duplicates included."""
         return sum(shard.samples for shard in self.shards)
 
     @property
@@ -98,12 +98,12 @@ class ReplayWindow(WindowRecord):
         return sum(shard.games for shard in self.shards)
 
     def to_json(self) -> bytes:
-        """The JSON form."""
+        """The window as JSON."""
         return self.model_dump_json(indent=1).encode()
 
     @property
     def sha256(self) -> str:
-        """The digest of the JSON form, which identifies the window."""
+        """The digest of its JSON, which identifies the window."""
         return hashlib.sha256(self.to_json()).hexdigest()
 
 
@@ -112,11 +112,9 @@ def read_window(path: Path) -> ReplayWindow:
     try:
         return ReplayWindow.model_validate_json(read_bounded(path, WINDOW_BYTES_MAX), strict=True)
     except ValidationError as error:
-        found = error.errors()[0]
-        raise StorageError(
-            f"{path}: not a valid window (the list of shards to train on): {'.'.join(map(str, found['loc']))}: "
-            f"{found['msg']}"
-        ) from None
+        first = error.errors()[0]
+        detail = f"{'.'.join(map(str, first['loc']))}: {first['msg']}"
+        raise StorageError(f"{path}: not a valid window (the list of shards to train on): {detail}") from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +143,7 @@ class ShardReader:
 
 @dataclass(frozen=True, slots=True)
 class DataTotals:
-    """What had been made when a net was trained, as its file says."""
+    """How much data had been generated when a net was trained, according to its checkpoint."""
 
     samples: int = 0
     evaluations: int = 0
@@ -162,7 +160,7 @@ def build_replay_window(
 ) -> ReplayWindow:
     """Choose the window of a store; StorageError when there is nothing to train on.
 
-    When the `choice` does not say how many rows were made, those in the store count. Damaged or foreign shards are
+    When the `choice` has no `rows_made`, the samples in the store count. Damaged or foreign shards are
     refused and listed, with the reason. `age_max` limits the age of the newest shard: data that no longer grows is
     treated as a fault. `past` is that of the parent net. Replaying the games takes most of the time, on all `cores`.
     """
@@ -207,7 +205,6 @@ def build_replay_window(
 
 
 def _to_window_shard(it: ScannedShard, duplicates: tuple[int, ...]) -> WindowShard:
-    """The entry of a shard."""
     return WindowShard(
         sha256=it.sha256,
         games=it.manifest.counts.games,
@@ -218,7 +215,7 @@ def _to_window_shard(it: ScannedShard, duplicates: tuple[int, ...]) -> WindowSha
 
 
 def _prefer_net_shards(shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:
-    """The shards that nets have made; then those of the heuristic, if nets have made few rows."""
+    """The shards that nets have made; then those of the heuristic, if nets have made few samples."""
     others, samples = list[ScannedShard](), 0
     for it in shards:
         if it.manifest.searched_by_net:
@@ -233,7 +230,7 @@ def _prefer_net_shards(shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]
 def _estimate_evaluations(shards: list[ScannedShard], rows_total: int, past: DataTotals) -> int:
     """Positions that nets evaluated in all selfplay, for which `shards` were read.
 
-    Where these are not all, the rows made since the parent was trained count as much as those of nets in `shards`.
+    Where these are not all, the samples made since the parent was trained count as much as those of nets in `shards`.
     """
     by_nets = [it for it in shards if it.manifest.searched_by_net]
     counted = sum(it.manifest.header.evaluations for it in by_nets)

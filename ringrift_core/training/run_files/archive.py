@@ -1,6 +1,6 @@
 """A training run as one file, from which it resumes on another machine (docs/formats/training.md).
 
-The file is a ZIP archive without compression: a head, and the files of the run that do not depend on the machine.
+The file is a ZIP archive without compression: a header, and the files of the run that do not depend on the machine.
 Nothing here needs torch.
 """
 
@@ -24,7 +24,7 @@ ARCHIVED_FILES = (RUN_FILE, WINDOW_FILE, STATE_FILE, SAVED_FILE, METRICS_FILE)
 
 
 class RunArchiveHeader(BaseModel):
-    """The head of a copy: whose run it is, and how far it has come."""
+    """The header of an archive: whose run it is, and how far it has come."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
@@ -35,13 +35,13 @@ class RunArchiveHeader(BaseModel):
 
 
 def archive_bytes_max(folder: Path) -> int:
-    """The size that a copy of the run in a folder has at most; StorageError when a file is missing."""
+    """The largest possible size of an archive of the run in a folder; StorageError when a file is missing."""
     with _as_storage_errors(folder):
         return sum((folder / name).stat().st_size for name in ARCHIVED_FILES) + 2 * HEADER_BYTES_MAX
 
 
 def pack_run(folder: Path, target: Path, header: RunArchiveHeader) -> None:
-    """Write a copy of the run in a folder; the run may be working. StorageError when a file is missing."""
+    """Write an archive of the run in a folder, which may be running. StorageError when a file is missing."""
     with _as_storage_errors(target), ZipFile(target, "w", ZIP_STORED) as archive:
         archive.writestr(HEADER_FILE, header.model_dump_json())
         for name in ARCHIVED_FILES:
@@ -49,13 +49,13 @@ def pack_run(folder: Path, target: Path, header: RunArchiveHeader) -> None:
 
 
 def read_archive_header(path: Path) -> RunArchiveHeader:
-    """Read the head of a copy; StorageError when the file is not a copy of a run."""
+    """Read the header of an archive; StorageError when the file is not a run archive."""
     with _open_checked_archive(path) as archive:
         return RunArchiveHeader.model_validate_json(archive.read(HEADER_FILE))
 
 
 def unpack_run(path: Path, folder: Path) -> None:
-    """Write the files in a copy to a folder; StorageError when the file is not a copy of a run."""
+    """Write the files in an archive to a folder; StorageError when the file is not a run archive."""
     make_folder(folder)
     with _open_checked_archive(path) as archive:
         for name in ARCHIVED_FILES:
@@ -65,12 +65,12 @@ def unpack_run(path: Path, folder: Path) -> None:
 
 @contextmanager
 def _open_checked_archive(path: Path) -> Iterator[ZipFile]:
-    """Open a copy that another node may have made: exactly the expected files, none larger than the archive."""
+    """Open an archive that another node may have made: exactly the expected files, none larger than the archive."""
     with _as_storage_errors(path), ZipFile(path) as archive:
-        found, size = archive.infolist(), path.stat().st_size
-        is_copy = sorted(it.filename for it in found) == sorted((HEADER_FILE, *ARCHIVED_FILES))
-        is_plain = all(it.compress_type == ZIP_STORED and it.file_size <= size for it in found)
-        if not is_copy or not is_plain or archive.getinfo(HEADER_FILE).file_size > HEADER_BYTES_MAX:
+        members, size = archive.infolist(), path.stat().st_size
+        is_complete = sorted(it.filename for it in members) == sorted((HEADER_FILE, *ARCHIVED_FILES))
+        is_plain = all(it.compress_type == ZIP_STORED and it.file_size <= size for it in members)
+        if not is_complete or not is_plain or archive.getinfo(HEADER_FILE).file_size > HEADER_BYTES_MAX:
             raise StorageError(f"{path}: not a training run archive")
         yield archive
 

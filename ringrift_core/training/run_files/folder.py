@@ -3,7 +3,7 @@
 import fcntl
 import json
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -11,15 +11,13 @@ from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, read_bounded, write_atomic
 
-RUN_FILE, WINDOW_FILE, STATE_FILE, CANDIDATE_FILE, LOCK_FILE = (
-    "run.json",
-    "window.json",
-    "state.pt",
-    "candidate.pth",
-    "lock",
-)
+RUN_FILE = "run.json"
+WINDOW_FILE = "window.json"
+STATE_FILE = "state.pt"
+CANDIDATE_FILE = "candidate.pth"
+LOCK_FILE = "lock"
 METRICS_FILE = "train.jsonl"  # losses
-SAVED_FILE = "saved.json"  # the step of the saved state, for those who do not read that
+SAVED_FILE = "saved.json"  # the step of the saved state, for readers that do not load the state
 SAVED_FORMAT = "ringrift.saved-step/1"
 TUNED_FILE = "tuned.json"  # precision and threads, measured on the machine where the run last ran
 RUN_BYTES_MAX = 1 << 20
@@ -33,7 +31,7 @@ CHANGEABLE_FIELDS = frozenset({  # fields of a spec that may change when a run i
 
 
 def parse_fixed_settings(content: bytes) -> object:
-    """The content of a `run.json` without the settings that may change; None where it is no JSON."""
+    """The content of a `run.json` without the settings that may change; None if it is not JSON."""
     try:
         run = json.loads(content)
     except (ValueError, RecursionError):
@@ -48,13 +46,11 @@ def read_run_settings(path: Path) -> Mapping[str, Any]:
     """The spec in a run's `run.json`, empty if the file is missing; StorageError when it is damaged."""
     if not exists(path):
         return {}
-    try:
+    with suppress(ValueError, RecursionError):
         match json.loads(read_bounded(path, RUN_BYTES_MAX)):
             case {"spec": {"seed": int()} as spec}:
-                found: Mapping[str, Any] = spec
-                return found
-    except (ValueError, RecursionError):
-        pass
+                settings: Mapping[str, Any] = spec
+                return settings
     raise StorageError(f"{path}: damaged; choose another folder")
 
 
@@ -89,12 +85,10 @@ def write_saved_step(folder: Path, step: int) -> None:
 
 def read_saved_step(folder: Path) -> int:
     """The step of a run's saved state, or of the one before; 0 when none is recorded."""
-    try:
+    with suppress(StorageError, ValueError, RecursionError):
         match json.loads(read_bounded(folder / SAVED_FILE, SAVED_BYTES_MAX)):
             case {"step": int(step), **other} if other.get("form", SAVED_FORMAT) == SAVED_FORMAT:
                 return max(0, step)
-    except (StorageError, ValueError, RecursionError):
-        pass
     return 0
 
 

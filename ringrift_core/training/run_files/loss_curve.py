@@ -1,4 +1,4 @@
-"""Reads the curve of a training run from its journal; without torch, so that a running node can do it."""
+"""Reads the curve of a training run from its metrics file; without torch, so that a running node can do it."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -24,7 +24,7 @@ class LoggedLosses:
 
 
 def read_loss_curve(folder: Path, points_max: int, *, with_validation: bool = True) -> tuple[LoggedLosses, ...]:
-    """The points of a run, thinned out evenly, always with the last one; StorageError if the journal is missing."""
+    """The points of a run, thinned out evenly, always with the last one; StorageError if the file is missing."""
     points = tuple(_parse_points(read_bounded(folder / METRICS_FILE, METRICS_BYTES_MAX)))
     if not with_validation:
         points = tuple(point for point in points if "validation_total" not in point.loss)
@@ -36,13 +36,12 @@ def _parse_points(content: bytes) -> Iterator[LoggedLosses]:
     for line in content.splitlines():
         try:
             entry = json.loads(line)
-        except (ValueError, RecursionError):  # half a line of a writer that works or was killed
+        except (ValueError, RecursionError):  # half a line of a writer that is running or was killed
             continue
         if not isinstance(entry, dict) or type(entry.get("step")) is not int:
             continue
         prefix = "validation_" if entry.get("kind") == "validation" else ""
         numbers = {name: float(it) for name, it in entry.items() if type(it) in {int, float} and isfinite(it)}
         loss = {f"{prefix}{name}": value for name, value in numbers.items() if name not in NON_LOSS_FIELDS}
-        yield LoggedLosses(
-            entry["step"], numbers.get("at"), loss, numbers.get("rows_per_s"), numbers.get("learning_rate")
-        )
+        speed, rate = numbers.get("rows_per_s"), numbers.get("learning_rate")
+        yield LoggedLosses(entry["step"], numbers.get("at"), loss, speed, rate)

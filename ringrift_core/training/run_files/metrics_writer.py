@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from torch.utils.tensorboard import SummaryWriter
@@ -13,7 +13,7 @@ from ringrift_core.training.run_files.folder import METRICS_BYTES_MAX, METRICS_F
 
 
 class MetricsWriter:
-    """The journal in a run's folder; a resumed run continues it from the last saved state."""
+    """Writes the metrics file in a run's folder; a resumed run continues it from the last saved state."""
 
     def __init__(self, folder: Path, step: int) -> None:
         """Remove the lines after `step`, because a resumed run makes these steps again."""
@@ -45,7 +45,6 @@ class MetricsWriter:
 
     @contextmanager
     def _as_storage_errors(self) -> Iterator[None]:
-        """Turn an OSError into a StorageError."""
         try:
             yield
         except OSError as error:
@@ -53,17 +52,15 @@ class MetricsWriter:
 
 
 def lines_up_to_step(content: bytes, step: int) -> list[bytes]:
-    """The complete lines of a journal up to `step`; a killed writer may have left half a line.
+    """The complete lines of a metrics file up to `step`; a killed writer may have left half a line.
 
     The validation at `step` itself is left out: it follows the saved state, so the run repeats it.
     """
     kept = []
     for line in content.splitlines(keepends=True):
-        try:
+        with suppress(ValueError, TypeError, KeyError, RecursionError):
             entry = json.loads(line)
-            again = entry["step"] > step or (entry["step"] == step and entry.get("kind") == "validation")
-            if not again and line.endswith(b"\n"):
+            is_repeated = entry["step"] > step or (entry["step"] == step and entry.get("kind") == "validation")
+            if not is_repeated and line.endswith(b"\n"):
                 kept.append(line)
-        except (ValueError, TypeError, KeyError, RecursionError):
-            continue
     return kept

@@ -5,18 +5,12 @@ one colour, so there side 1 is the next seat alone.
 """
 
 LANDING_FLAGS = ("reached", "takes_foreign", "takes_own", "flips", "collapses", "passes_two", "captures_next")
+THREAT_FLAGS = ("by_mover", "by_opponent", "by_mover_placing", "by_opponent_placing", "mover_launch", "opponent_launch")
 REGION_FLAGS = ("enclosed", "claimable", "cut", "cut_claimable", "cut_large", "cut_rings", "cut_wins")
 TACTICAL_FIELDS = {
     "mover_landing": LANDING_FLAGS,
     "opponent_landing": LANDING_FLAGS,
-    "threat": (
-        "by_mover",
-        "by_opponent",
-        "by_mover_placing",
-        "by_opponent_placing",
-        "mover_launch",
-        "opponent_launch",
-    ),
+    "threat": THREAT_FLAGS,
     "mobility": ("stuck", "cramped", "can_capture", "can_score", "can_be_covered"),
     "sight": ("own_marker", "own_markers", "foreign_marker", "foreign_markers", "three_free", "five_free"),
     "line": ("mover_completes", "next_completes", "mover_prepares", "next_prepares"),

@@ -28,7 +28,7 @@ def flag_all_stacks(g: Table, s: Words, views: Rows, w: Rows, out: Words) -> Non
 
 @entry("g states longs longs_rows longs_rows bytes")
 def observe_tactics(g: Table, states: Rows, rows: Words, views: Rows, w: Rows, cells: Rows) -> None:
-    """Write the tactical fields behind the raw ones in cells [k, fields * cells].
+    """Write the tactical fields after the raw ones in cells [k, fields * cells].
 
     views [directions, cells + 1] and w [SCRATCH_ROWS, cells + 1] are scratch.
     """
