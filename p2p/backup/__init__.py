@@ -1,4 +1,4 @@
-"""Copies of what a cluster has learned, and new clusters that begin with them (docs/formats/backup.md).
+"""Writes, verifies and restores backups of a cluster's state, nets, results and games (docs/formats/backup.md).
 
-Open first: writer.py, restore.py.
+Open first: writer.py, then restore.py.
 """

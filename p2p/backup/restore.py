@@ -79,7 +79,7 @@ def is_successor_cluster(folder: NodeFolder, state: ClusterState, cluster_id: st
 def build_new_cluster_state(state: ClusterState, cluster_id: str) -> ClusterState:
     """The state without the old nodes: their jobs wait in the queue, and their games still count.
 
-    The seq leaps ahead, so that old results and orders are never taken for new ones.
+    The seq leaps ahead, so that old results and launch requests are never taken for new ones.
     """
     alone = state.model_copy(update={"voters": (), "roles": {}, "admin_token": None, "answered": {}})
     for number, node in enumerate((*state.members, *state.invitations, *state.view_tokens), 1):
@@ -91,9 +91,8 @@ def build_new_cluster_state(state: ClusterState, cluster_id: str) -> ClusterStat
 
 def _merge_node_data_counts(learner: Learner, cluster_id: str) -> Learner:
     """Count the data of all old nodes under one name, since a new node with an old name counts from zero."""
-    return (
-        learner.model_copy(update={"data": {f"{CLIENT}.{cluster_id}": learner.total_data}}) if learner.data else learner
-    )
+    data = {f"{CLIENT}.{cluster_id}": learner.total_data}
+    return learner.model_copy(update={"data": data}) if learner.data else learner
 
 
 def _drop_merged_parts(files: list[DataFile]) -> list[DataFile]:

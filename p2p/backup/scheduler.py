@@ -49,13 +49,7 @@ class BackupScheduler:
     """Backs up one node at intervals."""
 
     def __init__(
-        self,
-        data_dir: Path,
-        target: Path,
-        hours: float,
-        role: ExclusiveRole,
-        clock: Clock,
-        duties: DutyRegistry,
+        self, data_dir: Path, target: Path, hours: float, role: ExclusiveRole, clock: Clock, duties: DutyRegistry
     ) -> None:
         """`hours` lie between two backups. The holder of `role` writes, since several nodes may share the folder."""
         self._folder, self._target = NodeFolder(data_dir), target

@@ -48,25 +48,6 @@ class BackupInProgressError(StorageError):
     """Another process is writing to the backup folder."""
 
 
-@contextmanager
-def lock_backup(target: Path) -> Iterator[None]:
-    """Keep other writers out until the block ends, and delete the temporary files of killed ones."""
-    with (target / LOCK).open("ab") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise BackupInProgressError(f"another backup is writing to {target}: wait until it has finished") from None
-        except OSError as error:  # some network shares have no locks
-            logger.warning("%s cannot be locked (%s): run only one backup at a time", target, error.strerror)
-        else:
-            for subfolder in list_subfolders(target):
-                remove_temporary_files(subfolder)
-            for path in list_folder(target):  # the user's own files may be here, too
-                if path.name.startswith(tuple(TEMP_PREFIX + name for name in (HEADER, STATE, INVENTORY))):
-                    path.unlink()
-        yield
-
-
 class MissingChampionError(StorageError):
     """The state names a champion that neither the node nor the backup has."""
 
@@ -114,6 +95,25 @@ def write_backup(
                 writer.add_file(file)
                 progress()
         return writer.commit(state, at, is_first=header is None)
+
+
+@contextmanager
+def lock_backup(target: Path) -> Iterator[None]:
+    """Keep other writers out until the block ends, and delete the temporary files of killed ones."""
+    with (target / LOCK).open("ab") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise BackupInProgressError(f"another backup is writing to {target}: wait until it has finished") from None
+        except OSError as error:  # some network shares have no locks
+            logger.warning("%s cannot be locked (%s): run only one backup at a time", target, error.strerror)
+        else:
+            for subfolder in list_subfolders(target):
+                remove_temporary_files(subfolder)
+            for path in list_folder(target):  # the user's own files may be here, too
+                if path.name.startswith(tuple(TEMP_PREFIX + name for name in (HEADER, STATE, INVENTORY))):
+                    path.unlink()
+        yield
 
 
 class _BackupWriter:
@@ -233,9 +233,7 @@ def _archive_previous_cluster(folder: NodeFolder, state: ClusterState, target: P
             f"{target} contains a backup of another cluster ({header.cluster_id}): choose another folder"
         )
     archive = target / PREVIOUS / (header.cluster_id if header.cluster_id.isalnum() else "unnamed")
-    if (
-        read_backup_header(archive) != header
-    ):  # else an interrupted backup has archived it, and may have replaced the state
+    if read_backup_header(archive) != header:  # else an interrupted backup archived it, and may have replaced the state
         make_folder(archive)
         remove_temporary_files(archive)
         for name in (INVENTORY, STATE, HEADER):

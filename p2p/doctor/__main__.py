@@ -101,7 +101,7 @@ def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
 def read_stored_state(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[str, ...]]":
     """The state of a stopped node, the number of commands that led to it, and damaged snapshots of its log.
 
-    It comes from the log of a cluster of one, from that of a voter, or from the copy of a node that does not vote.
+    It comes from the log of a cluster of one, from that of a voter, or from the copy of a non-voter.
     StorageError if it is unreadable.
     """
     from managers.log.log_files import DiskFolder  # noqa: PLC0415
@@ -121,8 +121,8 @@ def read_stored_state(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[st
         copy = read_state_copy(paths.state_copy)
         return (machine.initial(), 0, ()) if copy is None else (machine.load(copy.content), copy.version, ())
     state = machine.initial() if found.snapshot is None else machine.load(found.snapshot)
-    for body in found.records:
-        state, _ = machine.apply(state, body)
+    for record in found.records:
+        state, _ = machine.apply(state, record)
     return state, found.number + len(found.records), found.damaged
 
 
@@ -135,13 +135,13 @@ def verify_model_registry(path: Path, *, held: bool) -> tuple[tuple[Condition, .
     from ringrift_core.registry.model_registry import ModelRegistry  # noqa: PLC0415
     from ringrift_core.registry.model_version import Fault  # noqa: PLC0415
 
-    grave = {Fault.MISSING_BLOB, Fault.DAMAGED_BLOB, Fault.UNEXPECTED_CANONICAL, Fault.DAMAGED_INDEX}
-    passing = {Fault.LEFTOVER, Fault.UNFINISHED_INSTALL, Fault.UNKNOWN_BLOB, Fault.MISSING_CANONICAL}
+    critical = {Fault.MISSING_BLOB, Fault.DAMAGED_BLOB, Fault.UNEXPECTED_CANONICAL, Fault.DAMAGED_INDEX}
+    transient = {Fault.LEFTOVER, Fault.UNFINISHED_INSTALL, Fault.UNKNOWN_BLOB, Fault.MISSING_CANONICAL}
     registry = ModelRegistry(path)
     faults = [
-        (fail if it.fault in grave else warn)("models", f"{it.path}: {it.fault.value}", it.message)
+        (fail if it.fault in critical else warn)("models", f"{it.path}: {it.fault.value}", it.message)
         for it in registry.check()
-        if not (held and it.fault in passing)
+        if not (held and it.fault in transient)
     ]
     installed = {str(key): version.sha256 for key in CONFIG_KEYS if (version := registry.production(key)) is not None}
     return tuple(faults[:FAULTS_MAX]), installed

@@ -1,7 +1,7 @@
-"""Runs one examination: all probes, one after the other, and then all checks on the facts that they found.
+"""Runs the doctor: all probes, one after the other, and then all checks on the facts that they found.
 
 facts = collect_facts(settings, sources, peers, environment, now_s)
-findings = run_checks(facts)
+results = run_checks(facts)
 """
 
 import ssl
@@ -37,9 +37,7 @@ def collect_facts(
     """
     folder = settings.node.data_dir.absolute()
     paths = NodeFolder(folder)
-    held = any(
-        node_probe.is_folder_locked(it) for it in (paths.lock_folder, paths.log)
-    )  # only a single-node cluster locks the log
+    held = any(map(node_probe.is_folder_locked, (paths.lock_folder, paths.log)))  # only a single node locks the log
     running, apart_s = node_probe.probe_running_node(folder) if held else (None, None)
     works = running is not None and running.pid is not None and not running.trouble
     if running is not None and running.pid is not None and works:
@@ -89,7 +87,7 @@ def _load_cluster_token(settings: Settings, environment: Mapping[str, str]) -> s
 
 
 def run_checks(facts: DoctorFacts) -> tuple[Condition, ...]:
-    """Run all checks; returns the findings in the order in which a person should solve them."""
+    """Run all checks; returns the results in the order in which a person should solve them."""
     return (
         node_checks.check_settings(facts.settings),
         *node_checks.check_settings_conflicts(facts.running, facts.peers),

@@ -1,4 +1,4 @@
-"""The facts that probes collect and checks judge. None means unknown, or not applicable."""
+"""The facts that probes collect and checks evaluate. None means unknown, or not applicable."""
 
 from typing import Literal
 
@@ -153,7 +153,7 @@ class DataFolderFacts(FactModel):
     schema_version: int | None = None  # of the stored state; None if there is none or it was not read
     log_trouble: str = ""  # why the log cannot be read
     damaged: tuple[str, ...] = ()  # damaged snapshots
-    untrue: dict[str, str] = {}  # what members have written that no real node writes, by member
+    untrue: dict[str, str] = {}  # out-of-bounds values that members have written, by member
     faults: tuple[Condition, ...] = ()  # what is wrong with nets or their index
     not_installed: tuple[str, ...] = ()  # games whose canonical net is not the champion
     trouble: str = ""  # why the folder could not be examined
@@ -161,7 +161,7 @@ class DataFolderFacts(FactModel):
 
 
 class PeerFacts(FactModel):
-    """Another node from `node.peers`: whether it answers, its health, clock and cluster."""
+    """Another node from `node.peers`: whether it responds, its health, clock and cluster."""
 
     address: str
     connects: bool = False
@@ -175,7 +175,7 @@ class PeerFacts(FactModel):
 
 
 class DoctorFacts(FactModel):
-    """All facts of one examination."""
+    """All facts of one run of the doctor."""
 
     settings: SettingsFacts
     clock: ClockFacts

@@ -57,7 +57,7 @@ def check_clock(facts: ClockFacts) -> Condition:
 
 
 def check_disk(facts: DiskFacts) -> Condition:
-    """Whether the data folder can be written to, quickly, with room for jobs."""
+    """Whether the data folder can be written to, quickly, with space for jobs."""
     if facts.write_trouble:
         return fail("disk", facts.write_trouble, "make the folder writable, or choose another --data-dir")
     free, floor = facts.free_bytes, facts.floor_bytes
@@ -66,11 +66,8 @@ def check_disk(facts: DiskFacts) -> Condition:
         return fail("disk", f"{text}, but jobs need at least {floor / GB:g}", "free some space")
     share = facts.inodes_free / facts.inodes if facts.inodes else 1.0
     if share < INODES_FAIL:
-        return fail(
-            "disk",
-            f"{text}, but only {facts.inodes_free} inodes",
-            "the disk is out of inodes, so no new files can be created: delete some small files",
-        )
+        advice = "the disk is out of inodes, so no new files can be created: delete some small files"
+        return fail("disk", f"{text}, but only {facts.inodes_free} inodes", advice)
     if facts.sync_ms is not None and facts.sync_ms > SYNC_WARN_MS:
         text = f"{text}; a disk sync takes {facts.sync_ms:.0f} ms"
         return warn("disk", text, "use a local disk: every state change waits for a disk sync")
@@ -200,7 +197,7 @@ def check_gpu_use(facts: RunningNodeFacts | None) -> list[Condition]:
 
 
 def check_slurm(problem: str | None) -> list[Condition]:
-    """Whether jobs can be submitted to Slurm; no finding if they do not run through it."""
+    """Whether jobs can be submitted to Slurm; no result if they do not run through it."""
     if problem is None:
         return []
     return [fail("slurm", problem) if problem else ok("slurm", "its controller responds")]

@@ -1,4 +1,4 @@
-"""Probes of the machine: they collect facts and judge nothing. All of them may block on disks and processes."""
+"""Probes of the machine: they only collect facts. All of them may block on disks and processes."""
 
 import ctypes
 import os
@@ -26,7 +26,7 @@ from ringrift_core.system.cgroups import FS_ROOT
 
 GB = 1e9
 CHILD_S = 120.0  # to load libraries and to read every net
-DRIVER_S = 15.0  # the first answer of a driver takes seconds
+DRIVER_S = 15.0  # the first response of a driver takes seconds
 SYNC_BYTES = 4096
 TIMEX_WORDS = 64  # of 8 bytes; the kernel's struct timex is smaller
 TIME_ERROR = 5  # result of adjtimex if the clock is not synchronised
@@ -88,11 +88,9 @@ def probe_memory(refusal: str | None, root: Path = FS_ROOT) -> MemoryFacts:
 
 def probe_file_limit() -> FileLimitFacts:
     """How many files may be open."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    unlimited = resource.RLIM_INFINITY
-    return FileLimitFacts(
-        soft=sys.maxsize if soft == unlimited else soft, hard=sys.maxsize if hard == unlimited else hard
-    )
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    soft, hard = (sys.maxsize if limit == resource.RLIM_INFINITY else limit for limit in limits)
+    return FileLimitFacts(soft=soft, hard=hard)
 
 
 def is_clock_synchronised() -> bool | None:
@@ -106,7 +104,7 @@ def is_clock_synchronised() -> bool | None:
 
 
 def probe_gpus(folder: Path, command: str = "nvidia-smi", probe: GpuProbe | None = None) -> GpuFacts:
-    """Ask the NVIDIA driver, if there is one, for its GPUs; `folder` is that of the node, which knows earlier ones."""
+    """Query the GPUs of the NVIDIA driver, if there is one; `folder` is that of the node, which knows earlier ones."""
     probe = probe or create_gpu_probe()
     seen, before = probe.look(), read_gpu_inventory(NodeFolder(folder).known_gpus)
     gone = update_known_gpus(before.gpus, seen.devices, 0.0) if before.visible == probe.visible else ()
@@ -115,7 +113,6 @@ def probe_gpus(folder: Path, command: str = "nvidia-smi", probe: GpuProbe | None
 
 
 def _query_nvidia_smi(command: str) -> GpuFacts:
-    """What nvidia-smi says."""
     path = shutil.which(command)
     if path is None:
         return GpuFacts()
@@ -141,9 +138,8 @@ def probe_libraries() -> LibraryFacts:
 def probe_folder(folder: Path, *, held: bool) -> DataFolderFacts:
     """Examine a data folder, in a child process; `held`: a process uses the folder."""
     blank = DataFolderFacts(used=False, held=held)
-    return (
-        _probe_in_subprocess(blank, ["folder", str(folder), "held" if held else "free"]) if folder.exists() else blank
-    )
+    arguments = ["folder", str(folder), "held" if held else "free"]
+    return _probe_in_subprocess(blank, arguments) if folder.exists() else blank
 
 
 def _probe_in_subprocess(blank: F, arguments: list[str]) -> F:

@@ -27,7 +27,7 @@ OWN_PORT = "node.port"  # a node can work without its other ports
 
 
 def check_settings(facts: SettingsFacts) -> Condition:
-    """Whether the settings can be read, and which of them are ignored or doubtful."""
+    """Whether the settings can be read, and which of them are ignored or questionable."""
     if facts.trouble:
         return fail("settings", facts.trouble, "fix the invalid setting; the remaining checks use the default settings")
     if facts.running_error:
@@ -49,17 +49,16 @@ def check_port(facts: PortFacts) -> Condition:
     """Whether a node can listen on a port, or does so already."""
     name = f"port {facts.port}"
     critical = facts.setting == OWN_PORT
+    report = fail if critical else warn
     flag = "--port" if critical else f"--set {facts.setting}=PORT"
     if facts.state == "ours":
         return ok(name, "in use by this node")
     if facts.state == "taken":
         who = f" ({facts.by})" if facts.by else ""
         advice = f"find the process with: ss -ltnp sport = :{facts.port}; or choose another {flag}"
-        return (fail if critical else warn)(name, f"in use by another process{who}", advice)
+        return report(name, f"in use by another process{who}", advice)
     if facts.state == "forbidden":
-        return (fail if critical else warn)(
-            name, "this user is not allowed to listen on it", f"use a {flag} of 1024 or higher"
-        )
+        return report(name, "this user is not allowed to listen on it", f"use a {flag} of 1024 or higher")
     if facts.state == "elsewhere":
         text = f"{facts.host} is not an address of this machine"
         return fail(name, text, "use --host 0.0.0.0, or an address listed by `ip address`")
@@ -69,28 +68,26 @@ def check_port(facts: PortFacts) -> Condition:
 def check_token(facts: TokenFacts, listening: ListeningFacts) -> Condition:
     """Whether a token exists where one is needed, is long enough, and cannot be read by others."""
     name = f"{facts.name} token"
-    open_wide = listening.host not in LOOPBACK
+    is_exposed = listening.host not in LOOPBACK
     if facts.trouble:
         return fail(name, f"{facts.source}: {facts.trouble}", f"create one with: {MAKE_TOKEN}")
+    if not facts.source and is_exposed:
+        return _report_missing_token(facts.name, listening)
     if not facts.source:
-        return (
-            _report_missing_token(facts.name, listening)
-            if open_wide
-            else ok(name, "not set (not needed: only this machine can connect)")
-        )
+        return ok(name, "not set (not needed: only this machine can connect)")
     if facts.chars < TOKEN_CHARS_MIN:
         text = f"{facts.source}: {facts.chars} characters"
         return fail(name, text, f"a token needs at least {TOKEN_CHARS_MIN} characters; create one with: {MAKE_TOKEN}")
     if facts.readable_by_others:
         return fail(name, f"{facts.source}: readable by other users", EXPOSED_ADVICE)
-    if open_wide and not listening.tls:
+    if is_exposed and not listening.tls:
         text = f"{facts.source}: set, but sent over plain HTTP to {listening.host}"
         return warn(name, text, "use --tls-cert and --tls-key, or listen on 127.0.0.1 behind a tunnel")
     return ok(name, f"{facts.source}: set")
 
 
 def _report_missing_token(kind: str, listening: ListeningFacts) -> Condition:
-    """The finding for a missing token on a node that other machines can reach."""
+    """The result for a missing token on a node that other machines can reach."""
     name = f"{kind} token"
     if kind == "cluster":
         return ok(name, "not set: no other node can join")
@@ -117,9 +114,8 @@ def check_running_node(facts: RunningNodeFacts | None) -> Condition:
         return ok("node", "no node is running in this folder")
     name = f"{facts.node_id or 'a node'} (process {facts.pid})"
     if facts.trouble:
-        return fail(
-            "node", f"{name} is not responding: {facts.trouble}", "check logs/coordination.log, then restart the node"
-        )
+        advice = "check logs/coordination.log, then restart the node"
+        return fail("node", f"{name} is not responding: {facts.trouble}", advice)
     if facts.health == "failing":
         return fail("node", f"{name} is failing: {'; '.join(facts.reasons)}", "see logs/coordination.log")
     if facts.waits:
@@ -129,9 +125,8 @@ def check_running_node(facts: RunningNodeFacts | None) -> Condition:
         )
         return warn("node", f"{name} is not in a cluster yet: it is waiting {facts.waits}", advice)
     if facts.health == "halted":
-        return warn(
-            "node", f"{name} is halted", "resume with: ringrift loop --resume --data-dir DIR (the node's folder)"
-        )
+        advice = "resume with: ringrift loop --resume --data-dir DIR (the node's folder)"
+        return warn("node", f"{name} is halted", advice)
     if facts.reasons:
         return warn("node", f"{name} is running, but reports: {'; '.join(facts.reasons)}", "see logs/coordination.log")
     return ok("node", f"{name} is healthy")
@@ -180,9 +175,8 @@ def check_models(facts: DataFolderFacts) -> Condition:
         more = f", and {len(facts.faults) - 1} more like it" if len(facts.faults) > 1 else ""
         return worst.model_copy(update={"message": f"{worst.message}{more}"})
     if facts.not_installed:
-        return warn(
-            "models", "; ".join(facts.not_installed), "start the node: it will install the champion automatically"
-        )
+        advice = "start the node: it will install the champion automatically"
+        return warn("models", "; ".join(facts.not_installed), advice)
     return ok("models", "all checksums match" if facts.used else "none yet")
 
 
@@ -192,15 +186,11 @@ def check_peer(facts: PeerFacts) -> Condition:
     if facts.loss is not None:
         return warn(name, facts.loss.describe("this machine", facts.address), facts.loss.advice)
     if not facts.connects:
-        return fail(
-            name, f"cannot be reached: {facts.trouble}", "start that node, open its port, or correct the address"
-        )
+        advice = "start that node, open its port, or correct the address"
+        return fail(name, f"cannot be reached: {facts.trouble}", advice)
     if facts.trouble:
-        return fail(
-            name,
-            f"did not return a valid RingRift response: {facts.trouble}",
-            "correct the address, or check what is listening there",
-        )
+        advice = "correct the address, or check what is listening there"
+        return fail(name, f"did not return a valid RingRift response: {facts.trouble}", advice)
     ahead = facts.ahead_s
     if ahead is not None and abs(ahead) >= CLOCK_WARN_S:
         text = f"its clock is {abs(ahead):.0f} s {'ahead' if ahead > 0 else 'behind'}"

@@ -1,4 +1,4 @@
-"""Probes of a node: ports, tokens, lock, and the process that runs in its folder. They collect facts, judge nothing."""
+"""Probes of a node: ports, tokens, lock, and the process that runs in its folder. They only collect facts."""
 
 import errno
 import fcntl
@@ -56,7 +56,7 @@ def is_folder_locked(log: Path) -> bool:
 
 
 def probe_running_node(folder: Path) -> tuple[RunningNodeFacts, float | None]:
-    """Ask the node that runs in a folder for its health and status; also returns how far our clock is ahead of its."""
+    """Fetch health and status of the node that runs in a folder; also returns how far our clock is ahead of its."""
     record = read_socket_record(folder)
     if record is None:
         problem = "it has not published its address; it is starting or stopping, or a command is using the folder"
@@ -122,9 +122,8 @@ def with_running_settings(settings: Settings, folder: Path, pid: int) -> Setting
         section = _get_section(_get_section(content, "settings"), "node")
         if "node_id" not in section:
             return settings
-        node = NodeSettings.model_validate(
-            {name: tuple(value) if isinstance(value, list) else value for name, value in section.items()}
-        )
+        values = {name: tuple(value) if isinstance(value, list) else value for name, value in section.items()}
+        node = NodeSettings.model_validate(values)
         home = Path(psutil.Process(pid).cwd())
     except (ValidationError, psutil.Error, OSError):
         return settings
@@ -139,9 +138,8 @@ def probe_ports(settings: Settings, pid: int | None) -> tuple[PortFacts, ...]:
     found = []
     for name, port in wanted.items():
         if port:
-            facts = PortFacts(
-                setting=f"node.{name}", host=node.host, port=port, state=_probe_port_state(node.host, port)
-            )
+            state = _probe_port_state(node.host, port)
+            facts = PortFacts(setting=f"node.{name}", host=node.host, port=port, state=state)
             found.append(_add_port_owner(facts, pid) if facts.state == "taken" else facts)
     return tuple(found)
 
@@ -168,11 +166,9 @@ def _add_port_owner(facts: PortFacts, pid: int | None) -> PortFacts:
         if pid is not None and pid in listeners:
             return facts.model_copy(update={"state": "ours"})
         other = next((it for it in listeners if it is not None), None)
-        return (
-            facts
-            if other is None
-            else facts.model_copy(update={"by": f"process {other}, {psutil.Process(other).name()}"})
-        )
+        if other is None:
+            return facts
+        return facts.model_copy(update={"by": f"process {other}, {psutil.Process(other).name()}"})
     except (psutil.Error, OSError):
         return facts
 

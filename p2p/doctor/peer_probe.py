@@ -1,4 +1,4 @@
-"""Probes of other nodes: whether they can be reached and answer `/health`, their clocks, and their clusters."""
+"""Probes of other nodes: whether they can be reached and respond to `/health`, their clocks, and their clusters."""
 
 import asyncio
 import json
@@ -18,7 +18,7 @@ from p2p.transport.client.http_client import HttpClient
 from p2p.transport.path_mtu import PathMtuProbe
 from ringrift_core.config.cluster_patch import Values, describe_differences, find_ignored_values
 
-CONCURRENT_MAX = 16  # peers that are asked at once
+CONCURRENT_MAX = 16  # peers that are probed at once
 PEERS_MAX = 256
 RESPONSE_S = 10.0
 SILENT = f"no answer in {RESPONSE_S:g} s"
@@ -73,7 +73,7 @@ async def _probe_concurrently(
 
 
 async def probe_peer_health(http: HttpClient, address: str, now_s: Callable[[], float]) -> PeerFacts:
-    """Ask one node for its health, and compare its clock with ours."""
+    """Fetch the health of one node, and compare its clock with ours."""
     facts = PeerFacts(address=address)
     before = now_s()
     try:
@@ -96,18 +96,14 @@ async def probe_peer_health(http: HttpClient, address: str, now_s: Callable[[], 
             message = "it closed the connection; it may expect https"
         return facts.model_copy(update={"connects": True, "trouble": message})
     health = _parse_health_status(content)
-    problem = (
-        ""
-        if health
-        else _parse_error_message(content)
-        or (f"/health returned status {response.status}, but not a valid RingRift response")
-    )
+    invalid = f"/health returned status {response.status}, but not a valid RingRift response"
+    problem = "" if health else _parse_error_message(content) or invalid
     ahead = _clock_offset_s(date, middle)
     return facts.model_copy(update={"connects": True, "health": health, "ahead_s": ahead, "trouble": problem})
 
 
 async def fetch_cluster_id(http: HttpClient, address: str, token: str | None) -> str:
-    """Ask a node for the id of its cluster, or of the one that it has adopted; "" if it does not say."""
+    """Fetch the id of a node's cluster, or of the one that it has adopted; "" if it does not say."""
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     try:
         async with await http.send("GET", address, "/cluster/who", limits=LIMITS, headers=headers) as response:
@@ -120,7 +116,7 @@ async def fetch_cluster_id(http: HttpClient, address: str, token: str | None) ->
 
 
 async def compare_settings(http: HttpClient, address: str, token: str | None, explicit: Values) -> str:
-    """Describe the explicit values that differ from a node's effective ones; "" if none do, or it does not tell."""
+    """Describe the explicit values that differ from a node's effective ones; "" if none do, or they are unknown."""
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     content = b""
     try:

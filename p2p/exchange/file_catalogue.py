@@ -96,11 +96,8 @@ class FileCatalogue:
             shards = self.shards.list_shards_blocking()
             if self._scan_folders() or shards is not self._listed_shards:
                 listed = shards if self._lists_copies() else [ref for ref in shards if ref.own]
-                before, self._contents, self._listed_shards = (
-                    self._contents,
-                    _build_snapshot(self._folders, listed),
-                    shards,
-                )
+                before = self._contents
+                self._contents, self._listed_shards = _build_snapshot(self._folders, listed), shards
                 self.changes.add(before.root, before.refs, self._contents.refs)
             return self._contents
 
@@ -124,9 +121,8 @@ class FileCatalogue:
 
     def find_path(self, sha256: str) -> Path | None:
         """Return the path of a file that other nodes may fetch; None when it is not here."""
-        if (
-            path := self.shards.find_path(sha256) or self.last_scan.paths.get(sha256) or self.unlisted.get(sha256)
-        ) is not None:
+        path = self.shards.find_path(sha256) or self.last_scan.paths.get(sha256) or self.unlisted.get(sha256)
+        if path is not None:
             return path
         if self._is_on_disk(sha256):  # the state may name a file that is newer than the last scan
             with self._lock:
@@ -160,7 +156,7 @@ class FileCatalogue:
         return any(map(os.path.exists, (self.folder.net(sha256), *records)))
 
     def _cache_chunk_digests(self, path: Path, chunk_bytes: int, stamp: FileStamp, chunks: tuple[str, ...]) -> None:
-        """Remember the digests of a file's chunks. The caller holds the lock."""
+        """The caller holds the lock."""
         self._lists[path, chunk_bytes] = stamp, chunks
         while len(self._lists) > LISTS_MAX:
             del self._lists[next(iter(self._lists))]
@@ -206,7 +202,7 @@ class FileCatalogue:
                 return None
         if not blob.sha256.startswith(path.stem):
             return None
-        if kind == "net":  # all nodes ask for its chunks as soon as it is champion
+        if kind == "net":  # all nodes request its chunks as soon as it is champion
             self._cache_chunk_digests(path, chunk_bytes, stamp, chunks)
         at = max(0, stamp[1] // 10**9)
         return FileRef(

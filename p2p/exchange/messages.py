@@ -1,4 +1,4 @@
-"""What nodes tell each other of their files: manifest pages and deltas, root digests, chunk lists. Pure.
+"""Messages about the files of a node: manifest pages and deltas, root digests, chunk lists. Pure.
 
 The types check what another node reports; beyond that it is not trusted, and whoever fetches a file verifies it.
 """
@@ -22,10 +22,10 @@ from managers.state.records.tokens import GUEST_NAME
 from ringrift_core.blob_digest import CHUNK_BYTES
 
 NET_CHUNK_BYTES = 1 << 17  # chunks of nets: small, because each node passes them on to the next
-CHUNK_BYTES_MIN = 1 << 16  # bytes of the smallest chunks that a node can ask for
+CHUNK_BYTES_MIN = 1 << 16  # bytes of the smallest chunks that a node can request
 CHUNKS_MAX = SIZE_MAX // CHUNK_BYTES_MIN
 PAGE_MAX = 500  # references in a page
-WITHDRAWALS_MAX = 1000  # guests of which a node remembers it, the latest
+WITHDRAWALS_MAX = 1000  # that a node remembers, the latest
 CURSOR = re.compile(r"(\d{1,12})-([0-9a-f]{64})")
 CHANGES_MAX = 256  # that are remembered: most come a second after the other
 
@@ -39,7 +39,7 @@ class RunCopyRef(PeerMessage):
 
 
 class GuestWithdrawal(PeerMessage):
-    """The latest word on a guest: that its games are not used, or with an empty reason, that they are used again."""
+    """The latest decision on a guest: its games are not used, or with an empty reason, they are used again."""
 
     at: Time
     why: Line = ""

@@ -34,18 +34,6 @@ BROADCAST_RETRY_S = 1.0
 logger = logging.getLogger(__name__)
 
 
-def choose_rented_sources(
-    state: ClusterState, game: str, likely: Iterable[str | None], alive: Collection[str]
-) -> list[str]:
-    """The living rented machines among the `likely` holders, then those with the oldest jobs of the configuration."""
-
-    def usable(nodes: Iterable[str | None]) -> list[str]:
-        return [node for node in dict.fromkeys(nodes) if node is not None and node in alive and state.is_rented(node)]
-
-    players = usable(job.node for job in state.jobs.active.values() if job.game == game and job.started_at is not None)
-    return usable([*likely, *players[:PLAYERS_MAX]])
-
-
 class NodeFiles:
     """The files of a cluster, as one node sees them. It starts nothing."""
 
@@ -71,9 +59,7 @@ class NodeFiles:
         self.speed = UploadSpeedMeter()
         self.plans = RelayChainPlanner(node.name, calls, lambda: node.state, self.speed)
         self.fetcher = FileFetcher(calls, self.catalogue, admit, plans=self.plans)
-        self.throttle = BandwidthLimiter(
-            node.settings.exchange.bandwidth_mbit * MBIT_BYTES
-        )  # of copies in the background
+        self.throttle = BandwidthLimiter(node.settings.exchange.bandwidth_mbit * MBIT_BYTES)  # of background copies
 
     def _is_guest(self, node: str) -> bool:
         return self.node.state.is_guest(node)
@@ -84,7 +70,7 @@ class NodeFiles:
         members, silent = node.state.members, node.silent_nodes
         others = (it.node for it in members.values() if it.node not in silent)
         nodes = frozenset(others) | {node.name}
-        # Nodes that tell everybody of their files by gossip are of an older version, and copy as in a small cluster.
+        # Nodes that gossip a digest of their files run an older release, and copy as in a small cluster.
         on_ring = (it for it in nodes if not node.membership.files_digest(it)) if is_large_cluster(node.state) else ()
         known = [members[it] for it in nodes if it in members]
         return LiveNodes(
@@ -98,15 +84,14 @@ class NodeFiles:
         )
 
     def live_peers(self) -> frozenset[str]:
-        """Return the nodes that can be asked now: the same without this one."""
+        """Return the other members that are alive."""
         return self.live_nodes().nodes - {self.node.name}
 
     async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
         """Fetch a net that is not here; FetchError when no node sends it.
 
-        Unless the leader broadcasts it, `holder` is asked first, by default the maker; then the leader, which has the
-        nets that people submit and fetches the current ones; then those that report holding it. In a small cluster all
-        others follow.
+        Unless the leader broadcasts it, `holder` is tried first, by default its trainer; then the leader, which has
+        submitted and current nets; then those that report holding it; in a small cluster, then all others.
         A net that a rented machine has trained is requested from rented machines first, to spare the owner's uplink.
         """
         if await asyncio.to_thread(find_local_file, self.node.folder, sha256, "net", game) is not None:
@@ -116,9 +101,8 @@ class NodeFiles:
         strategy: SyncStrategyName = "ephemeral" if self.choose_sync_strategy(game, sha256) == "ephemeral" else "hybrid"
         state, others = self.node.state, self.live_peers()
         likely = [holder or trainer_node(state, game, sha256), current_leader(state), *self.peers.holders(sha256)]
-        if state.is_rented(likely[0] or self.node.name) and (
-            rented := choose_rented_sources(state, game, likely, others)
-        ):
+        is_rented = state.is_rented(likely[0] or self.node.name)
+        if is_rented and (rented := choose_rented_sources(state, game, likely, others)):
             try:
                 await self.fetcher.fetch(sha256, "net", game, rented, strategy=strategy)
             except FetchError as error:
@@ -160,7 +144,7 @@ class NodeFiles:
         return [ref for ref in here if ref.guest not in self.withdrawn]
 
     def requested_selfplay(self) -> RequestedSelfplay:
-        """Return what the selfplay jobs in the state have asked for."""
+        """Return what the selfplay jobs in the state have requested."""
         if self._requested is None or self._requested.state is not self.node.state:
             self._requested = RequestedSelfplay(self.node.state)
         return self._requested
@@ -174,7 +158,7 @@ class NodeFiles:
         return str(self.node.folder.net(sha256))
 
     async def offer_file(self, what: str, nodes: Iterable[str], path: str, body: bytes, timeout_s: float) -> bool:
-        """Ask one node after the other to download a file from this one; return whether one has done so."""
+        """Offer a file to one node after the other; return whether one has downloaded it."""
         for node in nodes:
             try:
                 await self.calls.request(node, "POST", path, body, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
@@ -194,3 +178,15 @@ def current_leader(state: ClusterState) -> str | None:
     """Return the node that leads, as the state says. Pure."""
     leadership = state.roles.get(LEADER)
     return None if leadership is None else leadership.node
+
+
+def choose_rented_sources(
+    state: ClusterState, game: str, likely: Iterable[str | None], alive: Collection[str]
+) -> list[str]:
+    """The live rented machines among the `likely` holders, then those with the game's oldest jobs. Pure."""
+
+    def usable(nodes: Iterable[str | None]) -> list[str]:
+        return [node for node in dict.fromkeys(nodes) if node is not None and node in alive and state.is_rented(node)]
+
+    players = usable(job.node for job in state.jobs.active.values() if job.game == game and job.started_at is not None)
+    return usable([*likely, *players[:PLAYERS_MAX]])

@@ -1,13 +1,13 @@
 """PeerManifestCache: tracks the files that the other nodes report holding, with small requests.
 
-A node whose files are unchanged answers with its root digest alone, else with what has changed. If that, added to what
+A node whose files are unchanged responds with its root digest alone, else with what has changed. If that, added to what
 is known, gives the reported root, nothing more is requested; otherwise the whole list is, page by page. The reports
-only serve as hints where to ask for a file.
+only serve as hints where to request a file.
 
-A node reads the lists of its neighbours all the time; in a small cluster these are all others. It reads further lists
-only when it needs them, as for a training, and forgets them when it has not needed them for a while.
+A node polls the manifests of its neighbours all the time; in a small cluster these are all others. It reads further
+ones only when it needs them, as for a training, and forgets them when it has not needed them for a while.
 
-Lists are bounded, for each node and for all together: of a longer one the newest files are known. Guests may list
+Manifests are bounded, for each node and for all together: of a longer one the newest files are known. Guests may list
 fewer, since other nodes copy what they make.
 """
 
@@ -27,9 +27,9 @@ REQUEST_S = 10.0  # for a page
 PAGE_BYTES_MAX = 1000 * PAGE_MAX
 REQUESTS_MAX = 8  # nodes at once
 SILENT_MAX = 64  # silent nodes whose last manifest is kept
-TRUSTED_PASSES = 60  # requests that are left out in a row while gossip tells nothing new of a node's files
+TRUSTED_PASSES = 60  # requests that are skipped in a row while gossip reports no change in a node's files
 UNUSED_PASSES = 240  # after which the lists of nodes that are not neighbours are forgotten
-BACKOFF_PASSES = 12  # in which a node is not asked that took too long for its list
+BACKOFF_PASSES = 12  # for which a node is skipped after its manifest took too long
 MISMATCHES_MAX = 3  # whole lists of a node in a row that do not fit; after that it is read only every TRUSTED_PASSES
 
 logger = logging.getLogger(__name__)
@@ -55,9 +55,7 @@ class PeerManifest:
     root: str = ""
     refs: Mapping[str, FileRef] = field(default_factory=dict)  # by digest
     champions: Mapping[str, str] = field(default_factory=dict)
-    awaited: Mapping[str, PendingNetDownload] = field(
-        default_factory=dict
-    )  # champions that are not installed there yet
+    awaited: Mapping[str, PendingNetDownload] = field(default_factory=dict)  # champions not installed there yet
     is_truncated: bool = False  # it lists more files than are remembered
 
     def truncate(self, limit: int) -> "PeerManifest":
@@ -77,10 +75,8 @@ class PeerManifest:
         fits = page.since is not None if self.is_truncated else compute_root_digest(refs.values()) == page.root
         if page.root != self.root and not fits:
             return None
-        unchanged = not page.refs and not page.gone
-        return PeerManifest(
-            page.root, self.refs if unchanged else refs, page.champions, page.awaited, self.is_truncated
-        )
+        files = refs if page.refs or page.gone else self.refs
+        return PeerManifest(page.root, files, page.champions, page.awaited, self.is_truncated)
 
 
 class PeerManifestCache:
@@ -97,9 +93,9 @@ class PeerManifestCache:
     ) -> None:
         """`others` gives the nodes that are alive, without this one.
 
-        `digest_of` gives a digest that changes with the files of a node, as gossip tells; "" where it says nothing.
+        `digest_of` gives a digest that changes with the files of a node, from gossip; "" if there is none.
         `champions` gives the champions that every node should install, by configuration.
-        `on_withdrawn` gets what nodes that are not guests say of withdrawn games; it may block on the disk.
+        `on_withdrawn` gets what nodes that are not guests report of withdrawals; it may block on the disk.
         """
         self._on_withdrawn = on_withdrawn
         self._calls = calls
@@ -109,13 +105,11 @@ class PeerManifestCache:
         self._silent: dict[str, PeerManifest] = {}  # the last manifests of silent nodes
         self._digest_of = digest_of
         self._champions = champions
-        self._digests: dict[str, str] = {}  # as they were when each node was asked last
+        self._digests: dict[str, str] = {}  # as they were when each node was last polled
         self._skipped: dict[str, int] = {}
-        self._mismatches: dict[
-            str, tuple[int, int]
-        ] = {}  # whole lists in a row that did not fit, and passes since then
-        self._backoff: dict[str, int] = {}  # passes in which a slow node is not asked
-        self._alike: dict[ManifestLimits, set[str]] = {}  # the other nodes by their bounds, as of the last refresh
+        self._mismatches: dict[str, tuple[int, int]] = {}  # mismatched manifests in a row, and passes since then
+        self._backoff: dict[str, int] = {}  # passes in which a slow node is skipped
+        self._nodes_by_limits: dict[ManifestLimits, set[str]] = {}  # the other nodes, as of the last refresh
         self._neighbours: Collection[str] = ()  # as of the last pass
         self._unused: dict[str, int] = {}  # passes since each list was last needed
         self._receipts: dict[str, ManifestPage] = {}  # the latest response with receipts, by neighbour
@@ -123,25 +117,24 @@ class PeerManifestCache:
         self.version = 0  # grows whenever the files or the set of nodes change
 
     async def poll_neighbours(self, neighbours: Collection[str]) -> None:
-        """Ask the neighbours for changes; call it in every pass."""
+        """Poll the neighbours for changes; call it in every pass."""
         self._unused = {node: passes + 1 for node, passes in self._unused.items() if passes < UNUSED_PASSES}
         await self.refresh(neighbours)
         self._neighbours = neighbours
         self._manifests = {node: it for node, it in self._manifests.items() if node in self._unused}
-        followed = {node: manifest for node, manifest in self._manifests.items() if node in neighbours}
-        self._receipts = {node: page for node, page in self._receipts.items() if node in followed}
+        polled = {node: manifest for node, manifest in self._manifests.items() if node in neighbours}
+        self._receipts = {node: page for node, page in self._receipts.items() if node in polled}
         async with asyncio.TaskGroup() as group:
-            for node, manifest in followed.items():
+            for node, manifest in polled.items():
                 if manifest.champions != (self._receipts[node].champions if node in self._receipts else {}):
                     group.create_task(self._fetch_receipts(node, manifest))
 
     async def _fetch_receipts(self, node: str, manifest: PeerManifest) -> None:
         """Receipts are requested once per champion, so that the regular responses stay short."""
+        path = f"/manifest?unless={manifest.root}&since={manifest.root}&receipts=1"
         try:
             async with self._slots:
-                page = await self._fetch_page(
-                    node, f"/manifest?unless={manifest.root}&since={manifest.root}&receipts=1"
-                )
+                page = await self._fetch_page(node, path)
         except (CallError, ValidationError) as error:
             logger.info("cannot fetch the receipts of %s: %s", node, error)
         else:
@@ -153,7 +146,7 @@ class PeerManifestCache:
         return {node: page.receipts for node, page in self._receipts.items()}
 
     async def refresh(self, nodes: Collection[str] | None = None) -> None:
-        """Ask some nodes for changes, by default all others; the manifest of one that is silent is kept."""
+        """Poll some nodes for changes, by default all others; the manifest of one that is silent is kept."""
         others, before = frozenset(self._others()), self._manifests.copy()
         for silent in self._manifests.keys() - others:
             last = self._manifests.pop(silent)
@@ -164,18 +157,17 @@ class PeerManifestCache:
             del self._silent[next(iter(self._silent))]
         self._digests = {node: it for node, it in self._digests.items() if node in others}
         self._mismatches = {node: it for node, it in self._mismatches.items() if node in others}
-        self._alike = {
-            bounds: {it for it in others if self._limits_for_node(it) is bounds}
-            for bounds in (OWN_NODE_LIMITS, GUEST_LIMITS)
+        self._nodes_by_limits = {
+            limits: {it for it in others if self._limits_for_node(it) is limits}
+            for limits in (OWN_NODE_LIMITS, GUEST_LIMITS)
         }
         polled = others if nodes is None else others.intersection(nodes)
         self._unused |= dict.fromkeys(polled, 0)
         async with asyncio.TaskGroup() as group:
             for node in sorted(polled, key=self._manifests.__contains__):  # unknown lists first, in case of a timeout
                 group.create_task(self._refresh_node(node))
-        if before.keys() != self._manifests.keys() or any(
-            self._manifests[it].refs is not before[it].refs for it in before
-        ):
+        after = self._manifests
+        if before.keys() != after.keys() or any(after[it].refs is not before[it].refs for it in before):
             self.version += 1
 
     @property
@@ -222,7 +214,7 @@ class PeerManifestCache:
         return None
 
     def _iter_peer_files(self, among: Collection[str] | None = None) -> Iterator[tuple[str, FileRef]]:
-        manifests = tuple(self._manifests.items())  # a copy, since other threads may ask, too
+        manifests = tuple(self._manifests.items())  # a copy, since other threads may read it, too
         for node, known in sorted(manifests, key=lambda it: self._is_guest(it[0])):
             for ref in known.refs.values() if among is None or node in among else ():
                 yield node, ref
@@ -256,11 +248,10 @@ class PeerManifestCache:
                     logger.warning("%s lists more than %d files: the oldest are ignored", node, limit)
 
     def _files_max(self, node: str) -> int:
-        """How many files of a node are remembered."""
-        bounds = self._limits_for_node(node)
-        alike = self._alike.get(bounds, set()) - {node}
+        limits = self._limits_for_node(node)
+        alike = self._nodes_by_limits.get(limits, set()) - {node}
         known = _count_files(it for name, it in self._manifests.items() if name in alike)
-        return min(bounds.files_max, max(bounds.all_max - known, bounds.all_max // (len(alike) + 1)))
+        return min(limits.files_max, max(limits.all_max - known, limits.all_max // (len(alike) + 1)))
 
     async def _fetch_changes(self, node: str, known: PeerManifest) -> PeerManifest | None:
         """The manifest of a node that was known before; None when its whole list is needed."""

@@ -1,6 +1,6 @@
 """ShardReaderProcess: has a child process read shards, because a node loads no code that computes.
 
-The process is started for the first question and ended when none has come for a while.
+The process is started for the first query and ended when none has come for a while.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ logger = logging.getLogger(__name__)
 
 
 class ShardReaderProcess:
-    """Asks one question at a time; `close` or the end of its service ends the process."""
+    """Sends one query at a time; `close` or the end of its service ends the process."""
 
     def __init__(self, gpu: str = "") -> None:
         """`gpu` is the one that it searches on, as CUDA_VISIBLE_DEVICES names it; by default it uses the CPU."""
@@ -48,7 +48,7 @@ class ShardReaderProcess:
             except (OSError, TimeoutError, ValidationError, ValueError) as error:
                 await self._kill_process()
                 raise StorageError(f"cannot read games right now: {str(error)[:200] or 'no answer'}") from error
-            except asyncio.CancelledError:  # its answer would be taken for that to the next question
+            except asyncio.CancelledError:  # its response would be mistaken for that to the next query
                 await self._kill_process()
                 raise
 
@@ -83,14 +83,10 @@ class ShardReaderProcess:
 
     async def _start_process(self) -> asyncio.subprocess.Process:
         inherited = {name: value for name, value in process_environment().items() if name not in SECRETS}
+        devices = {DEVICES_VAR: self._gpu, DEVICE_ORDER_VAR: "PCI_BUS_ID"}
         process = await asyncio.create_subprocess_exec(
             *COMMAND,
-            env={
-                **inherited,
-                **dict.fromkeys(THREAD_VARS, "1"),
-                DEVICES_VAR: self._gpu,
-                DEVICE_ORDER_VAR: "PCI_BUS_ID",
-            },
+            env={**inherited, **dict.fromkeys(THREAD_VARS, "1"), **devices},
             limit=LINE_BYTES_MAX,
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,

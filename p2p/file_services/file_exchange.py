@@ -63,17 +63,10 @@ class PeerFileExchange(NodeFiles):
         self.network = TrustedAddressReporter(node)
         self.unfinished = UnfinishedGameTransfer(self)
         self.replicators = self.shards, self.models  # whose passes people can request
-        shards = (
-            self.shards,
-            self.new_shards,
-            self.merger,
-            ShardRetention(self),
-            self.policy,
-            self.replicator,
-            self.audits,
-        )
+        shards = self.shards, self.new_shards, self.merger, ShardRetention(self)
+        guests = self.policy, self.replicator, self.audits
         others = self.models, NetRetention(node), self.parts, self.handover, self.runs, self.reader
-        self.services = tuple(part.service for part in (*shards, *others, self.shared_runs, self.network))
+        self.services = tuple(part.service for part in (*shards, *guests, *others, self.shared_runs, self.network))
 
     @property
     def handlers(self) -> Handlers:
@@ -98,11 +91,8 @@ class PeerFileExchange(NodeFiles):
         if not should_install_champions(self.node.state, self.node.name):
             return {}
         installed, champions = self.node.installer.installed, champion_digests(self.node.state)
-        return {
-            sha256: self.models.download_progress(sha256)
-            for game, sha256 in champions.items()
-            if installed.get(game) != sha256
-        }
+        awaited = (sha256 for game, sha256 in champions.items() if installed.get(game) != sha256)
+        return {sha256: self.models.download_progress(sha256) for sha256 in awaited}
 
     def _get_receipts(self) -> Receipts:
         receipts = self.fetcher.receipts
@@ -112,7 +102,7 @@ class PeerFileExchange(NodeFiles):
 
     @property
     def accused(self) -> Mapping[str, str]:
-        """Guests that have not played as they say, and what is wrong."""
+        """Members whose games are withdrawn, with the reasons."""
         return self.withdrawn.member_reasons
 
     @property

@@ -1,9 +1,9 @@
 """JobInputFetcher: fetches the nets and shards that a job needs and this node lacks, before the job starts.
 
 A job cannot start without its nets. A training that started elsewhere continues from its last copied state
-(run_restorer.py) and gets the shards of its window; if one of them is lost it starts over. A new training gets the shards
-that it will choose (`ringrift_core/training/replay_window/shard_selector.py`); one that no node can send is left out with a line in the
-log, and the training takes another. With too few games it does not start (`managers/jobs/lost_training_data.py`).
+(run_restorer.py) and gets the shards of its window; if one of them is lost it starts over. A new training gets the
+shards that it will choose (`ShardSelector`); one that no node can send is skipped with a line in the log, and the
+training takes another. With too few games it does not start (`managers/jobs/lost_training_data.py`).
 """
 
 import asyncio
@@ -78,11 +78,11 @@ class JobInputFetcher:
         await self._files.fetch_net(game, sha256, holder)
 
     async def _fetch_job_net(self, job: Job, sha256: str) -> None:
-        """Fetch a net of a job; in a large cluster, ask all nodes who has it if the usual ones do not."""
+        """Fetch a net of a job; in a large cluster, poll all nodes if the usual holders lack it."""
         try:
             await self.fetch_net(job.game, sha256)
         except FetchError:
-            if job.kind == "selfplay" or not is_large_cluster(self._node.state):  # all nodes play, and must not all ask
+            if job.kind == "selfplay" or not is_large_cluster(self._node.state):  # all nodes play; not all may poll
                 raise
             await self._refresh_manifests(self._files.live_peers())
             await self.fetch_net(job.game, sha256)
@@ -133,15 +133,14 @@ class JobInputFetcher:
         alive = self._files.live_nodes()
         await self._refresh_manifests(others := alive.nodes - alive.audited - {alive.me})
         listed = self._files.peers.holders_by_digest("shard", game, among=others)
-        # Those that only unaudited guests hold have not been read yet.
-        read = {sha256: found for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
-        read = {sha256: found for sha256, found in read.items() if found[0][1].guest not in self._files.withdrawn}
+        # Those that only unaudited guests hold are not verified yet.
+        verified = {sha256: found for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
+        verified = {sha256: it for sha256, it in verified.items() if it[0][1].guest not in self._files.withdrawn}
         if job_id.startswith(DISTILLATION):  # it runs on an own node, and would download the whole window
-            return read
-        return read | await self._guest_shards.list_replay_window(game)  # from the players rather than from the archive
+            return verified
+        return verified | await self._guest_shards.list_replay_window(game)  # from the players, not the archive
 
     async def _fetch_training_shards(self, task: TrainingTask, locations: Holders) -> None:
-        """Fetch the shards that a new training will choose and that are not here."""
         _, errors = await self._fetch_chosen_shards(task.game, ShardSelector.from_run(task), locations)
         for error in errors:
             logger.warning("skipping a shard and continuing training: %s", error)
@@ -149,18 +148,15 @@ class JobInputFetcher:
     async def fetch_replay_window(self, game: str) -> tuple[list[FileRef], list[str]]:
         """Fetch a configuration's whole replay window; return its shards, and the errors of those that did not come."""
         locations = await self._find_shard_holders(game) if self._files.live_peers() else {}
-        return await self._fetch_chosen_shards(
-            game, ShardSelector(self._node.state.learner(game).total_data.rows), locations
-        )
+        selector = ShardSelector(self._node.state.learner(game).total_data.rows)
+        return await self._fetch_chosen_shards(game, selector, locations)
 
     async def _fetch_chosen_shards(
-        self, game: str, choice: ShardSelector, locations: Holders
+        self, game: str, selector: ShardSelector, locations: Holders
     ) -> tuple[list[FileRef], list[str]]:
         mine = {ref.sha256: ref for ref in await self._files.purge_withdrawn_shards() if ref.game == game}
-        known = {**{sha256: found[0][1] for sha256, found in locations.items()}, **mine}
-        chosen = await asyncio.to_thread(
-            lambda: choice.select_shards(choice.order_by_priority(known.values()))
-        )  # of 100,000 or more
+        known = {**{sha256: found[0][1] for sha256, found in locations.items()}, **mine}  # 100,000 or more
+        chosen = await asyncio.to_thread(lambda: selector.select_shards(selector.order_by_priority(known.values())))
         wanted = [it.sha256 for it in chosen if it.sha256 not in mine]
         return chosen, await self._fetch_shards(game, wanted, locations)
 
@@ -178,25 +174,26 @@ class JobInputFetcher:
         def exists(ref: FileRef) -> bool:  # the table notices only that a manifest is deleted
             return shard_path(self._node.folder, ref.game, ref.stem).exists()
 
-        choice = ShardSelector.from_run(task)
-        chosen = choice.select_shards(choice.order_by_priority([ref for ref in refs if ref.game == task.game]), exists)
+        selector = ShardSelector.from_run(task)
+        ordered = selector.order_by_priority([ref for ref in refs if ref.game == task.game])
+        chosen = selector.select_shards(ordered, exists)
         return DataCount(games=sum(ref.games for ref in chosen), rows=sum(ref.rows for ref in chosen))
 
     async def _refresh_manifests(self, nodes: Collection[str]) -> None:
-        """Ask other nodes what they hold; a slow one does not delay a training: its last manifest is used."""
+        """Poll the manifests of nodes; a slow one does not delay a training: its last manifest is used."""
         with suppress(TimeoutError):
             async with asyncio.timeout(REFRESH_S + REFRESH_EACH_S * len(nodes)):
                 await self._files.peers.refresh(nodes)
 
     async def _fetch_shards(self, game: str, wanted: Iterable[str], locations: Holders) -> list[str]:
         """Fetch shards by their digests; return what was wrong with those that do not come."""
-        gate, failures = asyncio.Semaphore(AT_ONCE), list[str]()
+        slots, failures = asyncio.Semaphore(AT_ONCE), list[str]()
         by_holder = defaultdict[str, asyncio.Semaphore](lambda: asyncio.Semaphore(AT_ONCE_EACH))
 
         async def fetch(sha256: str) -> None:
             found = locations.get(sha256, [])
             holders, ref = holder_names(found), found[0][1] if found else None
-            async with by_holder[holders[0] if holders else ""], gate:
+            async with by_holder[holders[0] if holders else ""], slots:
                 try:
                     if ref is not None and self._files.policy.is_audited(holders[0]):
                         await self._guest_shards.fetch(ref, holders)

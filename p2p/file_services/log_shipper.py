@@ -137,12 +137,11 @@ class LogShipper:
             self._sent_bytes[job.fence] = upload.end
 
     async def _ship_failure_log(self, failure: PendingFailureLog, holders: list[str]) -> None:
-        failure.upload = upload = failure.upload or await self._read_redacted_tail(
-            failure.job, failure.process, failure.reason
-        )
-        lacking = [holder for holder in holders if holder not in failure.settled]
-        results = await asyncio.gather(*(self._send_tail(holder, failure.job.id, upload) for holder in lacking))
-        failure.settled.update(holder for holder, is_settled in zip(lacking, results, strict=True) if is_settled)
+        upload = failure.upload or await self._read_redacted_tail(failure.job, failure.process, failure.reason)
+        failure.upload = upload
+        pending = [holder for holder in holders if holder not in failure.settled]
+        results = await asyncio.gather(*(self._send_tail(holder, failure.job.id, upload) for holder in pending))
+        failure.settled.update(holder for holder, is_settled in zip(pending, results, strict=True) if is_settled)
         failure.tried.set()
         if holders and all(results):
             self._failures = [other for other in self._failures if other is not failure]

@@ -1,6 +1,6 @@
 """UnfinishedGameTransfer: moves selfplay games from a node whose machine is being reclaimed to one that finishes them.
 
-The node that leaves offers a file by its digest, and the other one downloads it before it answers.
+The node that leaves offers a file by its digest, and the other one downloads it before it responds.
 """
 
 import asyncio
@@ -31,16 +31,14 @@ class UnfinishedGameTransfer:
             except OSError:  # a job has just taken it
                 continue
             self._files.catalogue.serve_unlisted(sha256, path)
-            if await self._files.offer_file(
-                "unfinished games", nodes[:OFFERS_MAX], f"/cluster/games/{sha256}", b"", OFFER_S
-            ):
+            route = f"/cluster/games/{sha256}"
+            if await self._files.offer_file("unfinished games", nodes[:OFFERS_MAX], route, b"", OFFER_S):
                 await asyncio.to_thread(path.unlink, missing_ok=True)
 
     async def receive_from_peer(self, node: str, sha256: str) -> None:
         """Download a file from a node that leaves; CallError or StorageError if that fails."""
-        content = await self._files.calls.request(
-            node, "GET", f"/blobs/{sha256}", timeout_s=DOWNLOAD_S, bytes_max=BYTES_MAX
-        )
+        path = f"/blobs/{sha256}"
+        content = await self._files.calls.request(node, "GET", path, timeout_s=DOWNLOAD_S, bytes_max=BYTES_MAX)
         if hashlib.sha256(content).hexdigest() != sha256:
             raise StorageError("the downloaded file does not match the SHA-256 that was announced")
         await asyncio.to_thread(store_unfinished, self._folder, content)

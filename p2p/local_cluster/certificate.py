@@ -30,7 +30,7 @@ def make_certificate(cert: Path, key: Path, now: datetime.datetime) -> None:
 
 
 def build_self_signed(key: ec.EllipticCurvePrivateKey, now: datetime.datetime) -> x509.Certificate:
-    """A certificate for this machine's loopback addresses, with every extension that Python 3.13 asks for."""
+    """A certificate for this machine's loopback addresses, with every extension that Python 3.13 requires."""
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "ringrift local cluster")])
     addresses = [x509.IPAddress(ipaddress.ip_address(it)) for it in ADDRESSES]
     public, day = key.public_key(), datetime.timedelta(days=1)

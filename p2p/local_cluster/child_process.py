@@ -23,7 +23,7 @@ TETHER = "p2p.local_cluster.tether"
 
 
 class ProcessExitedError(RingriftError):
-    """A process ended without having been asked to."""
+    """A process ended unexpectedly."""
 
 
 class ClusterProcess:
@@ -80,7 +80,6 @@ class ClusterProcess:
         return one_line(next((it for it in reversed(lines) if it.strip()), ""))
 
     async def _copy_output_to_log(self, process: asyncio.subprocess.Process) -> None:
-        """Copy the output of the process to the log."""
         assert process.stdout is not None
         while content := await process.stdout.read(PART_BYTES):
             self._tail = (self._tail + content)[-TAIL_BYTES:]

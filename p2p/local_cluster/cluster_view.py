@@ -1,6 +1,6 @@
 """The state of a local cluster at one moment, and what can be derived from it. No I/O.
 
-Facts about the cluster come from the leader's status, or without a leader from any node that answers; facts about a
+Facts about the cluster come from the leader's status, or without a leader from any node that responds; facts about a
 node come from its own status. Nothing is measured here.
 """
 
@@ -51,7 +51,7 @@ class LocalClusterView:
 
     @property
     def leader_status(self) -> NodeStatus | None:
-        """The status of the leader, or without one of any node that answers; None if none does."""
+        """The status of the leader, or without one of any node that responds; None if none does."""
         statuses = [node.status for node in self.nodes if node.status is not None]
         return max(statuses, key=lambda it: (it.role == "leader", it.epoch), default=None)
 
@@ -108,7 +108,7 @@ def describe_missing_champions(view: LocalClusterView) -> Iterator[str]:
 
 
 def installed_champion(node: NodeView, game: str) -> str | None:
-    """The digest of the champion if a node says that it has installed it; None if it has none, or an older one."""
+    """The digest of the champion if a node reports that it has installed it; None if it has none, or an older one."""
     status = node.status
     champion = None if status is None else status.champions.get(game)
     if status is None or champion is None:

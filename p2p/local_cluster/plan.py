@@ -111,7 +111,7 @@ def plan_nodes(
     )
 
 
-def build_node_arguments(plan: NodePlan, options_of_all: SharedOptions) -> list[str]:
+def build_node_arguments(plan: NodePlan, shared: SharedOptions) -> list[str]:
     """The arguments of `ringrift-p2p` for a node."""
     options = {
         "--node-id": plan.name,
@@ -119,9 +119,9 @@ def build_node_arguments(plan: NodePlan, options_of_all: SharedOptions) -> list[
         "--host": plan.host,
         "--port": str(plan.port),
         "--data-dir": str(plan.folder),
-        "--profile": options_of_all.profile,
-        "--config": None if options_of_all.config is None else str(options_of_all.config.absolute()),
-        "--game": None if options_of_all.games is None else ",".join(options_of_all.games),
+        "--profile": shared.profile,
+        "--config": None if shared.config is None else str(shared.config.absolute()),
+        "--game": None if shared.games is None else ",".join(shared.games),
         "--tls-cert": None if plan.tls is None else str(plan.tls[0]),
         "--tls-key": None if plan.tls is None else str(plan.tls[1]),
     }
@@ -133,7 +133,7 @@ def build_node_arguments(plan: NodePlan, options_of_all: SharedOptions) -> list[
         **({"node.cores": str(plan.cores)} if plan.cores else {"node.disable_local_tasks": "true"}),
     }
     threads = {"training.bootstrap_threads": str(min(plan.cores_of_all, THREADS_MAX))}  # the other nodes are idle then
-    sets = {**threads, **(options_of_all.assignments or {}), **own}
+    sets = {**threads, **(shared.assignments or {}), **own}
     if not plan.cores:
         sets.pop("node.cores", None)
     argv = [arg for name, value in options.items() if value is not None for arg in (name, value)]

@@ -1,6 +1,6 @@
 """Runs a local cluster: a Supervisor starts the node processes, restarts those that die, and polls them every second.
 
-    ending = await run_cluster(order, screen)
+    result = await run_cluster(spec, display)
 
 A first signal stops all nodes cleanly, a second one kills them. No process is left behind in either case, nor when this
 process is killed (tether.py).
@@ -94,7 +94,7 @@ async def run_cluster(spec: LocalClusterSpec, display: ClusterDisplay) -> LocalC
 
 
 class LocalCluster:
-    """The node processes of one order, and what is known of them."""
+    """The node processes of one local cluster, and what is known of them."""
 
     def __init__(self, spec: LocalClusterSpec, display: ClusterDisplay, http: HttpClient) -> None:
         self._spec = spec
@@ -104,7 +104,7 @@ class LocalCluster:
         self._reached = asyncio.Event()
         self._all_failed = asyncio.Event()
         self._has_started = False
-        self._news = OutcomeDeduplicator()
+        self._outcomes = OutcomeDeduplicator()
         self._given_up: set[str] = set()
         self._supervisor: Supervisor | None = None
         self._pollers = {plan.name: StatusPoller(plan, http) for plan in spec.plans}
@@ -114,9 +114,8 @@ class LocalCluster:
     async def run(self, stop: ShutdownState) -> LocalClusterResult:
         """Start everything, watch it until the cluster should end, and stop it."""
         stop.kill_now = self._kill_now.set
-        async with Supervisor(
-            list(self._build_services()), np.random.default_rng(), on_change=self._on_service_status
-        ) as self._supervisor:
+        services, rng = list(self._build_services()), np.random.default_rng()
+        async with Supervisor(services, rng, on_change=self._on_service_status) as self._supervisor:
             await self._wait_for_any(stop.requested, self._reached, self._all_failed, minutes=self._spec.minutes)
             if self._spec.stays and self._reached.is_set() and not stop.requested.is_set():
                 self._display.show_message(self._champion_ready_text)
@@ -159,7 +158,7 @@ class LocalCluster:
             yield Service(name=KERNELS, run=partial(self._compile_kernels, self._kernels), once=True)
 
     async def _run_node(self, plan: NodePlan, _beat: Beat) -> None:
-        """Run a node process once; raises ProcessExitedError when it exits on its own, so that the Supervisor restarts it."""
+        """Run a node process once; ProcessExitedError when it exits on its own, so that the Supervisor restarts it."""
         child, poller = self._children[plan.name], self._pollers[plan.name]
         poller.clear_status("starting")
         try:
@@ -182,7 +181,7 @@ class LocalCluster:
         async def draw() -> None:
             view = self.view()
             self._has_started = not view.is_starting
-            for outcome in self._news.filter_new(view.leader_status):
+            for outcome in self._outcomes.filter_new(view.leader_status):
                 self._display.show_outcome(outcome)
             self._display.show(view)
             if self._spec.until_champion and self._has_started and next(describe_missing_champions(view), None) is None:
@@ -224,13 +223,10 @@ class LocalCluster:
     def _build_node_view(self, plan: NodePlan, service: ServiceStatus | None) -> NodeView:
         poller, child = self._pollers[plan.name], self._children[plan.name]
         running = service is not None and service.state is ServiceState.RUNNING and child.pid is not None
+        label = "starting" if service is None else STATE_LABELS.get(service.state, "starting")
         return NodeView(
             plan=plan,
-            process="running"
-            if running
-            else "starting"
-            if service is None
-            else STATE_LABELS.get(service.state, "starting"),
+            process="running" if running else label,
             pid=child.pid,
             restarts=0 if service is None else service.restarts,
             status=poller.status,
@@ -247,9 +243,8 @@ class LocalCluster:
         if status.state is ServiceState.BACKOFF:
             self._display.show_message(f"{status.name} {error}; restarting it")
         elif status.state is ServiceState.FAILED:
-            self._display.show_message(
-                f"{status.name} {error}; it will not be restarted for {BUDGET.cooldown_s / 60:.0f} minutes"
-            )
+            minutes = BUDGET.cooldown_s / 60
+            self._display.show_message(f"{status.name} {error}; it will not be restarted for {minutes:.0f} minutes")
         elif status.state is ServiceState.ABANDONED:
             self._display.show_message(f"{status.name} is not stopping")
         (self._given_up.add if status.state is ServiceState.FAILED else self._given_up.discard)(status.name)
@@ -267,7 +262,5 @@ class LocalCluster:
         )
 
     def _create_compiler_process(self, log: Path) -> ClusterProcess:
-        environment, hurry = self._spec.environment, self._kill_now
-        return ClusterProcess(
-            KERNELS_MODULE, [], log=log, environment=environment, grace_s=KERNELS_GRACE_S, kill_now=hurry
-        )
+        env, kill_now = self._spec.environment, self._kill_now
+        return ClusterProcess(KERNELS_MODULE, [], log=log, environment=env, grace_s=KERNELS_GRACE_S, kill_now=kill_now)

@@ -1,4 +1,4 @@
-"""Polls the status of the nodes of a local cluster over HTTP, once a second; answers are bounded in time and size."""
+"""Polls the status of the nodes of a local cluster over HTTP, once a second; responses are bounded in time and size."""
 
 import asyncio
 
@@ -11,7 +11,7 @@ from p2p.transport.client.failure_reasons import describe_client_error
 from p2p.transport.client.http_client import BodyTooLargeError, HttpClient
 
 POLL_S = 1.0  # between two polls
-TIMEOUT_S = 2.0  # for an answer
+TIMEOUT_S = 2.0  # for a response
 LIMITS = aiohttp.ClientTimeout(total=TIMEOUT_S)
 RESPONSE_BYTES_MAX = 1 << 20
 
@@ -27,26 +27,24 @@ class StatusPoller:
         self.silence_reason = "not asked yet"
 
     async def poll(self) -> None:
-        """Poll the node; a missing or bad answer is noted in `silence_reason` and raises nothing."""
+        """Poll the node; a missing or bad response is recorded in `silence_reason` and raises nothing."""
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 status = NodeStatus.model_validate_json(await self._fetch_status())
         except TimeoutError:
-            self.status, self.silence_reason = None, f"no answer in {TIMEOUT_S:g} s"
+            self.clear_status(f"no answer in {TIMEOUT_S:g} s")
         except (aiohttp.ClientError, OSError) as error:
-            self.status, self.silence_reason = None, f"is not responding ({describe_client_error(error)})"
+            self.clear_status(f"is not responding ({describe_client_error(error)})")
         except ValueError as error:  # a ValidationError is one
             kind = "of another version" if isinstance(error, ValidationError) else str(error)
-            self.status, self.silence_reason = None, f"its response is unusable ({kind})"
+            self.clear_status(f"its response is unusable ({kind})")
         else:
-            is_foreign = status.node_id != self._name
-            self.status = None if is_foreign else status
-            self.silence_reason = (
-                (f"a different node ({status.node_id}) is responding at this address") if is_foreign else ""
-            )
+            self.status, self.silence_reason = status, ""
+            if status.node_id != self._name:
+                self.clear_status(f"a different node ({status.node_id}) is responding at this address")
 
     def clear_status(self, reason: str) -> None:
-        """Drop the status because the process does not run; `reason` becomes the reason in `silence_reason`."""
+        """Drop the status, and record why the node has none."""
         self.status, self.silence_reason = None, reason
 
     async def _fetch_status(self) -> bytes:

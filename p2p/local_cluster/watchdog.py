@@ -1,9 +1,9 @@
 """Keeps a node running where systemd does not: restarts it when it exits or hangs.
 
-    code = await guard(arguments, environment, screen)
+    code = await run_with_watchdog(arguments, environment, display)
 
-The node reports to the guard as it would to systemd (p2p/node/systemd.py): that it has started, and every few seconds
-that its event loop works. Only silence counts, so a node that is slow, or alone in its cluster, is left alone.
+The node reports to the watchdog as it would to systemd (p2p/node/systemd.py): that it has started, and every few
+seconds that its event loop works. Only silence counts, so a node that is slow, or alone in its cluster, is left alone.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ SETTLED_S = 600.0  # a node that has run for this long is restarted without a lo
 
 @dataclass(frozen=True, slots=True)
 class WatchdogTimeouts:
-    """How long the guard waits, in seconds."""
+    """How long the watchdog waits, in seconds."""
 
     start_s: float = 300.0  # for the first report
     silent_s: float = 60.0  # between two reports
@@ -89,9 +89,8 @@ class WatchedNodeProcess:
                 if stopping.done() and not ended.done():
                     await self._terminate(process, stop)
                 elif not ended.done():
-                    display.show_message(
-                        f"the node has not reported for {silent.result():g} s: it is hung and will be killed"
-                    )
+                    silent_s = silent.result()
+                    display.show_message(f"the node has not reported for {silent_s:g} s: it is hung and will be killed")
             finally:
                 for task in (silent, stopping):
                     task.cancel()
@@ -108,7 +107,7 @@ class WatchedNodeProcess:
                 async with asyncio.timeout(limit_s):
                     content = await loop.sock_recv(reports, REPORT_BYTES)
             except TimeoutError:
-                with suppress(BlockingIOError):  # this process itself may have stood still meanwhile
+                with suppress(BlockingIOError):  # this process itself may have been paused meanwhile
                     content = reports.recv(REPORT_BYTES)
                     continue
                 return limit_s
@@ -116,7 +115,7 @@ class WatchedNodeProcess:
                 limit_s = self._timeouts.silent_s
 
     async def _terminate(self, process: asyncio.subprocess.Process, stop: ShutdownState) -> None:
-        """Ask the node to stop, and wait as long as it may take, or until a second signal."""
+        """Send SIGTERM, and wait as long as it may take, or until a second signal."""
         with suppress(ProcessLookupError):
             process.send_signal(signal.SIGTERM)
         waits = [asyncio.create_task(process.wait()), asyncio.create_task(stop.at_once.wait())]

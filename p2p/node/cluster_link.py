@@ -45,8 +45,8 @@ ClusterEngine = ConsensusEngine[ClusterState, CommandResult]
 class ClusterLink:
     """The consensus of a node and its calls to others.
 
-    They need each other: a follower copies the state by calls, and the state has the addresses. p2p/node/voter_reconciler.py
-    decides when the kind of consensus changes; `founder`, `create_joining_voter` and `follower` create the new one.
+    They need each other: a non-voter copies the state by calls, and the state has the addresses. voter_reconciler.py
+    decides when the kind of consensus changes; the `create_` methods at the end create the new one.
     """
 
     def __init__(
@@ -56,7 +56,7 @@ class ClusterLink:
         cluster_id: str = "",
         contacts: Iterable[NodeContact] = (),
     ) -> None:
-        """`create_engine` creates the first consensus. `cluster_id` and `contacts` are known before there is a state."""
+        """`create_engine` makes the first consensus. `cluster_id` and `contacts` are known before there is a state."""
         self.basics = basics
         self._node = node = basics.settings.node
         self.cluster_id = cluster_id
@@ -108,7 +108,7 @@ class ClusterLink:
         self._listeners.append(listener)
 
     def accept_raft_connection(self, connection: socket.socket) -> None:
-        """Take over a connection that another voter has opened to the node's port; close it if this node follows."""
+        """Take over a connection that another voter has opened to the node's port; close it on a non-voter."""
         engine = self.consensus.engine
         if isinstance(engine, RaftConsensus):
             engine.accept_connection(connection)
@@ -146,7 +146,7 @@ class ClusterLink:
             self._learned.pop(next(iter(self._learned)))
 
     def addresses_of(self, node: str) -> tuple[str, ...]:
-        """The addresses of a node: where it was found, what it says by gossip, its record, what others have sent."""
+        """The addresses of a node: where it was found, what it gossips, its record, what others have sent."""
         found, member = self.finder.new_addresses.get(node), self.state.members.get(node)
         recorded = () if member is None else member.addresses
         known = (*([] if found is None else [found]), *self._gossiped_addresses(node))
@@ -178,9 +178,8 @@ class ClusterLink:
     def create_single_node(self) -> ClusterEngine:
         """Create the consensus of a single-node cluster, over its own log."""
         log = DurableLog(DiskFolder(self.basics.folder.log))
-        return LocalConsensus(
-            StateMachine(), log, log_compaction_settings(self.basics.settings), read_back=self.journal.read_back
-        )
+        compaction = log_compaction_settings(self.basics.settings)
+        return LocalConsensus(StateMachine(), log, compaction, read_back=self.journal.read_back)
 
     def create_resumed_voter(self) -> ClusterEngine:
         """Create a Raft voter that continues with its existing log."""
@@ -188,16 +187,15 @@ class ClusterLink:
 
     def create_founding_voter(self, version: int, state: ClusterState) -> ClusterEngine:
         """Create the first voter of a new Raft group, which starts with the state of a single-node cluster."""
-        return self._create_raft_consensus(
-            state.cluster_id, (self._node.node_id,), (version, partial(StateMachine().dump, state))
-        )
+        base = version, partial(StateMachine().dump, state)
+        return self._create_raft_consensus(state.cluster_id, (self._node.node_id,), base)
 
     def create_joining_voter(self, _version: int, state: ClusterState) -> ClusterEngine:
         """Create a Raft voter with an empty log, which the leader adds to its group."""
         return self._create_raft_consensus(state.cluster_id, tuple(sorted({*state.voters, self._node.node_id})))
 
     def create_non_voter(self, _version: int = 0, state: ClusterState | None = None) -> ClusterEngine:
-        """Create a follower, which copies the state from the voters in `state` or from nodes with learned addresses."""
+        """Create a non-voter, which copies the state from the voters in `state` or nodes with learned addresses."""
         contacts = (*(() if state is None else state.voters), *self._learned)
         copy = None if self.basics.is_guest else self.basics.folder.state_copy
         schema = self.basics.last_schema if state is None else state.schema_version
@@ -208,13 +206,8 @@ class ClusterLink:
     def _create_raft_consensus(
         self, cluster_id: str, voters: tuple[str, ...], base: tuple[int, Callable[[], bytes]] | None = None
     ) -> ClusterEngine:
-        voter = VoterConfig(
-            cluster_id=cluster_id,
-            node=self._node.node_id,
-            key_path=self.basics.folder.key,
-            store=self.basics.folder.group,
-            voters=voters,
-        )
+        node, folder = self._node.node_id, self.basics.folder
+        voter = VoterConfig(cluster_id=cluster_id, node=node, key_path=folder.key, store=folder.group, voters=voters)
         consensus = RaftConsensus(StateMachine(), voter, base=base, read_back=self.journal.read_back)
         consensus.on_voter_status(lambda _: self._notify_voter_status())
         return consensus

@@ -38,7 +38,7 @@ class ConsensusMode(StrEnum):
 
     ALONE = "alone"  # a single-node cluster, or a new folder
     VOTER = "voter"
-    FOLLOWER = "follower"
+    FOLLOWER = "follower"  # a non-voter
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,9 +113,8 @@ def detect_consensus_mode(folder: NodeFolder, known: Mapping[str, object]) -> Co
         )
     if has_raft_log(folder):
         return ConsensusMode.VOTER
-    return (
-        ConsensusMode.FOLLOWER if known.get(NON_VOTER_FACT) and not has_single_node_log(folder) else ConsensusMode.ALONE
-    )
+    is_non_voter = known.get(NON_VOTER_FACT) and not has_single_node_log(folder)
+    return ConsensusMode.FOLLOWER if is_non_voter else ConsensusMode.ALONE
 
 
 def has_raft_log(folder: NodeFolder) -> bool:

@@ -1,4 +1,4 @@
-"""What a running node shows to people: the interface, and a screen that shows nothing."""
+"""What a running node shows to people: the interface, and a display that shows nothing."""
 
 from typing import Protocol
 

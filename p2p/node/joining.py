@@ -1,9 +1,9 @@
 """Brings a node into its cluster. One without a log joins that of its peers, or founds a new one with them.
 
-    async with linked(basics, kind, cluster_id, arrive) as link: ...
-    entry = await join_or_found_cluster(arrival, note)    # the cluster and its contacts are stored on the disk by then
+    async with connect_to_cluster(basics, kind, cluster_id, join) as link: ...
+    entry = await join_or_found_cluster(arrival, note)  # the cluster and its contacts are on the disk by then
 
-While it waits, the node listens on its port and answers health, status and the questions of other new nodes.
+While it waits, the node listens on its port and responds to health probes, status requests and other new nodes.
 """
 
 import asyncio
@@ -39,16 +39,12 @@ from p2p.membership.join.service import JoiningNode, JoinService
 from p2p.membership.liveness.removal_detector import UNKNOWN, describe_removed_guest
 from p2p.membership.repair.stopped_node import NON_VOTER_FACT
 from p2p.node.cluster_link import ClusterEngine, ClusterLink
-from p2p.node.data_folder import (
-    ConsensusMode,
-    NodeContext,
-    has_single_node_log,
-)
+from p2p.node.data_folder import ConsensusMode, NodeContext, has_single_node_log
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 
-PEERS_QUERIED_MAX = 8  # peers that are asked at which addresses they reach this node
-PAUSES_S = (0.0, 0.5, 1.0)  # before each round of asking; the first success ends it
+PEERS_QUERIED_MAX = 8  # peers that are queried for the addresses at which they reach this node
+PAUSES_S = (0.0, 0.5, 1.0)  # before each round of queries; the first success ends it
 ID_BYTES = 16  # of the random id of a new cluster
 JoinCluster = Callable[
     [NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[bootstrap.BootstrapResult]
@@ -77,7 +73,7 @@ class JoinContext:
 
 @asynccontextmanager
 async def connect_to_cluster(
-    basics: NodeContext, kind: ConsensusMode, cluster_id: str, arrive: JoinCluster | None
+    basics: NodeContext, kind: ConsensusMode, cluster_id: str, join: JoinCluster | None
 ) -> AsyncIterator[ClusterLink]:
     """Take part in the cluster until the block ends, after joining one if the node has to.
 
@@ -87,9 +83,9 @@ async def connect_to_cluster(
     last_failure = ""
     async with AsyncExitStack() as stack:
         while True:
-            joins = arrive if await asyncio.to_thread(must_join, basics, kind, cluster_id) else None
-            if joins is not None:
-                entry = await _join_and_record(basics, joins, last_failure)
+            pending_join = join if await asyncio.to_thread(must_join, basics, kind, cluster_id) else None
+            if pending_join is not None:
+                entry = await _join_and_record(basics, pending_join, last_failure)
                 kind = ConsensusMode.ALONE if entry.kind is bootstrap.BootstrapRole.FOUNDER else ConsensusMode.FOLLOWER
                 cluster_id, contacts = entry.cluster_id, entry.contacts
             if basics.settings.node.non_voter and kind is not ConsensusMode.FOLLOWER:
@@ -103,10 +99,9 @@ async def connect_to_cluster(
                 break
             except NoVoterError as error:
                 if basics.is_guest and UNKNOWN in error.codes:
-                    raise NoVoterError(
-                        describe_removed_guest(basics.settings.node.node_id, basics.folder.root)
-                    ) from error
-                if joins is None:
+                    message = describe_removed_guest(basics.settings.node.node_id, basics.folder.root)
+                    raise NoVoterError(message) from error
+                if pending_join is None:
                     raise
                 last_failure = str(error)
         yield link
@@ -116,26 +111,25 @@ def must_join(basics: NodeContext, kind: ConsensusMode, cluster_id: str) -> bool
     """Whether a node has to join a cluster before it can start; reads the disk."""
     node = basics.settings.node
     new = kind is ConsensusMode.ALONE and not cluster_id and not has_single_node_log(basics.folder)
-    follows = kind is ConsensusMode.FOLLOWER and not basics.is_guest
-    return follows or (new and bool(advertised.exclude_own_addresses(node.peers, advertised.own_addresses(node))))
+    is_non_voter = kind is ConsensusMode.FOLLOWER and not basics.is_guest
+    return is_non_voter or (new and bool(advertised.exclude_own_addresses(node.peers, advertised.own_addresses(node))))
 
 
-async def _join_and_record(basics: NodeContext, arrive: JoinCluster, last_failure: str) -> bootstrap.BootstrapResult:
-    """Join or found a cluster; `last_failure`: why the last attempt failed."""
+async def _join_and_record(basics: NodeContext, join: JoinCluster, last_failure: str) -> bootstrap.BootstrapResult:
     settings, store = basics.settings, basics.store
     resources = ResourceMonitor(settings, basics.folder.root, create_gpu_probe())
 
     async def record(session: int) -> Join:
         return await asyncio.to_thread(build_join_command, settings, resources, await build_own_record(basics, session))
 
-    entry = await arrive(settings.node, store, basics.key, record, last_failure)
+    entry = await join(settings.node, store, basics.key, record, last_failure)
     if entry.kind is not bootstrap.BootstrapRole.FOUNDER:
         await store.save_state({stored_membership.CLUSTER_ID_FACT: entry.cluster_id, NON_VOTER_FACT: True})
     return entry
 
 
 async def build_own_record(basics: NodeContext, session: int, *, is_known_guest: bool = False) -> OwnMemberFields:
-    """What this node says of itself in a session; its addresses are those at which others have reached it."""
+    """What this node reports of itself in a session; its addresses are those at which others have reached it."""
     node = basics.settings.node
     addresses = advertised.advertised_addresses(node, await stored_membership.load_own_addresses(basics.store))
     return OwnMemberFields(
@@ -158,28 +152,23 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
     """
     node, facts, access = arrival.node, arrival.facts, arrival.access
     inputs = await _build_bootstrap_input(arrival)
-    gate = access.build_auth_context(arrival.wall, time.monotonic)
-    metrics = RequestMetrics(gate.refusals.counts)
+    auth = access.build_auth_context(arrival.wall, time.monotonic)
+    metrics = RequestMetrics(auth.refusals.counts)
     async with PreJoinClient(access.credentials, arrival.tls) as peers:
-        newcomer = await _build_join_callbacks(arrival, peers, note)
-        service = JoinService(
-            bootstrap.ClusterBootstrap(inputs, await stored_membership.load_adoption(facts)),
-            peers,
-            newcomer,
-            arrival.last_failure,
-        )
+        callbacks = await _build_join_callbacks(arrival, peers, note)
+        protocol = bootstrap.ClusterBootstrap(inputs, await stored_membership.load_adoption(facts))
+        service = JoinService(protocol, peers, callbacks, arrival.last_failure)
         if not (inputs.peers or inputs.contacts):
             return await service.run()
-        trials = DialBackService(KeyProofClient(arrival.tls), lambda _key: node.peers, time.monotonic)
+        dial_back = DialBackService(KeyProofClient(arrival.tls), lambda _key: node.peers, time.monotonic)
         handlers = {
             **service.handlers(),
-            **reachability_handlers(arrival.key, trials),
+            **reachability_handlers(arrival.key, dial_back),
             **schema_version_handlers(),
             **probe_handlers(lambda: f"waiting {service.waits_for}"),
         }
-        async with open_listeners(
-            ServerDependencies(handlers, access, gate, metrics), node, note, must_listen=arrival.must_listen
-        ):
+        dependencies = ServerDependencies(handlers, access, auth, metrics)
+        async with open_listeners(dependencies, node, note, must_listen=arrival.must_listen):
             entry = await service.run()
     note(f"{'founded' if entry.kind is bootstrap.BootstrapRole.FOUNDER else 'joined'} the cluster {entry.cluster_id}")
     return entry
@@ -205,16 +194,15 @@ async def _build_join_callbacks(
 ) -> JoiningNode:
     node, facts, key = context.node, context.facts, context.key
 
-    async def keep(adoption: bootstrap.AdoptedClusterId) -> None:
+    async def save_adoption(adoption: bootstrap.AdoptedClusterId) -> None:
         await stored_membership.save_adoption(facts, adoption)
 
-    async def admitted(found: tuple[bootstrap.NodeContact, ...], session: int) -> None:
+    async def save_admission(found: tuple[bootstrap.NodeContact, ...], session: int) -> None:
         await stored_membership.save_contacts(facts, found, session)
 
-    async def locate(own: Iterable[str], responsive: Sequence[str]) -> bool:
-        request = DialBackRequest(
-            public_key=key.text, port=node.port or 1, addresses=advertised.candidate_addresses(node, own)
-        )
+    async def check_reachability(own: Iterable[str], responsive: Sequence[str]) -> bool:
+        addresses = advertised.candidate_addresses(node, own)
+        request = DialBackRequest(public_key=key.text, port=node.port or 1, addresses=addresses)
         queried, reached = responsive[:PEERS_QUERIED_MAX] if node.port else (), None
         for pause_s in PAUSES_S:  # a peer may be too busy to try at first
             await asyncio.sleep(pause_s)
@@ -226,15 +214,14 @@ async def _build_join_callbacks(
             notify(unreachable_condition(node, request.addresses).summary)
         return reached != ()
 
+    last_session = await stored_membership.load_last_session(facts)
     return JoiningNode(
         key=key,
         build_record=context.record,
-        session=max(
-            await stored_membership.load_last_session(facts) + 1, int(1000 * context.wall())
-        ),  # its record may be newer
-        save_adoption=keep,
-        save_admission=admitted,
-        check_reachability=locate,
+        session=max(last_session + 1, int(1000 * context.wall())),  # its record may be newer
+        save_adoption=save_adoption,
+        save_admission=save_admission,
+        check_reachability=check_reachability,
         wall=context.wall,
         nonce=lambda: secrets.token_bytes(NONCE_BYTES),
         on_waiting=lambda text: notify(f"waiting {text}"),

@@ -1,8 +1,8 @@
 """Promotes nets and rolls champions back for `ringrift promote`.
 
-If a node is running in the data folder, it is asked to do so; otherwise this process starts a node for the one command.
+A node that is running in the data folder gets the request; otherwise this process starts a node for the one command.
 The net may be any file: this process copies it into the registry, and only its digest is used from there on. With
-`http` a remote node is asked, and the path of the net is one on that node.
+`http` a remote node gets the request, and the path of the net is one on that node.
 """
 
 import asyncio
@@ -45,7 +45,7 @@ from ringrift_core.players.names import EXPERT, expert_net_path, normalize_playe
 from ringrift_core.registry.net_admission import admit_net, admit_verified
 from ringrift_core.storage import make_folder
 
-CONFLICT = "conflict"  # error code of a node that is asked to distribute a net that is not champion
+CONFLICT = "conflict"  # error code for a request to distribute a net that is not champion
 T = TypeVar("T")
 
 
@@ -81,7 +81,8 @@ def dry_run_promotion(settings: Settings, request: PromotionRequest, show_messag
     sha256 = load_checkpoint(Path(request.model_path), request.config_key).sha256
     plan = asyncio.run(_plan_gauntlet(settings, request))
     if sha256 == plan.champion:
-        return _refused_dry_run(request, f"{sha256[:16]} is already champion")
+        reason = f"{sha256[:16]} is already champion"
+        return PromotionResult(game=str(request.config_key), promoted=False, dry_run=True, failure_reason=reason)
     job, folder = plan.to_job(sha256, settings.seed), NodeFolder(settings.node.data_dir.absolute())
     spec = build_job_spec(job, folder, cores=1, seed=settings.seed)
     assert isinstance(spec, GauntletSpec), "a gauntlet is planned"
@@ -92,9 +93,8 @@ def dry_run_promotion(settings: Settings, request: PromotionRequest, show_messag
     def emit(report: JobMessage) -> None:
         done.append(report) if report["event"] == "done" else _show_gauntlet_progress(show_message, report)
 
-    run_gauntlet(
-        spec.model_copy(update={"candidate": Path(request.model_path).absolute(), "work": work}), emit, lambda: False
-    )
+    candidate = Path(request.model_path).absolute()
+    run_gauntlet(spec.model_copy(update={"candidate": candidate, "work": work}), emit, lambda: False)
     shutil.rmtree(work, ignore_errors=True)
     outcome = parse_outcome(job, done[-1])
     assert isinstance(outcome, GauntletOutcome), "a gauntlet was played"
@@ -120,9 +120,9 @@ async def games_with_champions(settings: Settings, http: NodeHttp | None = None)
 
 async def wait_for_distribution(settings: Settings, key: ConfigKey, sha256: str, http: NodeHttp | None = None) -> str:
     """Wait until all online nodes have installed a champion, or time is up; returns a line that lists them."""
-    patience_s = settings.promotion.distribution_timeout_seconds
+    timeout_s = settings.promotion.distribution_timeout_seconds
     try:
-        return await promotion_client(http, settings.node.data_dir).spread(key, sha256, patience_s)
+        return await promotion_client(http, settings.node.data_dir).spread(key, sha256, timeout_s)
     except NodeNotRunningError:
         return "no node is running here, so the net is only in this folder"
     except (RequestError, NodeRefusal) as refusal:
@@ -134,7 +134,7 @@ async def wait_for_distribution(settings: Settings, key: ConfigKey, sha256: str,
 async def run_or_watch_promotions(
     settings: Settings, interval_s: float, show_message: ShowMessage, http: NodeHttp | None = None
 ) -> None:
-    """Judge and promote nets until the task is cancelled.
+    """Evaluate and promote nets until the task is cancelled.
 
     If a node is already running, it does that itself: then only print what it promotes, until it stops.
     """
@@ -188,15 +188,13 @@ def _register_requested_net(settings: Settings, request: PromotionRequest) -> Pr
 
 
 async def _plan_gauntlet(settings: Settings, request: PromotionRequest) -> GauntletPlan:
-    """The gauntlet that the net would have to pass now."""
     node = promotion_client(None, settings.node.data_dir)
     with suppress(NodeNotRunningError):
         return await node.plan(request)
     state = await _load_stored_state(settings)
     effective = resolve_settings(settings, state, prefer_local=True)
-    return plan_gauntlet(
-        state.learner(str(request.config_key)), effective, request.gauntlet_games, state.search_version
-    )
+    learner = state.learner(str(request.config_key))
+    return plan_gauntlet(learner, effective, request.gauntlet_games, state.search_version)
 
 
 async def _load_stored_state(settings: Settings) -> ClusterState:
@@ -207,18 +205,12 @@ async def _load_stored_state(settings: Settings) -> ClusterState:
         return consensus.state
 
 
-def _refused_dry_run(request: PromotionRequest, reason: str) -> PromotionResult:
-    """The result of a dry run that plays no games."""
-    return PromotionResult(game=str(request.config_key), promoted=False, dry_run=True, failure_reason=reason)
-
-
 def _show_gauntlet_progress(show_message: ShowMessage, report: JobMessage) -> None:
     if report.get("event") == "progress":
         show_message(f"against {report.get('opponent')}: {report.get('wins')} of {report.get('games')} games won")
 
 
 async def _print_node_promotions(node: PromotionClient, interval_s: float, show_message: ShowMessage) -> None:
-    """Print what a running node promotes, until it ends."""
     previous = await node.last_evaluation()
     show_message("a loop is running here and promotes nets that pass (promotion.auto_promote); watching it")
     while True:
@@ -234,7 +226,7 @@ async def _print_node_promotions(node: PromotionClient, interval_s: float, show_
 
 
 async def _run_promotion_node(settings: Settings, interval_s: float, show_message: ShowMessage) -> None:
-    """Run a node that judges and promotes nets, but trains none."""
+    """Run a node that evaluates and promotes nets, but trains none."""
     async with _temporary_node(settings, EVALUATION) as node:
         node.consensus.on_applied(partial(_show_champion_changes, show_message))
         games = ", ".join(node.node.settings.active_games) or "no game (all are paused)"
@@ -263,9 +255,6 @@ def format_result_summary(result: PromotionResult) -> str:
     rates = ", ".join(f"{rate:.1%} against {who}" for who, rate in result.win_rates.items())
     verdict = "promoted" if result.promoted else f"not promoted: {result.failure_reason}"
     if result.dry_run:
-        verdict = (
-            "dry run: would be promoted"
-            if result.passed
-            else f"dry run: would not be promoted: {result.failure_reason}"
-        )
+        failed = f"dry run: would not be promoted: {result.failure_reason}"
+        verdict = "dry run: would be promoted" if result.passed else failed
     return f"{result.game} {(result.sha256 or '')[:16]}: {verdict}" + (f" ({rates})" if rates else "")

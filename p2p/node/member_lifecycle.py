@@ -1,4 +1,4 @@
-"""MemberLifecycle: this node pauses, hands over its work, or leaves its cluster; as the leader it does the same to others.
+"""MemberLifecycle: this node pauses, hands over its work, or leaves its cluster; a leader also removes silent nodes.
 
 It connects p2p/membership/liveness/removal_detector.py with the parts of a node.
 """
@@ -47,7 +47,7 @@ logger = logging.getLogger(__name__)
 
 
 class MemberLifecycle:
-    """The life of one node as a member of its cluster."""
+    """The membership of one node in its cluster."""
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class MemberLifecycle:
         basics, is_spot = link.basics, pipeline.node.settings.node.spot
         self._store = basics.store
         self._describe_removal = describe_removed_guest if basics.is_guest else describe_removed_node
-        self._refuse_twin = partial(
+        self._require_no_clone = partial(
             clone_check.require_no_running_clone,
             public_key=basics.key.text,
             prover=KeyProofClient(basics.tls, find_pin=KeyPin),
@@ -71,11 +71,11 @@ class MemberLifecycle:
         self._exchange = exchange
         self._heartbeat = heartbeat
         self._addresses = addresses
-        self._watch = RemovalDetector(
+        self._detector = RemovalDetector(
             self.node, link.calls, lambda: forget_after_s(self._local.settings, spot=is_spot), wall_clock
         )
         if basics.is_guest and self._local.state.find_node(self.node) is not None:
-            self._watch.record_contact()  # it may be removed before the first check
+            self._detector.record_contact()  # it may be removed before the first check
         self._must_exit = asyncio.Event()
         self._exit_reason = ""
 
@@ -165,15 +165,14 @@ class MemberLifecycle:
         async def poll() -> None:
             nonlocal stored_at
             state, at = self._local.state, time.monotonic()
-            await self._handle_membership_status(
-                await self._watch.check_membership(state, self._local.consensus.write_problem)
-            )
+            status = await self._detector.check_membership(state, self._local.consensus.write_problem)
+            await self._handle_membership_status(status)
             await self._detect_duplicate_node(state, former)
             silence.update(self._local.membership.silent_s(state, at), state.epoch, at)
             await self._remove_silent_members(silence.silent_s)
             if at - stored_at >= STORE_S:
                 stored_at = at
-                former.clear()  # a twin that has started together with this node would answer there by now
+                former.clear()  # a clone that has started together with this node would respond there by now
                 await self._store.save_state({SILENCES: dict(islice(silence.silent_s.items(), STORED_MAX)) or None})
 
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
@@ -191,7 +190,7 @@ class MemberLifecycle:
         `former` are the addresses of its last run.
         """
         try:
-            await self._refuse_twin(former)
+            await self._require_no_clone(former)
         except RingriftError as error:
             self._request_exit(str(error))
         member, membership = state.members.get(self.node), self._local.membership
@@ -217,5 +216,4 @@ class MemberLifecycle:
 
 
 def _parse_stored_silences(fact: Json) -> dict[str, float]:
-    """The silences that an earlier run has stored."""
     return {node: for_s for node, for_s in fact.items() if isinstance(for_s, float)} if isinstance(fact, dict) else {}

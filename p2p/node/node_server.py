@@ -83,8 +83,8 @@ from p2p.transport.server.json_io import Handlers
 from ringrift_core.config.environment import SECRETS, process_environment, read_secret
 from ringrift_core.config.node_section import NodeSettings
 
-REFRESH_S = 5.0  # between two updates of the status that nobody asks for
-LIVE_REFRESH_S = 1.0  # the same while a live screen shows it
+REFRESH_S = 5.0  # between two updates of the status that nobody requests
+LIVE_REFRESH_S = 1.0  # the same while a live display shows it
 REFRESH_TIMEOUT_S = 30.0
 CALLS = {"gauntlet": "run_gauntlet", "training": "run_training", "selfplay": "run_gpu_selfplay_job"}  # for grep
 
@@ -107,8 +107,8 @@ class NodeServer:
         self._forwarder = LeaderForwarder(local, node.voters, node.link.calls.tls, access.credentials, self._tokens)
         self._streams = EventStreams(local.router.journal)
         self._feed = WatchFeed(node.link.consensus, StateMachine().dump)
-        self._elsewhere = PeerQueries(local.name, node.link.file_calls)
-        self._usage = ResourceUsageApi(self._facade, self._elsewhere, node.link.basics.store.samples)
+        self._queries = PeerQueries(local.name, node.link.file_calls)
+        self._usage = ResourceUsageApi(self._facade, self._queries, node.link.basics.store.samples)
         self._uploads = UploadsApi(self._facade, time.monotonic)
         self._spending = SpendingSync(local, node.renting, node.link.file_calls)
         self._log_tails = LogTailStore(local.folder.log_tails)
@@ -123,12 +123,13 @@ class NodeServer:
     @asynccontextmanager
     async def serving(self, ports: NodeSettings, *, must_listen: bool = False) -> AsyncIterator[None]:
         """Serve HTTP and keep the status up to date until the block ends; accessors of `p2p.client` use this node."""
-        node, link, gate = self.node, self.node.link, self.create_request_gate()
-        metrics = RequestMetrics(gate.refusals.counts, lambda: link.relays.relay.bytes)
+        node, link, auth = self.node, self.node.link, self.create_request_gate()
+        metrics = RequestMetrics(auth.refusals.counts, lambda: link.relays.relay.bytes)
         try:
-            services = await self._build_services(gate, metrics)
+            services = await self._build_services(auth, metrics)
+            handlers = self.build_handlers(auth, metrics)
             parts = ServerDependencies(
-                self.build_handlers(gate, metrics), self._access, gate, metrics, self._streams, link.accept_raft_connection, link.relays,
+                handlers, self._access, auth, metrics, self._streams, link.accept_raft_connection, link.relays,
                 members=lambda: link.state.used_name_count,
             )  # fmt: skip
             async with (
@@ -143,19 +144,18 @@ class NodeServer:
                     if text:
                         self._show_notice(text)
                 if (halt := link.state.halt) is not None:
-                    self._display.show_message(
-                        f"halted by {halt.by}: {halt.reason}; resume with `ringrift loop --resume`"
-                    )
+                    text = f"halted by {halt.by}: {halt.reason}; resume with `ringrift loop --resume`"
+                    self._display.show_message(text)
                 async with self._local.create_supervisor(services):
                     attach(node.pipeline)
                     yield
         finally:
             detach(node.pipeline)
-            gate.refusals.flush()
+            auth.refusals.flush()
             self.board.close()
 
     def create_request_gate(self) -> AuthContext:
-        """Create the gate that checks requests: signed calls are accepted from members whose keys are in the state."""
+        """Create what authenticates requests: signed calls are accepted from members whose keys are in the state."""
         local, cluster = self._local, self._local.state.cluster_id
         keys = MemberKeys(lambda: local.state, local.name)
         verifier = RequestVerifier(cluster, local.name, keys, since=wall_clock()) if cluster else None
@@ -169,21 +169,20 @@ class NodeServer:
             fence=fence,
         )
 
-    def build_handlers(self, gate: AuthContext, metrics: RequestMetrics) -> Handlers:
-        """The handlers of all routes, by route; those that only the leader can answer are forwarded to it."""
-        handlers = {**self._user_handlers(gate, metrics), **self._peer_handlers()}
+    def build_handlers(self, auth: AuthContext, metrics: RequestMetrics) -> Handlers:
+        """The handlers of all routes, by route; those that only the leader can handle are forwarded to it."""
+        handlers = {**self._user_handlers(auth, metrics), **self._peer_handlers()}
         translations = {
             **NetPathTranslator(self._facade, self.node.exchange.catalogue).by_route,
             **upgrade_error_translations(self.node.upgrade),
             **settings_error_translations(self._facade),
         }
-        return handle_own_pause_locally(
-            add_leader_forwarding(handlers, self._forwarder, translations), self.node.lifecycle
-        )
+        forwarded = add_leader_forwarding(handlers, self._forwarder, translations)
+        return handle_own_pause_locally(forwarded, self.node.lifecycle)
 
-    def _user_handlers(self, gate: AuthContext, metrics: RequestMetrics) -> Handlers:
+    def _user_handlers(self, auth: AuthContext, metrics: RequestMetrics) -> Handlers:
         node, facade = self.node, self._facade
-        elsewhere, machines = self._elsewhere, NodeRowCache(facade, time.monotonic)
+        queries, machines = self._queries, NodeRowCache(facade, time.monotonic)
         games = GamesApi(self.play, node.exchange, facade)
         settings_api = SettingsApi(facade, node.settings_sync)
         return {
@@ -191,12 +190,12 @@ class NodeServer:
             **probe_handlers(self._get_unready_reason),
             **event_handlers(facade.journal, node.local.router, self._streams),
             **elo_and_config_handlers(facade, time.monotonic),
-            **nodes_handlers(facade, elsewhere, machines),
+            **nodes_handlers(facade, queries, machines),
             **curves_handlers(facade),
-            **job_handlers(facade, elsewhere),
-            **LogsApi(facade, elsewhere, self._streams, self._log_tails, self._list_secrets).handlers,
+            **job_handlers(facade, queries),
+            **LogsApi(facade, queries, self._streams, self._log_tails, self._list_secrets).handlers,
             **self._usage.handlers,
-            **model_handlers(facade, elsewhere, node.exchange.peers, time.monotonic),
+            **model_handlers(facade, queries, node.exchange.peers, time.monotonic),
             **self._uploads.handlers,
             **NetsApi(facade, node.exchange, self._uploads.operations).handlers,
             **halt_and_daemon_handlers(facade),
@@ -217,20 +216,19 @@ class NodeServer:
             **member_handlers(node.member_admin, node.lifecycle),
             **upgrade_handlers(node.upgrade, self._forwarder.wrap_handler, node.settings_sync.reconcile),
             **sync_handlers(node.exchange),
-            **costs_handlers(node.renting, elsewhere),
-            **session_handlers(gate, secrets.token_bytes),
+            **costs_handlers(node.renting, queries),
+            **session_handlers(auth, secrets.token_bytes),
             **openapi_handlers(),
             **dashboard_handlers(),
         }
 
     def _peer_handlers(self) -> Handlers:
         node, link, exchange = self.node, self.node.link, self.node.exchange
-        trials = DialBackService(
-            KeyProofClient(link.basics.tls, find_pin=link.find_pin_by_key), link.addresses_for_key, time.monotonic
-        )
+        prover = KeyProofClient(link.basics.tls, find_pin=link.find_pin_by_key)
+        dial_back = DialBackService(prover, link.addresses_for_key, time.monotonic)
         return {
             **join_handlers(node.admission),
-            **reachability_handlers(link.basics.key, trials),
+            **reachability_handlers(link.basics.key, dial_back),
             **voter_status_handlers(node.voters, node.state_check),
             **non_voter_handlers(self._facade, node.voters, self._feed, wall_clock, exchange.policy.may_report_games),
             **heartbeat_handlers(self._facade, Clocks(wall_clock, time.monotonic)),
@@ -248,13 +246,13 @@ class NodeServer:
             **ddp_group_handlers(exchange.shared_runs),
         }
 
-    async def _build_services(self, gate: AuthContext, metrics: RequestMetrics) -> list[Service]:
+    async def _build_services(self, auth: AuthContext, metrics: RequestMetrics) -> list[Service]:
         node, local = self.node, self._local
         services = [
             Service(name="STATUS_BOARD", run=self._refresh_status_loop, progress_s=10 * REFRESH_S),
             local.conditions.service,
             *await build_health_services(local, node.link, self.board),
-            HttpServerMonitor(metrics, gate.refusals, node.link.basics.store).service,
+            HttpServerMonitor(metrics, auth.refusals, node.link.basics.store).service,
             self.play.service,
             self.moves.service,
             self._usage.history_service,

@@ -31,7 +31,7 @@ from managers.runtime.service import Beat, Service
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.machine import StateMachine
 from managers.state.ports import Launcher
-from managers.state.proposer import Proposer
+from managers.state.proposer import Clock, Proposer
 from managers.state.records.members import EXTERNAL_SYNC_LEADER, next_session
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.node_key import load_or_create_key
@@ -99,7 +99,7 @@ async def open_node(
 ) -> AsyncIterator["Node"]:
     """Run a node without its HTTP server until the block ends. With a new folder it is a single-node cluster.
 
-    `duty` (managers/pipeline.py) is what it does without being asked; a node of a larger cluster leaves nothing out.
+    `duty` (managers/pipeline.py) is what it does on its own; a node of a larger cluster leaves nothing out.
     `arrive` is called to join a cluster if the node has no log, but peers. `tls`: for calls to other nodes over https;
     None: plain HTTP. `paths` has run since before the node joined. Raises the RingriftError with which the node or the
     block fails.
@@ -133,9 +133,8 @@ async def open_data_folder(
             raise StorageError(f"{folder.root}: {data_folder.NEEDS_RUNNING_NODE}")
         settings = data_folder.apply_stored_node_id(settings, known.get(NAME_FACT))
         key, is_guest = await asyncio.to_thread(load_or_create_key, folder.root), bool(known.get(GUEST_FACT))
-        await require_no_running_clone(
-            last_run_addresses(known), key.text, KeyProofClient(tls, find_pin=KeyPin), folder.root
-        )
+        prover = KeyProofClient(tls, find_pin=KeyPin)
+        await require_no_running_clone(last_run_addresses(known), key.text, prover, folder.root)
         pins = await asyncio.to_thread(load_pins, folder.root)
         schema = stored if isinstance(stored := known.get(SCHEMA_FACT), int) else 1
         basics = data_folder.NodeContext(settings, folder, state_manager, key, tls, is_guest, pins, schema)
@@ -152,9 +151,8 @@ async def run_node_components(
     basics = link.basics
     settings, folder, consensus = basics.settings, basics.folder, link.consensus
     name, state, clock = settings.node.node_id, consensus.state, SteadyClock(at_least=consensus.state.now)
-    own = await build_own_record(
-        basics, next_session(state.members, name, clock()), is_known_guest=state.is_known_guest(name)
-    )
+    session = next_session(state.members, name, clock())
+    own = await build_own_record(basics, session, is_known_guest=state.is_known_guest(name))
     link.journal.begin(state.seq)
     live = LiveSettings(settings, consensus, prefer_local=duty != EVERYTHING)
     async with (
@@ -170,9 +168,8 @@ async def run_node_components(
         if isinstance(consensus.engine, LocalConsensus):
             founder = Proposer(consensus, f"{name}/{own.session}/FOUND", clock)
             new_id = link.cluster_id or secrets.token_hex(ID_BYTES)
-            await load_or_found_cluster(
-                consensus, basics.store, founder, folder, new_id, settings.node.initial_schema or SCHEMA_NEWEST
-            )
+            schema = settings.node.initial_schema or SCHEMA_NEWEST
+            await load_or_found_cluster(consensus, basics.store, founder, folder, new_id, schema)
         await basics.store.save_state({NAME_FACT: name})
         node = Node(link, live, NodeSession(own, clock, router), launcher, duty, paths)
         node.local.machine.pause.load(await basics.store.load_state())
@@ -206,21 +203,20 @@ class Node:
         self.exchange = exchange = PeerFileExchange(local, link.file_calls, downloads.register)
         self.pipeline = pipeline = Pipeline(local, exchange, duty)
 
-        # what it tells the others
+        # what it reports to the others
         self._report = report = SelfReporter(pipeline, exchange, time.monotonic)
         self._heartbeat = HeartbeatSender(
             name, calls, consensus, report.build_heartbeat, Clocks(wall_clock, time.monotonic),
-            lambda: live.current.jobs.lease_seconds,
-            hear=lambda *answer: local.membership.record_leader_response(local.state, *answer), is_calm=report.can_skip_heartbeat,
+            lambda: live.current.jobs.lease_seconds, is_calm=report.can_skip_heartbeat,
+            hear=lambda *response: local.membership.record_leader_response(local.state, *response),
         )  # fmt: skip
-        self.event_broadcast = EventBroadcaster(
-            run.router, calls, self.gossip, local, EventSigner(name, basics.key, local), wall_clock
-        )
+        signer = EventSigner(name, basics.key, local)
+        self.event_broadcast = EventBroadcaster(run.router, calls, self.gossip, local, signer, wall_clock)
 
-        # members: how they come in, where they are reached, how they pause and leave
+        # members: how they join, where they are reached, how they pause and leave
         self.admission = JoinAdmission(local, self.voters, wall_clock, time.monotonic)
-        keep = partial(add_own_addresses, basics.store)
-        self.addresses = AddressMonitor(settings.node, basics.key.text, calls, local, keep, link.relays)
+        save = partial(add_own_addresses, basics.store)
+        self.addresses = AddressMonitor(settings.node, basics.key.text, calls, local, save, link.relays)
         self.lifecycle = MemberLifecycle(link, pipeline, exchange, self._heartbeat, self.addresses)
         self.member_admin = MemberAdmin(local, self.voters, exchange, calls)
         self.upgrade = ClusterUpgrade(local, calls)
@@ -228,10 +224,9 @@ class Node:
         self.peer_watch = ForeignPeerMonitor(name, self._peers, local)
 
         # voters: who votes, how they are, and whether the state here is theirs
-        self._voter_sync = VoterReconciler(
-            local, link, DemotionDetector(name, calls, self.voters, link.learn_addresses, time.monotonic)
-        )
-        self._voter_checks = VoterHealthMonitor(local, calls, consensus, self._heartbeat)
+        demotion = DemotionDetector(name, calls, self.voters, link.learn_addresses, time.monotonic)
+        self._reconciler = VoterReconciler(local, link, demotion)
+        self._voter_health = VoterHealthMonitor(local, calls, consensus, self._heartbeat)
         self.state_check = DivergenceChecker(name, consensus, calls, StateMachine().dump, time.monotonic)
         self._saved_contacts: tuple[NodeContact, ...] = ()
         self._stored_schema = basics.last_schema
@@ -243,11 +238,7 @@ class Node:
         # rented machines and backups
         keys = read_api_keys(process_environment()) if duty == EVERYTHING else {}
         self.renting = RentalService(local, self.member_admin, keys, calls, exchange.withdrawn)
-        role, hours = local.role(EXTERNAL_SYNC_LEADER), settings.exchange.backup_hours
-        targets = () if settings.exchange.backup_folder is None else (settings.exchange.backup_folder.absolute(),)
-        self._backups = tuple(
-            BackupScheduler(folder.root, path, hours, role, run.clock, local.duties) for path in targets
-        )
+        self._backups = _build_backups(local, settings, run.clock)
         self._connect_listeners()
 
     def _connect_listeners(self) -> None:
@@ -300,11 +291,10 @@ class Node:
         async def poll() -> None:
             local = self.local
             self.voters.update_disconnected()
-            self._voter_checks.update_may_lead()
-            local.status.state_risks = tuple(
-                find_state_risks(local.state, local.name, self.voters.copy_holders, self._peers)
-            )
-            await self._voter_sync.reconcile()
+            self._voter_health.update_may_lead()
+            risks = find_state_risks(local.state, local.name, self.voters.copy_holders, self._peers)
+            local.status.state_risks = tuple(risks)
+            await self._reconciler.reconcile()
 
         await every(VOTING_S, poll, timeout_s=VOTING_TIMEOUT_S, beat=beat)
 
@@ -328,10 +318,18 @@ class Node:
         async def poll() -> None:
             await self.link.finder.locate_voters(self.voters.missing)
             await self.addresses.check_addresses()
-            await self._voter_checks.update_node_problems()
+            await self._voter_health.update_node_problems()
             await self.state_check.compare_with_voters()
 
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
+
+
+def _build_backups(local: LocalNode, settings: Settings, clock: Clock) -> tuple[BackupScheduler, ...]:
+    role, target = local.role(EXTERNAL_SYNC_LEADER), settings.exchange.backup_folder
+    if target is None:
+        return ()
+    hours = settings.exchange.backup_hours
+    return (BackupScheduler(local.folder.root, target.absolute(), hours, role, clock, local.duties),)
 
 
 def _build_settings_sync(local: LocalNode, link: ClusterLink, duty: frozenset[str]) -> SettingsSync:

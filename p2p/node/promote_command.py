@@ -45,8 +45,8 @@ def load_promote_settings(
 ) -> Settings:
     """Load the settings from file, environment and options; for the daemon, promotion.auto_promote is on.
 
-    Without `config` the daemon reads DAEMON_CONFIG, if that exists. `games` are those that the daemon judges; None:
-    those in the settings. Without the daemon they are ignored.
+    Without `config` the daemon reads DAEMON_CONFIG, if that exists. `games` are those that the daemon evaluates;
+    None: those in the settings. Without the daemon they are ignored.
     """
     overrides: dict[str, Plain] = {}
     if data_dir is not None:
@@ -104,16 +104,18 @@ def ensure_net_on_node(http: NodeHttp, path: Path, key: ConfigKey, *, any_game: 
         try:
             net = client.find(str(path), game)
         except RulesError as error:
-            raise InvalidArgumentError(
-                f"{path}: this file does not exist, here or in models/ on the node; {error}"
-            ) from None
+            message = f"{path}: this file does not exist, here or in models/ on the node; {error}"
+            raise InvalidArgumentError(message) from None
         return Path(version_path(net.sha256)), ConfigKey.parse(game or net.game)
 
 
 def choose_rollback_game(
     champions: Sequence[str], board_type: str | None, num_players: int | None, default: ConfigKey
 ) -> ConfigKey:
-    """The game with a champion that matches the options, of several the default one; RulesError if there is none."""
+    """The game with a champion that matches the options, of several the default one.
+
+    PreconditionError if there is none; InvalidArgumentError if the choice is ambiguous.
+    """
     keys = [ConfigKey.parse(name) for name in champions]
     fits = [it for it in keys if board_type in {None, it.board_type} and num_players in {None, it.players}]
     if len(fits) == 1:
@@ -163,16 +165,14 @@ def _format_version(number: int | None, sha256: str | None) -> str:
 
 
 def run_daemon(settings: Settings, interval_s: float, http: NodeHttp | None = None) -> int:
-    """Judge and promote until a signal comes, or the running node that does so ends; returns the exit code."""
+    """Evaluate and promote until a signal comes, or the running node that does so ends; returns the exit code."""
     run_interruptible(run_or_watch_promotions(settings, interval_s, typer.echo, http))
     return 0
 
 
 def format_result(result: PromotionResult) -> str:
     """Format the result of a promotion as text."""
-    lines = []
-    if result.met:
-        lines.append(TABLE_HEADER)
+    lines = [TABLE_HEADER] if result.met else []
     for who, matchup in zip(result.win_rates, result.met, strict=True):
         bounds = f"{matchup.low:.1%}-{matchup.high:.1%}"
         lines.append(f"{who:22} {matchup.games:6} {matchup.wins:6} {matchup.share:7.1%}  {bounds:15} {matchup.outcome}")

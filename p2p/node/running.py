@@ -1,10 +1,10 @@
 """Runs a node with its HTTP server, in the foreground or beside other code.
 
-    code = await run_node(settings, NodeRunOptions(minutes=30), screen)
+    code = await run_node(settings, NodeRunOptions(minutes=30), display)
     async with running_node(settings) as node: ...
 
-`ringrift loop` and `ringrift-p2p` both use `run_node`. It shows what happens on a screen, and stops on a signal or at a
-limit. After a first signal the jobs stop cleanly and return to the queue; a second one kills them.
+`ringrift loop` and `ringrift-p2p` both use `run_node`. It shows what happens on a display, and stops on a signal or at
+a limit. After a first signal the jobs stop cleanly and return to the queue; a second one kills them.
 """
 
 import asyncio
@@ -68,7 +68,7 @@ class StoppedBeforeJoinError(RingriftError):
 
 
 async def await_unless_stopped(work: Coroutine[None, None, T], stop: ShutdownState) -> T:
-    """Return the result of some work; StoppedBeforeJoinError if the node is asked to stop before that."""
+    """Return the result of some work; StoppedBeforeJoinError if the node is told to stop before that."""
     working, stopping = asyncio.ensure_future(work), asyncio.ensure_future(stop.requested.wait())
     try:
         await asyncio.wait({working, stopping}, return_when=asyncio.FIRST_COMPLETED)
@@ -112,17 +112,8 @@ async def _run_until_stopped(
         node: NodeSettings, facts: FactStore, key: NodeKey, record: Record, last_failure: str
     ) -> BootstrapResult:
         paths.peers |= {it.address for it in await load_contacts(facts)}
-        context = JoinContext(
-            node,
-            access,
-            facts,
-            key,
-            record,
-            wall_clock,
-            access.client_tls,
-            must_listen=limits.must_listen,
-            last_failure=last_failure,
-        )
+        tls, must_listen = access.client_tls, limits.must_listen
+        context = JoinContext(node, access, facts, key, record, wall_clock, tls, must_listen, last_failure)
         return await await_unless_stopped(join_or_found_cluster(context, display.show_message), stop)
 
     sources = infer_setting_sources(settings) if provenance is None else provenance
@@ -240,7 +231,5 @@ def make_job_killer(node: LocalNode) -> Callable[[], None]:
 
 def infer_setting_sources(settings: Settings) -> Mapping[str, str]:
     """Where settings come from when that was not recorded, by path: `default`, or `said` for any other value."""
-    usual = Settings()
-    return {
-        path: DEFAULT if get_setting(settings, path) == get_setting(usual, path) else "said" for path in all_settings()
-    }
+    base = Settings()
+    return {it: DEFAULT if get_setting(settings, it) == get_setting(base, it) else "said" for it in all_settings()}

@@ -70,9 +70,7 @@ class SettingsConflictMonitor:
         self, local: LocalNode, sync: SettingsSync, calls: NodeRequester, monotonic: Callable[[], float]
     ) -> None:
         self._local, self._sync, self._calls, self._monotonic = local, sync, calls, monotonic
-        self._fetches: dict[
-            tuple[str, int, bool], _SettingsFetchState
-        ] = {}  # by node, session and whether the state is seeded
+        self._fetches: dict[tuple[str, int, bool], _SettingsFetchState] = {}  # by node, session and is_seeded
 
     @property
     def service(self) -> Service:
@@ -87,9 +85,8 @@ class SettingsConflictMonitor:
         self._fetches = {key: self._fetches.get(key) or _SettingsFetchState() for key in wanted}
         fetches = {node: fetch for (node, _, _), fetch in self._fetches.items()}
         due = [node for node, fetch in fetches.items() if fetch.values is None and fetch.due_at <= now]
-        await asyncio.gather(
-            *(self._fetch_node_settings(node, fetches[node], is_seeded=is_seeded) for node in due[:REQUESTS_MAX])
-        )
+        requests = (self._fetch_node_settings(node, fetches[node], is_seeded=is_seeded) for node in due[:REQUESTS_MAX])
+        await asyncio.gather(*requests)
         others = {node: fetch.values for node, fetch in fetches.items() if fetch.values is not None}
         conditions = tuple(self._find_conflicts(others, is_seeded=is_seeded))[:CONDITIONS_MAX]
         for condition in conditions:
@@ -132,11 +129,9 @@ class SettingsConflictMonitor:
         owner, remedy = ("cluster", IGNORED_ADVICE) if is_seeded else ("leader", ELECTION_ADVICE)
         groups: dict[str, list[str]] = defaultdict(list)
         for node, values in compared.items():
-            relevant = (
-                values.with_defaults
-                if node in local.state.voters
-                else cluster_patch.find_ignored_values(values.explicit, in_force)
-            )
+            relevant = values.with_defaults
+            if node not in local.state.voters:
+                relevant = cluster_patch.find_ignored_values(values.explicit, in_force)
             if differences := cluster_patch.find_differences(relevant, in_force):
                 groups[cluster_patch.describe_differences(differences, in_force, owner)].append(node)
         for details, nodes in groups.items():

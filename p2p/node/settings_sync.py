@@ -182,13 +182,8 @@ class SettingsSync:
             logger.warning("the changed settings of this node do not fit the cluster's and are ignored: %s", error)
             self._rejection = str(error)
             return None
-        return ChangeSettings(
-            expected=state.settings.revision,
-            values=dict(patch.values),
-            unset=patch.unset,
-            by=name,
-            source=ChangeSource.RESTART,
-        )
+        revision, values = state.settings.revision, dict(patch.values)
+        return ChangeSettings(expected=revision, values=values, unset=patch.unset, by=name, source=ChangeSource.RESTART)
 
 
 def load_last_start(path: Path) -> LastStartSettings | None:

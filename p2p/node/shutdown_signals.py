@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from typing import Protocol
 
 # Signals that announce the loss of the machine, by the environment variable that shows the provider: add others here.
-# Without a row it is SIGTERM, if anything.
+# Without an entry it is SIGTERM, if anything.
 PREEMPTION_SIGNALS = {"SLURM_JOB_ID": signal.SIGUSR1}  # of jobs that were submitted with --signal=B:USR1@60, or srun
 TERMINAL_CLOSE_S = 2.0  # some terminals send SIGHUP just before they close
 

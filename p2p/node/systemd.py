@@ -1,6 +1,6 @@
-"""Reports to systemd that the node has started and still works, if systemd has asked for it (sd_notify).
+"""Reports to systemd that the node has started and still works, if systemd has requested it (sd_notify).
 
-    async with reporting(process_environment(), screen) as screen: ...
+    async with report_to_systemd(process_environment(), display) as display: ...
 
 The node is ready as soon as it runs, because it may wait for its cluster for hours. A node whose event loop is stalled
 reports nothing, so `WatchdogSec=` restarts it. `systemctl status` shows the first sentence of the dashboard.
@@ -47,7 +47,7 @@ class SystemdNotifier:
 
 
 class SystemdDisplay:
-    """Passes everything on to another screen, and the most important to systemd."""
+    """Passes everything on to another display, and the most important to systemd."""
 
     def __init__(self, display: NodeDisplay, systemd: SystemdNotifier) -> None:
         self._display = display
@@ -71,7 +71,7 @@ class SystemdDisplay:
 
 @asynccontextmanager
 async def report_to_systemd(environment: Mapping[str, str], display: NodeDisplay) -> AsyncIterator[NodeDisplay]:
-    """Report to systemd until the block ends; yields the screen to use, `display` itself if nobody wants reports."""
+    """Report to systemd until the block ends; yields the display to use, `display` itself without systemd."""
     if not (path := environment.get("NOTIFY_SOCKET", "")):
         yield display
         return

@@ -2,7 +2,7 @@
 
 Raft has connections and a process of its own. Both keep working when the rest of a node does not: its main process
 hangs, its clock is wrong, or its port is blocked. So a leader whom most nodes cannot call, or whose clock most others
-contradict, hands its leadership over; and it asks the other voters for their health, so that every node can report it.
+contradict, hands its leadership over; and it polls the health of the other voters, so that every node can report it.
 """
 
 import math
@@ -23,7 +23,7 @@ from p2p.transport.client.signed_calls import CallError
 
 SILENCE_S = 20.0  # without a heartbeat, however short the lease: a busy node may take this long
 CLOCK = "clock_off"  # code of a refusal
-POLLS_PER_TURN = 3  # of which one asks a voter that seems well
+POLLS_PER_TURN = 3  # of which one includes a voter that seems healthy
 FAR_S = 1e9  # stands for the clocks of voters that refuse calls because of it, as if they agreed with each other
 SET_CLOCK = "its clock is wrong: correct it (timedatectl set-ntp true)"
 
@@ -97,11 +97,8 @@ class VoterHealthMonitor:
         if self._local.is_leader:
             self._others.problems = await self._find_voter_problems()
         else:
-            found = (
-                {self._node: f"its heartbeats are not reaching the leader: {problem}"}
-                if problem
-                else self._outdated_nodes()
-            )
+            own = {self._node: f"its heartbeats are not reaching the leader: {problem}"}
+            found = own if problem else self._outdated_nodes()
             self._others.problems = {node: text for node, text in found.items() if node == self._node}
 
     def _outdated_nodes(self) -> dict[str, str]:
@@ -114,24 +111,22 @@ class VoterHealthMonitor:
         connected = engine.connected_peers if isinstance(engine, RaftConsensus) else ()
         voters = sorted({*state.voters} - {self._node})
         responses = await fetch_voter_reports(self._calls, self._choose_voters_to_poll(voters, connected))
-        if any(isinstance(it, CallError) or it.trouble for it in responses.values()):  # perhaps the trouble is our own
+        if any(isinstance(it, CallError) or it.trouble for it in responses.values()):  # the fault may be our own
             responses |= await fetch_voter_reports(self._calls, [it for it in voters if it not in responses])
         ahead_s = self._clock_offsets_s()
         ahead_s |= {node: FAR_S for node, it in responses.items() if isinstance(it, CallError) and CLOCK in it.codes}
         self._is_outvoted = is_own_clock_wrong(ahead_s.values())
         if self._is_outvoted:
             return {self._node: SET_CLOCK}
-        found = {
-            node: describe_voter_problem(response, connected=node in connected) for node, response in responses.items()
-        }
+        found = {node: describe_voter_problem(it, connected=node in connected) for node, it in responses.items()}
         found |= {node: SET_CLOCK for node, it in ahead_s.items() if abs(it) > SKEW_S}
         return self._outdated_nodes() | {node: text for node, text in found.items() if text}
 
     def _choose_voters_to_poll(self, voters: Sequence[str], connected: Collection[str]) -> list[str]:
-        """The voters to ask: those that may be in trouble, and now and then one of the others in turn."""
+        """Those that may have a problem, and now and then one of the others in turn."""
         observed, problems = self._others.gossip.observations(), self._others.problems
-        well = {node for node, it in observed.items() if it.is_alive and it.health == "ok"}
-        suspect = [it for it in voters if it not in well or it not in connected or it in problems]
+        healthy = {node for node, it in observed.items() if it.is_alive and it.health == "ok"}
+        suspect = [it for it in voters if it not in healthy or it not in connected or it in problems]
         rest = [it for it in voters if it not in suspect]
         self._polls += 1
         turn, is_due = divmod(self._polls, POLLS_PER_TURN)
@@ -147,7 +142,7 @@ def is_own_clock_wrong(ahead_s: Collection[float]) -> bool:
 
 
 def describe_voter_problem(response: VoterReport | CallError, *, connected: bool) -> str:
-    """What is wrong with a voter that was asked for its health; "" for nothing, or for one that is gone altogether."""
+    """What is wrong with a voter whose health was polled; "" for nothing, or for one that is gone altogether."""
     if isinstance(response, VoterReport):
         return response.trouble
     if CLOCK in response.codes:

@@ -1,15 +1,14 @@
-"""Makes a node a voter or a follower, as the replicated state demands; on the leader also adjusts the Raft group.
+"""Makes a node a voter or a non-voter, as the replicated state demands; on the leader also adjusts the Raft group.
 
-The state lists who should vote. Each look compares that list with what runs and changes one thing. A single-node
+The state lists who should vote. Each poll compares that list with what runs and changes one thing. A single-node
 cluster founds a Raft group from its state; any other new voter starts with an empty log and is added by the leader; a
-node that should no longer vote becomes a follower.
+node that should no longer vote becomes a non-voter.
 """
 
 import asyncio
 import logging
 import shutil
 from collections.abc import Mapping
-from pathlib import Path
 
 from managers.deciders.voter_policy import next_voters
 from managers.local_node import LocalNode
@@ -77,7 +76,7 @@ class VoterReconciler:
     async def _change_raft_membership(
         self, engine: RaftConsensus[ClusterState, CommandResult], state: ClusterState
     ) -> None:
-        """Add or remove one voter; later looks change the next ones."""
+        """Add or remove one voter; later polls change the next ones."""
         if engine.voter_status is None:
             return
         present, heard = {*engine.voter_status.voters}, {self._node, *engine.connected_peers}
@@ -157,7 +156,6 @@ def delete_single_node_log(folder: NodeFolder) -> None:
     """Delete the log of a single-node cluster, newest files first: what an interruption leaves never looks complete."""
     if not folder.log.exists():
         return
-    files: list[Path] = sorted((path for path in folder.log.iterdir() if path.is_file()), reverse=True)
-    for path in files:
+    for path in sorted((path for path in folder.log.iterdir() if path.is_file()), reverse=True):
         path.unlink(missing_ok=True)
     fsync_folder(folder.log)

@@ -123,9 +123,8 @@ class Notifier:
         """Run until cancelled; a slow receiver does not delay the others."""
         async with asyncio.TaskGroup() as tasks:
             for receiver in self._receivers:
-                tasks.create_task(
-                    every(POLL_S, partial(self._deliver_due, receiver), timeout_s=PASS_TIMEOUT_S, beat=beat)
-                )
+                deliver = partial(self._deliver_due, receiver)
+                tasks.create_task(every(POLL_S, deliver, timeout_s=PASS_TIMEOUT_S, beat=beat))
 
     async def _deliver_due(self, receiver: _ReceiverState) -> None:
         time = asyncio.get_running_loop().time

@@ -52,7 +52,7 @@ class Release:
 
 @dataclass(frozen=True, slots=True)
 class SshMachine:
-    """A machine on which a release is installed, started or given up."""
+    """A machine on which a release is installed, started or rolled back."""
 
     host: SshHost
     release: Release
@@ -79,7 +79,7 @@ class SshMachine:
         return await self._run_release_script("leader")
 
     async def start(self, coordinator: str) -> None:
-        """Run the release, and wait until its node is well; a new node joins at `coordinator`, or founds a cluster."""
+        """Run the release, and wait until its node is healthy; a new one joins at `coordinator` or founds a cluster."""
         await self._run_release_script("start", self.name, coordinator, limit_s=START_S)
 
     async def roll_back(self) -> None:

@@ -28,7 +28,7 @@ class RolloutTarget(Protocol):
         """The name of the leader, "" if no node is running there."""
 
     async def start(self, coordinator: str) -> None:
-        """Run the release, and wait until its node is well."""
+        """Run the release, and wait until its node is healthy."""
 
     async def roll_back(self) -> None:
         """Run what ran before."""
@@ -52,9 +52,8 @@ async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str]
     leader = await old[0].query_leader() if old else ""
     coordinator = address_of(old[0].name) if old else ""
     started: list[RolloutTarget] = []
-    for batch in plan_restart_batches(
-        [*old, *(machine for machine in machines if is_new[machine.name])], leader, group
-    ):
+    new = [machine for machine in machines if is_new[machine.name]]
+    for batch in plan_restart_batches([*old, *new], leader, group):
         show(f"starting it on {', '.join(machine.name for machine in batch)}")
         started += batch
         _, faults = await _run_on_machines(batch, partial(_start_release, coordinator=coordinator))

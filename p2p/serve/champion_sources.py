@@ -83,9 +83,8 @@ class NodeSource:
     async def list_champions(self) -> ChampionListing:
         """The champions in the node's state."""
         try:
-            response = ServedPlayersResponse.model_validate_json(
-                await self._http_get("/players", LIST_S, PLAYERS_BYTES_MAX)
-            )
+            content = await self._http_get("/players", LIST_S, PLAYERS_BYTES_MAX)
+            response = ServedPlayersResponse.model_validate_json(content)
         except ValidationError:
             raise ChampionUpdateError("it did not respond like a RingRift node", "Check the URL in --follow.") from None
         if response.rules != RULES_DIGEST:

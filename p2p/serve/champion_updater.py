@@ -53,9 +53,7 @@ class ChampionUpdater:
             self._sources.append(self._sources.pop(0))
         problem = ""
         if failures:
-            failures.sort(
-                key=lambda failure: not failure[1].remedy
-            )  # a specific cause comes before a node that is down
+            failures.sort(key=lambda failure: not failure[1].remedy)  # a specific cause before a node that is down
             cause, remedy = "; ".join(f"{name}: {error}" for name, error in failures), failures[0][1].remedy
             self._duty.record_failure(cause, remedy)
             problem = f"cannot follow {cause}. {remedy or FOLLOWING.remedy}"
@@ -76,9 +74,8 @@ class ChampionUpdater:
             return [error]
         if listing.is_stale:
             remedy = "Run `ringrift-p2p doctor` on that node, or list more nodes in --follow."
-            errors.append(
-                ChampionUpdateError("it is cut off from its cluster, so its champions may be out of date", remedy)
-            )
+            message = "it is cut off from its cluster, so its champions may be out of date"
+            errors.append(ChampionUpdateError(message, remedy))
         elif missing := sorted(champions.digests.keys() - listing.digests.keys()):
             remedy = f"Restore the missing champion. To play without it, {self._reset_advice}"
             errors.append(ChampionUpdateError(f"it no longer has a champion of {', '.join(missing)}", remedy))

@@ -17,7 +17,7 @@ BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0
 
 
 class ServeMetrics(Collector):
-    """Counts requests, and reads the other figures when it is asked for them."""
+    """Counts requests, and reads the other figures on each scrape."""
 
     def __init__(
         self,

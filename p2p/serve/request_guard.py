@@ -1,4 +1,4 @@
-"""Checks each request before its handler runs: origin, route, network or token, the caller's limits, body.
+"""Checks each request before its handler runs, and counts it afterwards; has the callers' tokens and limits.
 
 The order is: the page that sent it, the route, the network or token, the limits of the caller, the body. So a
 caller that is refused costs no parsing.
@@ -112,14 +112,6 @@ class CallerRateLimiter:
         return bucket
 
 
-def _rate_limit_error(message: str) -> RequestError:
-    return RequestError(message, 429, code="too_many_requests")
-
-
-def _hash_token(token: str) -> bytes:
-    return hashlib.sha256(token.encode()).digest()
-
-
 class ServeRequestGuard:
     """Its `middleware` is the only one of the server."""
 
@@ -136,11 +128,11 @@ class ServeRequestGuard:
         self._refusals = RefusalLog(time.monotonic)
         self._metrics = metrics
         self.tokens: CallerTokens | None = None  # None: nobody needs a token
-        self.is_closing = False  # each connection ends with its next answer
+        self.is_closing = False  # each connection ends with its next response
 
     @web.middleware
     async def middleware(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        """Answer a request, errors included."""
+        """Respond to a request, errors included."""
         started = time.monotonic()
         response = await error_middleware(request, lambda _: self._check_and_handle(request, handler))
         response.headers.update(HEADERS.get(response.status, {}))
@@ -158,11 +150,8 @@ class ServeRequestGuard:
 
     async def _check_and_handle(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         if (origin := request.headers.get("Origin")) is not None and not self._is_origin_allowed(origin):
-            raise RequestError(
-                "this website is not allowed to call the server; start the server with --allow-origin",
-                403,
-                code="foreign_page",
-            )
+            message = "this website is not allowed to call the server; start the server with --allow-origin"
+            raise RequestError(message, 403, code="foreign_page")
         if request.path not in self._paths:
             reject_unsupported_route(request.path)
             raise RequestError(f"unknown path; this server has {', '.join(self._paths)}", 404)
@@ -207,3 +196,11 @@ class ServeRequestGuard:
             raise RequestError("invalid token: this server does not accept it", 401, code="wrong_token")
         request[CALLER] = name
         return name
+
+
+def _rate_limit_error(message: str) -> RequestError:
+    return RequestError(message, 429, code="too_many_requests")
+
+
+def _hash_token(token: str) -> bytes:
+    return hashlib.sha256(token.encode()).digest()

@@ -57,7 +57,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.serving.schemas import MS_MAX
 
 FILES_S = 1.0  # between two checks of the champions' files
-FOLLOW_S = 5.0  # between two questions to the cluster
+FOLLOW_S = 5.0  # between two polls of the cluster
 WARM_START_S = 15.0  # that a server with saved champions waits for newer ones before it listens
 REFRESH_TIMEOUT_S = 3600.0
 POLL_S = 0.1  # while the server starts or stops
@@ -68,30 +68,6 @@ SIGNALS = (signal.SIGINT, signal.SIGTERM)
 SPARE_FILES = 256  # file handles that connections leave to everything else
 
 logger = logging.getLogger(__name__)
-
-
-@asynccontextmanager
-async def serve_health_probes(handlers: Handlers, host: str, port: int | None) -> AsyncIterator[None]:
-    """Serve plain HTTP until the block ends, unless `port` is None.
-
-    A port in use is only a warning: the image sets the option, and several containers may share the host's network.
-    """
-    async with AsyncExitStack() as stack:
-        if port is not None:
-            try:
-                listener = stack.enter_context(await bind_tcp_socket(host, port))
-            except OSError as error:
-                logger.warning(
-                    "port %d cannot be used (%s); choose another --probe-port", port, describe_bind_error(error)
-                )
-            else:
-                app, refusals = web.Application(middlewares=[error_middleware]), RefusalLog(time.monotonic)
-                app.add_routes(build_route_defs(handlers))
-                runner = create_limited_runner(app, MONITORING_LIMITS, refusals)
-                await runner.setup()
-                stack.push_async_callback(runner.cleanup)
-                await stack.enter_async_context(ConnectionAcceptor(runner, listener, MONITORING_LIMITS, refusals, None))
-        yield
 
 
 class ServeHealth(BaseModel):
@@ -135,9 +111,8 @@ class MoveServer:
         )
         self._notifiers = _build_notifiers(options, environment, self._conditions, self._clock)
         self._web_game = WebGameApi(self._workers, self._champions, self._metrics, self._clock)
-        self._guard = ServeRequestGuard(
-            ROUTES, [route.split()[1] for route in self._web_game.handlers], options, self._metrics
-        )
+        web_game_paths = [route.split()[1] for route in self._web_game.handlers]
+        self._guard = ServeRequestGuard(ROUTES, web_game_paths, options, self._metrics)
         if options.tokens is not None:
             self.access.watch_token_file(options.tokens, self._guard)
         self._tls = self.access.tls
@@ -188,9 +163,8 @@ class MoveServer:
         try:
             listener = await bind_tcp_socket(host, port)
         except OSError as error:
-            raise StorageError(
-                f"{host}:{port} cannot be used ({describe_bind_error(error)}); choose another --port"
-            ) from error
+            reason = describe_bind_error(error)
+            raise StorageError(f"{host}:{port} cannot be used ({reason}); choose another --port") from error
         listener.listen(BACKLOG)
         return listener
 
@@ -209,7 +183,7 @@ class MoveServer:
             app.router.add_route(method, path, handler)
         return app
 
-    # ---- routes that nodes answer differently ----
+    # ---- routes that nodes handle differently ----
 
     async def _handle_health(self, _request: web.Request) -> web.Response:
         workers = len(self._workers.pids)
@@ -250,9 +224,8 @@ class MoveServer:
 
     def _background_services(self) -> list[Service]:
         async def follow(_beat: Beat) -> None:
-            await every(
-                FOLLOW_S if self._options.node_urls else FILES_S, self._refresh_champions, timeout_s=REFRESH_TIMEOUT_S
-            )
+            interval_s = FOLLOW_S if self._options.node_urls else FILES_S
+            await every(interval_s, self._refresh_champions, timeout_s=REFRESH_TIMEOUT_S)
 
         return [Service(name="FOLLOW", run=follow), self._conditions.service, *self._notifiers]
 
@@ -298,6 +271,30 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
             alive.cancel()
             systemd.notify("STOPPING=1")
             logger.info("finishing in-flight requests, then stopping")
+
+
+@asynccontextmanager
+async def serve_health_probes(handlers: Handlers, host: str, port: int | None) -> AsyncIterator[None]:
+    """Serve the probes on `--probe-port` over plain HTTP until the block ends, unless `port` is None.
+
+    It is open even while the server compiles, loads champions or drains.
+    A port in use is only a warning: the image sets the option, and several containers may share the host's network.
+    """
+    async with AsyncExitStack() as stack:
+        if port is not None:
+            try:
+                listener = stack.enter_context(await bind_tcp_socket(host, port))
+            except OSError as error:
+                reason = describe_bind_error(error)
+                logger.warning("port %d cannot be used (%s); choose another --probe-port", port, reason)
+            else:
+                app, refusals = web.Application(middlewares=[error_middleware]), RefusalLog(time.monotonic)
+                app.add_routes(build_route_defs(handlers))
+                runner = create_limited_runner(app, MONITORING_LIMITS, refusals)
+                await runner.setup()
+                stack.push_async_callback(runner.cleanup)
+                await stack.enter_async_context(ConnectionAcceptor(runner, listener, MONITORING_LIMITS, refusals, None))
+        yield
 
 
 def _build_sources(options: ServeOptions, access: ServeCredentials) -> list[ChampionUpstream]:

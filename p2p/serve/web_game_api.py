@@ -87,9 +87,8 @@ class WebGameApi:
     async def _evaluate_position(self, request: web.Request) -> web.Response:
         state = (await self._parse_body(request, messages.WebPositionRequest)).game_state
         result, champion = await self._evaluate(request, state)
-        return _json_response(
-            responses.build_position_response(state, result, champion and champion.player, self._now_iso())
-        )
+        player = champion and champion.player
+        return _json_response(responses.build_position_response(state, result, player, self._now_iso()))
 
     async def _evaluate_seat(self, request: web.Request) -> web.Response:
         body = await self._parse_body(request, messages.SeatScoreRequest)
@@ -111,9 +110,8 @@ class WebGameApi:
             query = msgspec.convert(filters, messages.LadderQuery, strict=False)
         except msgspec.ValidationError as error:
             raise RequestError("the query is invalid", details=(str(error),)) from None
-        return _json_response(
-            responses.build_ladder_response(query, self._champions.describe_champion, self._now_iso())
-        )
+        response = responses.build_ladder_response(query, self._champions.describe_champion, self._now_iso())
+        return _json_response(response)
 
     async def _evaluate(self, request: web.Request, state: GameState) -> tuple[WebTaskResult, LoadedChampion | None]:
         champion = await self._find_champion(EVALUATION_TIER, state)
@@ -127,7 +125,7 @@ class WebGameApi:
     async def _run_on_worker(
         self, request: web.Request, task: WebTask, state: GameState, champion: LoadedChampion | None
     ) -> WebTaskResult:
-        """The result from a worker; RulesError if it cannot handle the position."""
+        """The result from a worker; InvalidArgumentError if it cannot handle the position."""
         content = msgspec.json.encode(task)
         async with cancel_on_disconnect(request):
             response = await self._workers.request("web_game", content, champion and champion.file, hash(state.id))

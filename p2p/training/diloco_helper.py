@@ -1,4 +1,4 @@
-"""DilocoHelper: passes the weights of a DiLoCo round to this node's helper job, and returns its change."""
+"""DilocoHelper: passes the weights of a DiLoCo round to this node's helper job, and returns its weight delta."""
 
 import asyncio
 
@@ -16,15 +16,15 @@ class DilocoHelper:
 
     def __init__(self, files: NodeFiles) -> None:
         self._files, self._node = files, files.node
-        self._rounds: dict[str, asyncio.Future[None]] = {}  # by helper job; done when the change is written
+        self._rounds: dict[str, asyncio.Future[None]] = {}  # by helper job; done when the delta is written
 
     def on_report(self, job: Job, report: JobMessage) -> None:
-        """Take a report of a job."""
+        """Handle a report of a job."""
         if report.get("event") == "ready" and (trained := self._rounds.get(job.id)) and not trained.done():
             trained.set_result(None)
 
     async def train_round(self, sender: str, run: str, start: WeightsRef) -> WeightsRef:
-        """Train from some weights and return the change; RingriftError says why that has failed."""
+        """Train from some weights and return the delta; RingriftError says why that has failed."""
         helper = self._find_helper_job(sender, run)
         if helper is None or helper.job.id in self._rounds:
             raise LaunchError(f"this node is not waiting for a round of {run} from {sender}")

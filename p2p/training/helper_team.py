@@ -1,6 +1,6 @@
-"""HelperTeam: follows the helper jobs of a training run, and holds DiLoCo's rounds with them.
+"""HelperTeam: tracks the helper jobs of a training run, and runs DiLoCo's rounds with them.
 
-It fails the job of a helper that is lost, holds up the others or sends a bad change, and the leader replaces that
+It fails the job of a helper that is lost, holds up the others or sends a bad delta, and the leader replaces that
 helper. The run continues in any case (ringrift_core/jobs/diloco_coordinator.py, ringrift_core/jobs/ddp).
 """
 
@@ -46,7 +46,7 @@ class HelperTeam:
         self._joined, self._round_started = asyncio.Event(), asyncio.Event()
 
     def on_report(self, report: JobMessage) -> None:
-        """Take a report of the run."""
+        """Handle a report of the run."""
         if report["event"] == "round":
             self._round_started.set()
         elif report["event"] == "rejected" and (helper := self._helpers.get(str(report.get("helper")))):
@@ -118,14 +118,14 @@ class HelperTeam:
         ]
 
     async def _finish_round(self, changes: dict[str, Path]) -> bool:
-        """Give the changes to the run; return whether it was asked for another round."""
+        """Pass the deltas to the run; return whether another round was requested."""
         closed = ClosedRound(changes=changes, helpers=len(self._helpers))
         self._round_started.clear()
         await asyncio.to_thread(write_atomic, self.folder / CLOSED_FILE, closed.model_dump_json().encode())
         return closed.helpers > 0
 
     async def _run_round(self) -> dict[str, Path]:
-        """Return the files with the changes that arrive in time, by helper."""
+        """Return the files with the deltas that arrive in time, by helper."""
         start, time = await serve_weights(self._files, self.folder / START_FILE), asyncio.get_running_loop().time
         allowed_s = (await asyncio.to_thread(read_round_header, self.folder / START_FILE)).seconds
         began, helpers, changes = time(), dict(self._helpers), dict[str, Path]()
@@ -153,19 +153,16 @@ class HelperTeam:
 
     async def _request_weight_delta(self, node: str, start: WeightsRef) -> WeightsRef:
         path, body = f"/cluster/runs/{self.job.id}/rounds", start.model_dump_json().encode()
-        calls = self._files.calls
-        response = await calls.request(
-            node, "POST", path, body, timeout_s=ROUND_S + CALL_S, bytes_max=RESPONSE_BYTES_MAX
-        )
+        calls, timeout_s = self._files.calls, ROUND_S + CALL_S
+        response = await calls.request(node, "POST", path, body, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
         return WeightsRef.model_validate_json(response)
 
-    def _drop_helper(self, helper: Job, why: object, cause: ReportedCause | None = None) -> None:
+    def _drop_helper(self, helper: Job, problem: object, cause: ReportedCause | None = None) -> None:
         if helper.fence not in self._dropped:
-            logger.warning("%s is continuing without help from %s: %s", self.job.id, helper.node, why)
-            reason = f"dropped from {self.job.id}: {why}"
-            self._dropped[helper.fence] = Fail(
-                job=helper.id, fence=helper.fence, reason=reason, retry_after_s=None, cause=cause
-            )
+            logger.warning("%s is continuing without help from %s: %s", self.job.id, helper.node, problem)
+            reason = f"dropped from {self.job.id}: {problem}"
+            command = Fail(job=helper.id, fence=helper.fence, reason=reason, retry_after_s=None, cause=cause)
+            self._dropped[helper.fence] = command
             self._helpers = {node: job for node, job in self._helpers.items() if job.fence != helper.fence}
 
 

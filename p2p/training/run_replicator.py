@@ -1,8 +1,8 @@
 """RUN_COPIES: has another node keep a copy of each training that runs here, so that a lost machine costs few steps.
 
 After a saved state, the second node that rendezvous hashing chooses for the job downloads the run as one file. Each run
-is copied within a traffic budget (learning/transfer_budgets.py), that of an audited guest to the next guest on their ring. A node
-that is about to start a training asks the others for such a copy (run_restorer.py).
+is copied within a traffic budget (learning/transfer_budgets.py), that of an audited guest to its successor on their
+ring. A node that is about to start a training requests such a copy from the others (run_restorer.py).
 """
 
 import asyncio
@@ -98,7 +98,7 @@ class RunReplicator:
         await every(POLL_S, poll, timeout_s=STEP_S, wake=self._wake, min_interval_s=1.0, beat=beat)
 
     def _track_active_trainings(self) -> dict[str, Job]:
-        """Return the trainings that have not ended, and note who has them."""
+        """Return the trainings that have not ended, and record who has them."""
         found = {name: job for name, job in self._node.state.jobs.active.items() if job.kind == "training"}
         self._assignees = {name: job.node or self._assignees.get(name, "") for name, job in found.items()}
         return found

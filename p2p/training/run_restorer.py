@@ -50,12 +50,8 @@ class RunRestorer:
             except (FetchError, StorageError) as error:
                 logger.warning("%s cannot continue from step %d: %s", job.id, ref.step, error)
             else:
-                logger.info(
-                    "%s is resuming at step %d, from the copy on %s",
-                    job.id,
-                    ref.step,
-                    ", ".join(holders) or "this node",
-                )
+                source = ", ".join(holders) or "this node"
+                logger.info("%s is resuming at step %d, from the copy on %s", job.id, ref.step, source)
                 return
 
     async def discard_run(self, job: Job) -> None:
@@ -68,10 +64,10 @@ class RunRestorer:
         found: dict[RunCopyRef, list[str]] = {}
         if (own := await asyncio.to_thread(self._store.find_copy, job.id)) is not None:
             found[own] = []
-        gate = asyncio.Semaphore(REQUESTS_AT_ONCE)
+        slots = asyncio.Semaphore(REQUESTS_AT_ONCE)
 
         async def query(node: str) -> None:
-            async with gate:
+            async with slots:
                 try:
                     response = await self._files.calls.request(
                         node, "GET", f"/cluster/runs/{job.id}", timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX

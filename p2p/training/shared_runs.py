@@ -1,4 +1,4 @@
-"""SHARED_RUNS: reports the pace of each training run on this node, and attends to the helpers that it gets."""
+"""SHARED_RUNS: reports the pace of each training run on this node, and coordinates the helpers that it gets."""
 
 import asyncio
 import logging
@@ -33,7 +33,7 @@ class SharedRunCoordinator:
         self.service = Service(name="SHARED_RUNS", run=self._run)
 
     def on_report(self, job: Job, report: JobMessage) -> None:
-        """Take a report of a job."""
+        """Handle a report of a job."""
         if report.get("event") == "pace" and self._group is not None:
             try:
                 pace = TrainingPace.model_validate({name: report.get(name) for name in TrainingPace.model_fields})

@@ -44,14 +44,8 @@ class TrustedAddressReporter:
             interface = await asyncio.to_thread(find_interface, network) if network else None
         except TrainingError as error:
             remedy = "make it the first address of an interface, such as a VLAN or a WireGuard interface"
-            self.conditions = (
-                Condition(
-                    type=ConditionType.SHARED_TRAINING_DEGRADED,
-                    message=f"{name} cannot share runs: {error}",
-                    remedy=remedy,
-                    node=name,
-                ),
-            )
+            kind, text = ConditionType.SHARED_TRAINING_DEGRADED, f"{name} cannot share runs: {error}"
+            self.conditions = (Condition(type=kind, message=text, remedy=remedy, node=name),)
             return ""
         self.conditions = ()
         return "" if interface is None else interface.address

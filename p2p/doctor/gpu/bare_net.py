@@ -100,10 +100,8 @@ def explain_missing_gpu() -> str:
 
 def explain_cuda_error(error: str) -> str:
     """The text for an error of CUDA, with what to do."""
-    message = (
-        f"PyTorch {torch.__version__} with CUDA {torch.version.cuda} cannot use the GPU: "
-        f"{error.strip().splitlines()[0]}"
-    )
+    first_line = error.strip().splitlines()[0]
+    message = f"PyTorch {torch.__version__} with CUDA {torch.version.cuda} cannot use the GPU: {first_line}"
     if "no kernel image" in error:
         return f"{message}; install a PyTorch version that supports this GPU: newer for new GPUs, older for old ones"
     if "driver" in error and "too old" in error:
@@ -147,9 +145,8 @@ def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.devi
         ready = list(itertools.islice(made, READY))
     found = {}
     for precision in GPU_PRECISIONS:
-        trainer = Trainer(
-            net, TrainerSettings(steps=1 << 30), device, bf16=precision == "bf16", fp16=precision == "fp16"
-        )
+        settings = TrainerSettings(steps=1 << 30)
+        trainer = Trainer(net, settings, device, bf16=precision == "bf16", fp16=precision == "fp16")
         batches = itertools.cycle(ready)
         found[precision] = measure_throughput(
             lambda: trainer.step(*next(batches)),  # noqa: B023 - called within this iteration

@@ -1,7 +1,7 @@
 """GpuBenchmark: runs selfplay and training on all GPUs of this machine alone and together, and measures them.
 
-The jobs are those of a node: the same orders, launcher, environment and number of jobs on each GPU. They work in their
-own folder, with a net of random weights and with games that the heuristic plays at the beginning.
+The jobs are those of a node: the same job specs, launcher, environment and number of jobs on each GPU. They work in
+their own folder, with a net of random weights and with games that the heuristic plays at the beginning.
 """
 
 import asyncio
@@ -46,7 +46,7 @@ GAMES = 400  # of the heuristic, to learn from
 PASSES, SAMPLES = 1000.0, 1 << 40  # enough that training never finishes on its own
 AUTO_BATCH = 512  # what the loop chooses where one GPU plays and learns
 END_S = 1.0  # until the driver has forgotten processes that ended
-IDLE_PROBES, IDLE_PROBE_S = 8, 0.25  # at the GPUs before anything runs there
+IDLE_PROBES, IDLE_PROBE_S = 8, 0.25  # of the GPUs before anything runs there
 
 ResultsByGpu = dict[str, dict[str, FactModel | None]]  # by UUID of the GPU, then by field of GpuMeasurement
 
@@ -82,7 +82,7 @@ class BenchmarkTimeoutError(BenchmarkError):
 
 
 class GpuBenchmark:
-    """Measures the GPUs that `probe` finds; `say` gets a line before each part."""
+    """Measures the GPUs that `probe` finds; `announce` gets a line before each part."""
 
     def __init__(
         self, settings: Settings, plan: GpuBenchmarkPlan, folder: Path, probe: GpuProbe, announce: Callable[[str], None]
@@ -112,27 +112,21 @@ class GpuBenchmark:
             self._open_launcher(self._plan.job_command) as jobs,
             self._open_launcher(self._plan.net_command) as nets,
         ):
-            watching = asyncio.create_task(self._load.run())
+            monitoring = asyncio.create_task(self._load.run())
             try:
                 found = await self._run_all_stages(jobs, nets, working)
             except RingriftError as error:  # raised below, because the launchers would wrap it into a group
                 found = error
             finally:
-                watching.cancel()
+                monitoring.cancel()
         if isinstance(found, RingriftError):
             raise found
         await asyncio.sleep(END_S)
         after = await asyncio.to_thread(self._probe.look)
+        gpus = [build_gpu_measurement(gpu, before, after, found.get(gpu.uuid, {}), self._load) for gpu in working]
         broken = [gpu for gpu in before[0].devices if gpu.trouble]
-        return self._build_report(
-            (
-                *(build_gpu_measurement(gpu, before, after, found.get(gpu.uuid, {}), self._load) for gpu in working),
-                *(
-                    GpuMeasurement(index=it.index, name=it.name, uuid=it.uuid, net=broken_gpu_result(it))
-                    for it in broken
-                ),
-            )
-        )
+        gpus += [GpuMeasurement(index=it.index, name=it.name, uuid=it.uuid, net=broken_gpu_result(it)) for it in broken]
+        return self._build_report(tuple(gpus))
 
     async def _run_all_stages(self, jobs: LocalLauncher, nets: LocalLauncher, gpus: Sequence[Gpu]) -> "ResultsByGpu":
         plan, end = self._plan, time.monotonic() + self._plan.total_s
@@ -144,12 +138,13 @@ class GpuBenchmark:
         net_s = end - time.monotonic() - plan.jobs_max_s
         self._announce(f"2 of 5: measuring the net alone, at most {net_s:.0f} s")
         bare = await asyncio.gather(*(self._benchmark_net_alone(nets, gpu, sha256, net_s) for gpu in gpus))
-        able = [gpu for gpu, net in zip(gpus, bare, strict=True) if not net.trouble]
-        work = await self._run_jobs(jobs, able, sha256) if able else {}
+        usable = [gpu for gpu, net in zip(gpus, bare, strict=True) if not net.trouble]
+        work = await self._run_jobs(jobs, usable, sha256) if usable else {}
         return {gpu.uuid: {"net": net, **work.get(gpu.uuid, {})} for gpu, net in zip(gpus, bare, strict=True)}
 
     def _build_report(self, gpus: tuple[GpuMeasurement, ...], problem: str = "") -> GpuBenchmarkReport:
         slots = self._settings.jobs.gpu_slots_per_device
+        training = build_benchmark_job("training", self._training_task("0" * 64))
         return GpuBenchmarkReport(
             trouble=problem,
             game=self._plan.game,
@@ -157,9 +152,7 @@ class GpuBenchmark:
             cores=self._cores,
             slots=None if slots == "auto" else slots,
             batch=self._batch_size,
-            threads=self._host.thread_count(
-                build_benchmark_job("training", self._training_task("0" * 64)), self._training_cores, 1
-            ),
+            threads=self._host.thread_count(training, self._training_cores, 1),
             precision=self._settings.training.precision,
             choices=str(cache_dir() / "tuning"),
             gpus=gpus,
@@ -176,13 +169,10 @@ class GpuBenchmark:
         """Play games for training and make a net; returns its digest."""
         games = SelfplayTask(game=self._plan.game, model="heuristic", games=GAMES, sims=0)
         playing = await jobs.start(await self._host.prepare_launch(build_benchmark_job("games", games), 1))
-        made = await self._wait_for_final_report(
-            await nets.start(self._build_net_launch("make", only_make=True)), self._plan.begin_s
-        )
+        making = await nets.start(self._build_net_launch("make", only_make=True))
+        made = await self._wait_for_final_report(making, self._plan.begin_s)
         sha256 = str(made["sha256"])
-        await asyncio.to_thread(
-            shutil.copy, self._random_net_path, self._folder.net(sha256)
-        )  # selfplay alternates between both
+        await asyncio.to_thread(shutil.copy, self._random_net_path, self._folder.net(sha256))  # selfplay uses both
         done = await self._wait_for_final_report(playing, self._plan.begin_s)
         self._decisions_per_game = float(str(done["decisions"])) / GAMES
         return sha256
@@ -213,23 +203,22 @@ class GpuBenchmark:
         except BenchmarkTimeoutError as error:
             return NetBenchmark(trouble=f"the test of the net {error}; try again when the GPU is idle, and check dmesg")
         except BenchmarkError as error:
-            return NetBenchmark(
-                trouble=f"the net does not run on this GPU: {error}; check dmesg and restart the machine"
-            )
+            problem = f"the net does not run on this GPU: {error}; check dmesg and restart the machine"
+            return NetBenchmark(trouble=problem)
         return NetBenchmark.model_validate(report["net"])
 
     async def _wait_for_final_report(self, child: JobProcess, limit_s: float) -> JobMessage:
         """The last report of a job that ends on its own; BenchmarkError when it fails or takes too long."""
-        watch = JobMonitor("", child)
+        monitor = JobMonitor("", child)
         try:
             async with asyncio.timeout(limit_s):
-                await watch.read_reports()
+                await monitor.read_reports()
         except TimeoutError:
             await child.stop(0.0)
             raise BenchmarkTimeoutError(f"timed out: not finished after {limit_s:.0f} s") from None
-        if watch.ending is None or watch.ending.code != 0:
-            raise BenchmarkError("" if watch.ending is None else watch.ending.error)
-        return watch.last
+        if monitor.ending is None or monitor.ending.code != 0:
+            raise BenchmarkError("" if monitor.ending is None else monitor.ending.error)
+        return monitor.last
 
     # ---- jobs as a node runs them ----
 
@@ -282,28 +271,24 @@ class GpuBenchmark:
     async def _measure_jobs(self, jobs: BenchmarkJobs, sha256: str) -> "ResultsByGpu":
         """As on a node, training starts while selfplay fills the GPUs; it is measured alone at the end."""
         plan, nets = self._plan, (self._folder.net(sha256), self._random_net_path)
-        workload = WorkloadMeter(
-            jobs, self._load, self._batch_size, self._decisions_per_game, plan.start_s, plan.limit_s
-        )
+        meter = WorkloadMeter(jobs, self._load, self._batch_size, self._decisions_per_game, plan.start_s, plan.limit_s)
         self._announce("3 of 5: measuring selfplay")
         await jobs.start_selfplay(self._selfplay_task(sha256), self._cores)
-        await jobs.wait_until("selfplay", lambda watch: watch.is_computing, time.monotonic() + plan.start_s)
+        await jobs.wait_until("selfplay", lambda monitor: monitor.is_computing, time.monotonic() + plan.start_s)
         await asyncio.sleep(plan.settle_s)
         await jobs.stop_idle_selfplay()
-        selfplay = await workload.measure_speed("selfplay", plan.measure_s)
+        selfplay = await meter.measure_speed("selfplay", plan.measure_s)
         self._announce("4 of 5: measuring selfplay and training together, with changes of net")
         # also before training: a paused job does not evaluate with its new net, which hides some leaks
-        growth = [await workload.measure_memory_growth(nets, plan.net_changes)]
+        growth = [await meter.measure_memory_growth(nets, plan.net_changes)]
         deadline = time.monotonic() + plan.start_s
         await jobs.start_training(self._training_task(sha256), plan.size, self._training_cores)
-        await jobs.wait_until("training", lambda watch: watch.is_computing, deadline)
-        growth.append(await workload.measure_memory_growth(nets, plan.net_changes))
-        together = await asyncio.gather(
-            *(workload.measure_speed(kind, plan.measure_s) for kind in ("selfplay", "training"))
-        )
+        await jobs.wait_until("training", lambda monitor: monitor.is_computing, deadline)
+        growth.append(await meter.measure_memory_growth(nets, plan.net_changes))
+        together = await asyncio.gather(*(meter.measure_speed(it, plan.measure_s) for it in ("selfplay", "training")))
         self._announce("5 of 5: measuring training alone")
         await jobs.stop_selfplay()
-        training = await workload.measure_speed("training", plan.measure_s)
+        training = await meter.measure_speed("training", plan.measure_s)
 
         def sharing(uuid: str) -> GpuSharingResult | None:
             if self._settings.uses_slurm:  # which gives each job its own GPUs
@@ -314,14 +299,11 @@ class GpuBenchmark:
                 selfplay=shared_selfplay,
                 training=shared_training,
                 training_share=round(shared_training.per_s / alone_per_s, 3) if alone_per_s else None,
-                net_changes=workload.net_changes,
+                net_changes=meter.net_changes,
                 growth_per_net_bytes=max((size for phase in growth if (size := phase[uuid]) is not None), default=None),
             )
 
-        return {
-            uuid: {"selfplay": selfplay[uuid], "training": training[uuid], "sharing": sharing(uuid)}
-            for uuid in selfplay
-        }
+        return {it: {"selfplay": selfplay[it], "training": training[it], "sharing": sharing(it)} for it in selfplay}
 
 
 def explain_no_usable_gpu(found: GpuSnapshot, visible: str | None) -> str:
@@ -364,4 +346,4 @@ def broken_gpu_result(gpu: Gpu) -> NetBenchmark:
 def count_running_jobs() -> int:
     """How many jobs of RingRift run on this machine, for any user."""
     found = psutil.process_iter(["cmdline"])
-    return sum(any(word.startswith("ringrift_core.jobs") for word in it.info["cmdline"] or ()) for it in found)
+    return sum(any(arg.startswith("ringrift_core.jobs") for arg in it.info["cmdline"] or ()) for it in found)

@@ -24,7 +24,7 @@ from ringrift_core.system.capacity import usable_memory
 
 
 class BenchmarkJobs:
-    """The jobs of a trial; call `close` at the end."""
+    """The jobs of a GPU benchmark; call `close` at the end."""
 
     def __init__(self, host: JobHost, launcher: Launcher, gpus: Callable[[], tuple[Gpu, ...]]) -> None:
         """`gpus()` returns the GPUs to use, as last probed."""
@@ -33,40 +33,38 @@ class BenchmarkJobs:
         self._host_bytes = usable_memory().total_bytes
         self._grants = GpuAllocator.of(host.live_settings, gpus, lambda: self._host_bytes)
         self._pool = SelfplayPool(self._grants, launcher, lambda: 0.0)
-        self._watches: list[JobMonitor] = []
+        self._monitors: list[JobMonitor] = []
         self._readers: list[asyncio.Task[None]] = []
 
     async def start_selfplay(self, task: SelfplayTask, cores: int) -> None:
         """Offer the pool a process for each core with a GPU slot; it launches as many as it has use for."""
         gpus = len(self.gpus())
         for number in range(min(cores, gpus * slots_per_device(cores, gpus, self._host.settings))):
-            launch = await self._host.prepare_launch(
-                build_benchmark_job(f"selfplay-{number}", task), 1, cuda_device_id(self.gpus()[0])
-            )
+            job = build_benchmark_job(f"selfplay-{number}", task)
+            launch = await self._host.prepare_launch(job, 1, cuda_device_id(self.gpus()[0]))
             # compiling would stall the job and change its memory in the middle of a measurement
             spec = SelfplaySpec.model_validate_json(launch.spec).model_copy(update={"may_compile": False})
             child = await self._pool.start(replace(launch, spec=spec.model_dump_json().encode()), task.game)
             self._start_monitor(task.kind, child)
 
     async def start_training(self, task: TrainingTask, size: str, cores: int) -> None:
-        """Start a run on each GPU on which selfplay can make room for one; its net has this `size`."""
+        """Start a run on each GPU on which selfplay can free capacity for one; its net has this `size`."""
 
         async def start(name: str) -> None:
             if granted := await self._grants.acquire(name, task, size, devices=1):
-                launch = await self._host.prepare_launch(
-                    build_benchmark_job(name, task), cores, cuda_device_id(granted[0])
-                )
+                job = build_benchmark_job(name, task)
+                launch = await self._host.prepare_launch(job, cores, cuda_device_id(granted[0]))
                 self._start_monitor(task.kind, await self._launcher.start(launch))
 
         await asyncio.gather(*(start(f"training-{gpu.index}") for gpu in self.gpus()))
 
     def jobs_on_gpu(self, kind: str) -> list[JobMonitor]:
         """The jobs of a kind that have a GPU, or had one when they failed."""
-        return [watch for watch in self._watches if watch.kind == kind and watch.gpu_uuid]
+        return [it for it in self._monitors if it.kind == kind and it.gpu_uuid]
 
     async def wait_until(self, kind: str, condition: Callable[[JobMonitor], bool], deadline: float) -> bool:
         """Wait until all running jobs of a kind meet a condition; False if the monotonic deadline comes first."""
-        while not all(watch.ending is not None or condition(watch) for watch in self.jobs_on_gpu(kind)):
+        while not all(it.ending is not None or condition(it) for it in self.jobs_on_gpu(kind)):
             if time.monotonic() >= deadline:
                 return False
             await asyncio.sleep(POLL_S)
@@ -77,11 +75,11 @@ class BenchmarkJobs:
 
         On a GPU where nothing computes yet, the jobs stay: that is a fault to report.
         """
-        computing = {watch.gpu_uuid for watch in self.jobs_on_gpu("selfplay") if watch.is_computing}
+        computing = {it.gpu_uuid for it in self.jobs_on_gpu("selfplay") if it.is_computing}
         await self._stop(
-            watch
-            for watch in self._watches
-            if not watch.gpu_uuid or (watch.gpu_uuid in computing and not watch.is_computing and watch.ending is None)
+            it
+            for it in self._monitors
+            if not it.gpu_uuid or (it.gpu_uuid in computing and not it.is_computing and it.ending is None)
         )
 
     def selfplay_bottleneck(self, gpu: Gpu) -> JobLimit:
@@ -95,31 +93,29 @@ class BenchmarkJobs:
 
     async def switch_selfplay_nets(self, nets: Sequence[Path], deadline: float) -> bool:
         """Give each selfplay job the next of `nets`; False if one has not reported progress with it in time."""
-        changes = {watch.child.name: watch.net_changes + 1 for watch in self.jobs_on_gpu("selfplay")}
+        changes = {it.child.name: it.net_changes + 1 for it in self.jobs_on_gpu("selfplay")}
         for name, number in changes.items():
             await asyncio.to_thread(repoint_symlink, self._host.folder.job(name) / LINK_FILE, nets[number % len(nets)])
-        return await self.wait_until(
-            "selfplay", lambda watch: watch.net_changes >= changes.get(watch.child.name, 0), deadline
-        )
+        return await self.wait_until("selfplay", lambda it: it.net_changes >= changes.get(it.child.name, 0), deadline)
 
     async def stop_selfplay(self) -> None:
         """End all selfplay, including that on standby."""
-        await self._stop(watch for watch in self._watches if watch.kind == "selfplay")
+        await self._stop(it for it in self._monitors if it.kind == "selfplay")
 
-    async def _stop(self, watches: Iterable[JobMonitor]) -> None:
+    async def _stop(self, monitors: Iterable[JobMonitor]) -> None:
         """End jobs and forget them."""
-        stopping = list(watches)
-        self._watches = [watch for watch in self._watches if watch not in stopping]
-        await asyncio.gather(*(watch.child.stop(0.0) for watch in stopping))
+        stopping = list(monitors)
+        self._monitors = [it for it in self._monitors if it not in stopping]
+        await asyncio.gather(*(it.child.stop(0.0) for it in stopping))
 
     async def close(self) -> None:
         """End all jobs."""
-        await self._stop(self._watches)
+        await self._stop(self._monitors)
         await asyncio.gather(*self._readers)
 
     def _start_monitor(self, kind: str, child: JobProcess) -> None:
-        self._watches.append(JobMonitor(kind, child, self._grants))
-        self._readers.append(asyncio.create_task(self._watches[-1].read_reports()))
+        self._monitors.append(JobMonitor(kind, child, self._grants))
+        self._readers.append(asyncio.create_task(self._monitors[-1].read_reports()))
 
 
 def build_benchmark_job(name: str, task: Task) -> Job:

@@ -1,4 +1,4 @@
-"""Checks what was measured on GPUs: speed, sharing and memory, and causes with the figure that proves each."""
+"""Checks what was measured on GPUs: speed, sharing and memory, and causes with the figure that proves each. Pure."""
 
 from collections.abc import Iterator
 from math import ceil
@@ -7,12 +7,6 @@ from managers.runtime.condition import Condition
 from p2p.doctor.check_result import fail, ok, warn
 from p2p.doctor.gpu.measurements import GpuBenchmarkReport, GpuMeasurement, GpuSharingResult, JobThroughput
 
-TRAINING_SHARE_MIN = 0.8  # of its speed alone
-BUSY_MIN = 0.9
-SELFPLAY_SHARE_MAX = 0.2  # of its speed alone; beside a slow run, selfplay with more has not yielded
-MB = 1_000_000
-GROWTH_BYTES_MAX = 5 * MB  # per net and process; a process plays with up to 40 nets
-REPORT_BUG = "rerun the test with --json, and include the output in a bug report"
 SELFPLAY_BUSY = 0.9  # pass marks: share of the time in which the GPU computes
 TRAINING_BUSY = 0.7
 # of probabilities; with shipped nets bf16 differs by up to 0.012 on a CPU
@@ -25,50 +19,13 @@ RESERVED_BYTES = 2_000_000_000  # that a driver may keep for itself
 HOT_SHARE = 0.1  # of the time in which heat may slow a GPU down
 CORES_BUSY = 0.7  # of a job's core: below it, the job is waiting for something other than its core
 MACHINE_BUSY = 0.9  # share of all cores: above it the jobs wait for cores
+TRAINING_SHARE_MIN = 0.8  # of its speed alone
+BUSY_MIN = 0.9
+SELFPLAY_SHARE_MAX = 0.2  # of its speed alone; beside a slow run, selfplay with more has not yielded
+MB = 1_000_000
+GROWTH_BYTES_MAX = 5 * MB  # per net and process; a process plays with up to 40 nets
+REPORT_BUG = "rerun the test with --json, and include the output in a bug report"
 GB = 1e9
-
-
-def check_gpu_sharing(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
-    """The lines about a GPU on which both kinds of job ran."""
-    if gpu.sharing is not None and not gpu.selfplay.trouble and not gpu.training.trouble:
-        yield _check_shared_speed(f"{name} sharing", gpu, gpu.sharing)
-        yield _check_memory_leak(f"{name} memory", gpu, gpu.sharing)
-
-
-def _check_shared_speed(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
-    share, busy = sharing.training_share, sharing.training.busy_share
-    if sharing.selfplay.trouble:
-        return fail(name, f"selfplay failed after a new net or beside training: {sharing.selfplay.trouble}", REPORT_BUG)
-    if share is None:
-        return warn(name, "training made too few steps to be measured", "rerun the test with a smaller --size")
-    text = f"beside selfplay, training runs at {share:.0%} of its speed alone"
-    if not sharing.selfplay.jobs:
-        text = "selfplay leaves the GPU during training"
-    if busy is not None:
-        text += f", and the GPU is {busy:.0%} busy"
-    if sharing.selfplay.jobs and share < TRAINING_SHARE_MIN:
-        advice = "selfplay has paused, so look for other programs that use the GPU or the cores"
-        if sharing.selfplay.per_s > SELFPLAY_SHARE_MAX * gpu.selfplay.per_s:
-            advice = f"selfplay does not yield; lower jobs.gpu_slots_per_device, or {REPORT_BUG}"
-        return warn(name, text, f"at least {TRAINING_SHARE_MIN:.0%} of its speed is expected: {advice}")
-    if busy is not None and busy < BUSY_MIN:
-        return warn(
-            name, text, f"at least {BUSY_MIN:.0%} busy is expected: raise training.batch_size or the net's size"
-        )
-    return ok(name, text)
-
-
-def _check_memory_leak(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
-    growth = sharing.growth_per_net_bytes
-    if gpu.memory_free_bytes is None:
-        return ok(name, "not measured: the driver does not report this GPU's memory")
-    if growth is None:
-        return warn(name, "not measured: selfplay was too slow to switch nets", "rerun the test with a smaller --size")
-    text = f"GPU memory grows by {growth / MB:,.0f} MB per net ({sharing.net_changes} changes of net)"
-    if growth > GROWTH_BYTES_MAX * gpu.selfplay.jobs:
-        advice = f"this can crowd out training; lower jobs.gpu_slots_per_device to slow it down, then {REPORT_BUG}"
-        return warn(name, text, advice)
-    return ok(name, text)
 
 
 def check_all_gpus(found: GpuBenchmarkReport) -> tuple[Condition, ...]:
@@ -129,8 +86,8 @@ def check_selfplay_load(name: str, gpu: GpuMeasurement, busy: float) -> Conditio
     if work.trouble:
         return fail(name, work.trouble, "selfplay could not be measured; fix this error and rerun the test")
     text = (
-        f"{format_utilization(work, busy)} with {format_jobs(work.jobs)}: {work.per_s:,.0f} positions/s, {work.games_per_h or 0:,.0f} "
-        f"games/h (the net alone: {gpu.net.best_positions_per_s:,.0f} positions/s)"
+        f"{format_utilization(work, busy)} with {format_jobs(work.jobs)}: {work.per_s:,.0f} positions/s, "
+        f"{work.games_per_h or 0:,.0f} games/h (the net alone: {gpu.net.best_positions_per_s:,.0f} positions/s)"
     )
     if busy < SELFPLAY_BUSY:
         return fail(name, text, f"at least {SELFPLAY_BUSY:.0%} is expected; the next line explains why")
@@ -141,23 +98,21 @@ def explain_idle_selfplay(name: str, gpu: GpuMeasurement, busy: float, found: Gp
     """The cause for a GPU that waits for selfplay."""
     work, possible = gpu.selfplay, max(1, found.cores // sum(not it.net.trouble for it in found.gpus))
     wanted = possible if found.slots is None else min(found.slots, possible)
+    jobs = format_jobs(work.jobs)
     if work.jobs < wanted and work.limit != "load":
         return explain_few_jobs(name, gpu, wanted)
     if wanted < possible:
-        limit = f"only {format_jobs(work.jobs)} may use the GPU (jobs.gpu_slots_per_device is {found.slots})"
+        limit = f"only {jobs} may use the GPU (jobs.gpu_slots_per_device is {found.slots})"
         text = f"{limit}, but {possible} cores are free"
         return fail(name, text, "set jobs.gpu_slots_per_device to auto")
     if work.cores_busy < CORES_BUSY * work.jobs and work.machine_busy_share >= MACHINE_BUSY:
-        text = (
-            f"other programs are using the cores: {format_jobs(work.jobs)} had only {work.cores_busy:.1f} of "
-            f"{found.cores} cores"
-        )
+        text = f"other programs are using the cores: {jobs} had only {work.cores_busy:.1f} of {found.cores} cores"
         return fail(name, text, "stop the other programs and repeat the test")
     if work.cores_busy < CORES_BUSY * work.jobs:
-        text = f"cause unclear: {format_jobs(work.jobs)} used only {work.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
+        text = f"cause unclear: {jobs} used only {work.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
         return fail(name, text, REPORT_BUG)
     if work.jobs < wanted:
-        text = f"only {format_jobs(work.jobs)} of {wanted} had started; a node keeps adding jobs until the GPU is full"
+        text = f"only {jobs} of {wanted} had started; a node keeps adding jobs until the GPU is full"
         return fail(name, text, "run `ringrift-p2p doctor` beside a running node to see the GPU's load")
     needed = ceil(work.jobs * SELFPLAY_BUSY / max(busy, 0.01))
     text = f"{possible} cores are not enough for this GPU: a {found.size} net needs about {needed}"
@@ -193,13 +148,9 @@ def check_training_load(name: str, gpu: GpuMeasurement, found: GpuBenchmarkRepor
 
 def check_precision(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Iterator[Condition]:
     """Lines for jobs that compute in fp32 although bf16 or fp16 is faster there."""
+    retune = f"delete the folder {found.choices} to rerun the precision benchmark"
     for what, used, speeds, advice in (
-        (
-            "selfplay",
-            gpu.net.precision,
-            gpu.net.positions_per_s,
-            f"delete the folder {found.choices} to rerun the precision benchmark",
-        ),
+        ("selfplay", gpu.net.precision, gpu.net.positions_per_s, retune),
         ("training", found.precision, gpu.net.samples_per_s, "set training.precision to auto"),
     ):
         fp32 = speeds.get("fp32", 0.0)
@@ -207,11 +158,50 @@ def check_precision(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -
         speed = speeds.get(reduced, 0.0)
         if used == "fp32" and speed > FASTER * fp32 > 0:
             unit = "positions" if what == "selfplay" else "samples"
-            text = (
-                f"{what} uses fp32 ({fp32:,.0f} {unit}/s), "
-                f"but {reduced} is {speed / fp32:.1f} times as fast ({speed:,.0f}/s)"
-            )
-            yield fail(name, text, advice)
+            faster = f"{reduced} is {speed / fp32:.1f} times as fast ({speed:,.0f}/s)"
+            yield fail(name, f"{what} uses fp32 ({fp32:,.0f} {unit}/s), but {faster}", advice)
+
+
+def check_gpu_sharing(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
+    """The lines about a GPU on which both kinds of job ran."""
+    if gpu.sharing is not None and not gpu.selfplay.trouble and not gpu.training.trouble:
+        yield _check_shared_speed(f"{name} sharing", gpu, gpu.sharing)
+        yield _check_memory_leak(f"{name} memory", gpu, gpu.sharing)
+
+
+def _check_shared_speed(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
+    share, busy = sharing.training_share, sharing.training.busy_share
+    if sharing.selfplay.trouble:
+        return fail(name, f"selfplay failed after a new net or beside training: {sharing.selfplay.trouble}", REPORT_BUG)
+    if share is None:
+        return warn(name, "training made too few steps to be measured", "rerun the test with a smaller --size")
+    text = f"beside selfplay, training runs at {share:.0%} of its speed alone"
+    if not sharing.selfplay.jobs:
+        text = "selfplay leaves the GPU during training"
+    if busy is not None:
+        text += f", and the GPU is {busy:.0%} busy"
+    if sharing.selfplay.jobs and share < TRAINING_SHARE_MIN:
+        advice = "selfplay has paused, so look for other programs that use the GPU or the cores"
+        if sharing.selfplay.per_s > SELFPLAY_SHARE_MAX * gpu.selfplay.per_s:
+            advice = f"selfplay does not yield; lower jobs.gpu_slots_per_device, or {REPORT_BUG}"
+        return warn(name, text, f"at least {TRAINING_SHARE_MIN:.0%} of its speed is expected: {advice}")
+    if busy is not None and busy < BUSY_MIN:
+        advice = "raise training.batch_size or the net's size"
+        return warn(name, text, f"at least {BUSY_MIN:.0%} busy is expected: {advice}")
+    return ok(name, text)
+
+
+def _check_memory_leak(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
+    growth = sharing.growth_per_net_bytes
+    if gpu.memory_free_bytes is None:
+        return ok(name, "not measured: the driver does not report this GPU's memory")
+    if growth is None:
+        return warn(name, "not measured: selfplay was too slow to switch nets", "rerun the test with a smaller --size")
+    text = f"GPU memory grows by {growth / MB:,.0f} MB per net ({sharing.net_changes} changes of net)"
+    if growth > GROWTH_BYTES_MAX * gpu.selfplay.jobs:
+        advice = f"this can crowd out training; lower jobs.gpu_slots_per_device to slow it down, then {REPORT_BUG}"
+        return warn(name, text, advice)
+    return ok(name, text)
 
 
 def check_other_programs(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:

@@ -22,13 +22,11 @@ class NetBenchmarkSpec(FactModel):
 
 
 class NetBenchmark(FactModel):
-    """A net that computes alone on a GPU, on positions and samples that are ready; speeds are by precision."""
+    """A net that computes alone on a GPU, on positions and samples that are ready; figures are by precision."""
 
     trouble: str = ""  # why it cannot, and what to do
     computed_on: str = ""  # UUID of the device
-    differences: dict[str, float] = Field(
-        default_factory=dict
-    )  # largest difference between a probability and that of the CPU, by precision
+    differences: dict[str, float] = Field(default_factory=dict)  # largest error of a probability, against the CPU
     precision: str = ""  # in which jobs evaluate positions
     positions_per_s: dict[str, float] = Field(default_factory=dict)
     samples_per_s: dict[str, float] = Field(default_factory=dict)  # that training learns
@@ -48,7 +46,7 @@ class JobThroughput(FactModel):
     """Jobs of one kind that shared a GPU for some seconds."""
 
     jobs: int = 0
-    per_s: float = 0.0  # positions that selfplay judged, or samples that training learned
+    per_s: float = 0.0  # positions that selfplay evaluated, or samples that training learned
     games_per_h: float | None = None  # of selfplay
     busy_share: float | None = None  # of the time in which the GPU computed; None: the driver does not report it
     cores_busy: float = 0.0  # cores that the jobs used on average

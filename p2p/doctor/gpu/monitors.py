@@ -31,7 +31,7 @@ class JobMonitor:
     _last_uuid: str = ""  # outlasts the grant of a job that has failed
 
     async def read_reports(self) -> None:
-        """Take the reports."""
+        """Read the job's reports until it ends."""
         async for report in self.child.reports():
             self.last = report
             if self.grants is not None:
@@ -97,7 +97,7 @@ class GpuReading:
 
 
 class GpuLoadMonitor:
-    """Looks at the GPUs until it is cancelled."""
+    """Samples the load and the heat of all GPUs while jobs compute on them."""
 
     def __init__(self, probe: Callable[[], GpuSnapshot]) -> None:
         """`probe` may block."""

@@ -1,4 +1,4 @@
-"""WorkloadMeter: measures the running jobs of a trial: their speed, the GPUs' load, and memory growth across new nets."""
+"""WorkloadMeter: measures the jobs of a GPU benchmark: their speed, GPU load, and memory growth across new nets."""
 
 import asyncio
 import time
@@ -34,25 +34,25 @@ class WorkloadMeter:
         """Measure the jobs of a kind for `seconds`, or longer if they report too rarely."""
         meter = CpuMeter()
         meter.busy_percent()
-        since, before_s = time.monotonic(), {watch: watch.child.usage().cpu_s for watch in self.jobs.jobs_on_gpu(kind)}
+        since, before_s = time.monotonic(), {it: it.child.usage().cpu_s for it in self.jobs.jobs_on_gpu(kind)}
         await asyncio.sleep(seconds)
-        await self.jobs.wait_until(kind, lambda watch: watch.can_compute_rates(since), since + self.limit_s)
+        await self.jobs.wait_until(kind, lambda it: it.can_compute_rates(since), since + self.limit_s)
         until, machine_busy = time.monotonic(), round(meter.busy_percent() / 100, 3)
         is_selfplay, work = kind == "selfplay", {}
         for gpu in self.jobs.gpus():
-            watches = [watch for watch in before_s if watch.gpu_uuid == gpu.uuid]
-            rates = [watch.progress_rates(since, until) for watch in watches]
-            used_s = sum(watch.child.usage().cpu_s - before_s[watch] for watch in watches)
+            monitors = [it for it in before_s if it.gpu_uuid == gpu.uuid]
+            rates = [it.progress_rates(since, until) for it in monitors]
+            used_s = sum(it.child.usage().cpu_s - before_s[it] for it in monitors)
             decisions = sum(rate.get("decisions", 0.0) for rate in rates)
             work[gpu.uuid] = JobThroughput(
-                jobs=len(watches),
+                jobs=len(monitors),
                 per_s=round(sum(rate["judged"] if is_selfplay else self.batch * rate["step"] for rate in rates), 1),
                 games_per_h=round(3600 * decisions / self.decisions_per_game) if is_selfplay else None,
                 busy_share=self.load.utilization(gpu.uuid, since, until),
                 cores_busy=round(used_s / (until - since), 2),
                 machine_busy_share=machine_busy,
                 limit=self.jobs.selfplay_bottleneck(gpu) if is_selfplay else None,
-                trouble=describe_job_failure(gpu, watches, self.start_s) if watches or is_selfplay else NO_GPU_MEMORY,
+                trouble=describe_job_failure(gpu, monitors, self.start_s) if monitors or is_selfplay else NO_GPU_MEMORY,
             )
         return work
 
@@ -70,7 +70,7 @@ class WorkloadMeter:
             and await self.jobs.switch_selfplay_nets(nets, deadline)
         ):
             done += 1
-            if any(watch.has_batch_grown(since) for watch in self.jobs.jobs_on_gpu("selfplay")):
+            if any(monitor.has_batch_grown(since) for monitor in self.jobs.jobs_on_gpu("selfplay")):
                 since, done, skipped = time.monotonic(), 0, skipped + done
             for gpu in self.jobs.gpus():
                 free_bytes[gpu.uuid].append(gpu.memory_free_bytes)
@@ -89,13 +89,13 @@ def memory_growth_per_net(free_bytes: Sequence[int | None], skipped: int = 0) ->
     return median_low(drops) if len(drops) >= 2 else None
 
 
-def describe_job_failure(gpu: Gpu, watches: Iterable[JobMonitor], start_s: float) -> str:
+def describe_job_failure(gpu: Gpu, monitors: Iterable[JobMonitor], start_s: float) -> str:
     """Why jobs did not compute on the GPU that they were granted; "" if all did."""
-    for watch in watches:
-        if watch.ending is not None:
-            return f"a job ended: {watch.ending.error or watch.ending.cause.value}"
-        if not watch.is_computing:
+    for monitor in monitors:
+        if monitor.ending is not None:
+            return f"a job ended: {monitor.ending.error or monitor.ending.cause.value}"
+        if not monitor.is_computing:
             return f"a job did not start computing within {start_s:.0f} s"
-        if problem := describe_device_mismatch(cuda_device_id(gpu), watch.device):
+        if problem := describe_device_mismatch(cuda_device_id(gpu), monitor.device):
             return f"a job ran on the wrong device: {problem}"
     return ""

@@ -47,9 +47,7 @@ class Auditor:
             return AuditResult(error=f"{self._node.name} is busy with another audit")
         shared = (gpu for gpu in self._node.machine.gpus() if not (gpu.trouble or gpu.exclusive))
         gpus = sorted(shared, key=lambda gpu: gpu.memory_free_bytes or 0)
-        reader = ShardReaderProcess(
-            cuda_visible_devices(gpus[-1:])
-        )  # it ends with the audit, and so frees the GPU's memory
+        reader = ShardReaderProcess(cuda_visible_devices(gpus[-1:]))  # ends with the audit, freeing GPU memory
         async with self._lock:
             try:
                 async with asyncio.timeout(AUDIT_S):
@@ -98,8 +96,8 @@ class Auditor:
         arrays = await self._download_blob(guest, ref.sha256, SHARD_BYTES_MAX)
         try:
             await asyncio.to_thread(_store_shard, path, arrays, content)
-            query = ShardReadRequest(shard=path, replay=True, player=player, share=1.0, games_max=games,
-                                limit_s=deadline - monotonic())  # fmt: skip
+            left_s = deadline - monotonic()
+            query = ShardReadRequest(shard=path, replay=True, player=player, share=1.0, games_max=games, limit_s=left_s)
             response = await reader.query(query)
         finally:
             await asyncio.to_thread(remove_shard, path)

@@ -46,7 +46,7 @@ class AuditCoordinator:
 
     @property
     def conditions(self) -> Iterator[Condition]:
-        """That guests play without being verified."""
+        """A condition if the audits of any guest are overdue."""
         if not self._duty.is_unhealthy and (overdue := self._schedule.overdue_guests(self._scheduled_at)):
             guest, others = min(overdue), f" and {len(overdue) - 1} more" if len(overdue) > 1 else ""
             remedy = f"{overdue[guest]}. To stop using them: ringrift-p2p nodes remove {guest} --with-results"

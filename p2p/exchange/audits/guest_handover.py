@@ -16,7 +16,7 @@ RESULTS: tuple[FileKind, ...] = ("match", "gauntlet")
 
 
 class GuestHandover:
-    """It reads the file lists of only the few guests that have just made a result or a net."""
+    """Reads the manifests of only the few guests that have just made a result or a net."""
 
     def __init__(self, files: NodeFiles, guest_shards: GuestShardSource, replicator: GuestReplicator) -> None:
         self._guest_shards, self._replicator = guest_shards, replicator
@@ -33,7 +33,7 @@ class GuestHandover:
         return [(found[0][1], holder_names(found)) for found in listed if found[0][1].sha256 not in mine]
 
     async def list_unreplicated(self, guest: str) -> tuple[FileRef, ...] | None:
-        """As `DrainHandover.list_unreplicated`. It usually takes one request, because a whole fleet may drain at once."""
+        """As `DrainHandover.list_unreplicated`, usually in one request: a whole fleet may drain at once."""
         if guest in self._files.withdrawn:
             return ()
         try:

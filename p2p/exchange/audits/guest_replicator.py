@@ -50,16 +50,14 @@ class GuestReplicator:
         self._is_handing_over = False  # somebody waits for the copies
         self._is_archive_full = False
         self.wake = asyncio.Event()
-        interval_s, timeout_s = self._node.settings.exchange.interval_seconds, (2 * OFFERS_MAX + 1) * OFFER_S
+        period_s, pass_s = self._node.settings.exchange.interval_seconds, (2 * OFFERS_MAX + 1) * OFFER_S
         self._duty = self._node.duties.register(
             GUEST_REPLICATION,
-            DEADLINE_S + interval_s,
+            DEADLINE_S + period_s,
             is_pending=lambda: files.policy.may_report_games(self._node.name),
             is_blocked=self._node.is_cut_off,
         )
-        self.service = periodic_service(
-            "GUEST_REPLICATION", interval_s, self.replicate, timeout_s=timeout_s, wake=self.wake
-        )
+        self.service = periodic_service("GUEST_REPLICATION", period_s, self.replicate, timeout_s=pass_s, wake=self.wake)
 
     async def flush_before_leaving(self) -> list[FileRef]:
         """Have all shards copied and counted, because this node is about to leave; return those that still wait."""

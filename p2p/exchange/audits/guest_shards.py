@@ -1,7 +1,7 @@
 """GuestShardSource: lists the recent shards of audited guests, and fetches them without replaying them.
 
 Trainings replay what they read, and audits check how it was played. Here a shard only has to match its listing and a
-job. Every copy remembers its maker, so that it can be deleted if that guest is withdrawn.
+job. Every copy remembers its producer, so that it can be deleted if that guest is withdrawn.
 """
 
 import asyncio
@@ -36,7 +36,7 @@ logger = logging.getLogger(__name__)
 
 
 class ShardListing(PeerMessage):
-    """Shards of an audited guest, newest first: its own, and its copies of those whose makers are gone."""
+    """Shards of an audited guest, newest first: its own, and its copies of those whose producers are gone."""
 
     refs: Annotated[tuple[FileRef, ...], Field(max_length=LISTED_MAX)] = ()
 
@@ -55,7 +55,7 @@ class GuestShardSource:
         return [ref for ref in recent if ref.own or (ref.guest is not None and ref.guest not in alive)]
 
     async def list_remote(self, guest: str, path: str, method: str = "GET") -> list[FileRef]:
-        """Return the usable shards that a guest lists, with their makers in `guest`; CallError if it does not."""
+        """Return the usable shards that a guest lists, with their producers in `guest`; CallError if it does not."""
         content = await self._files.calls.request(guest, method, path, timeout_s=LIST_S, bytes_max=LIST_BYTES_MAX)
         try:
             listing = ShardListing.model_validate_json(content)
@@ -68,9 +68,7 @@ class GuestShardSource:
         """Return the shards of the other audited guests that a training may read, with their holders, by digest."""
         alive, state, withdrawn = self._files.live_nodes(), self._node.state, self._files.withdrawn
         pending = {guest for guest in alive.audited - {alive.me} if guest not in withdrawn}
-        departed = {
-            it for it in state.learner(game).data.keys() - alive.nodes if self._files.policy.may_report_games(it)
-        }
+        departed = set(filter(self._files.policy.may_report_games, state.learner(game).data.keys() - alive.nodes))
         path = f"/cluster/shards?game={game}&after={int(replay_window_start(state, game))}"
         slots = asyncio.Semaphore(LISTS_AT_ONCE)
         holders: dict[str, list[tuple[str, FileRef]]] = {}
@@ -87,13 +85,12 @@ class GuestShardSource:
             async with asyncio.timeout(ALL_LISTS_S):
                 await asyncio.gather(*map(add, sorted(pending)))
         if pending:
-            logger.warning(
-                "training without the games of %d unreachable guests, such as %s", len(pending), min(pending)
-            )
+            count = len(pending)
+            logger.warning("training without the games of %d unreachable guests, such as %s", count, min(pending))
         return holders
 
     async def fetch(self, ref: FileRef, holders: Sequence[str]) -> None:
-        """Fetch a shard whose `guest` names its maker; FetchError or StorageError if it is not here after that."""
+        """Fetch a shard whose `guest` names its producer; FetchError or StorageError if it is not here after that."""
 
         async def validate(_path: Path, manifest: bytes) -> None:
             if problem := self.find_mismatch(ref, ShardManifest.parse(manifest)):

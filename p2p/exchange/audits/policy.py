@@ -73,12 +73,8 @@ class AuditPolicySync:
             node, _ = min(self._outdated)
             remedy = f"upgrade or remove {node}, and any other node of an earlier release"
             text = "all games of rented machines wait for verification on your own nodes"
-            yield Condition(
-                type=ConditionType.GAMES_UNVERIFIED,
-                message=f"{text}, which cannot keep up with many GPUs",
-                remedy=remedy,
-                node=node,
-            )
+            text += ", which cannot keep up with many GPUs"
+            yield Condition(type=ConditionType.GAMES_UNVERIFIED, message=text, remedy=remedy, node=node)
 
     def is_audited(self, node: str) -> bool:
         """Whether a node is an audited guest."""
@@ -143,10 +139,9 @@ class AuditPolicySync:
 
     async def _request_policy(self, node: str) -> AuditPolicy | None:
         """The policy of another node; None if its release has none."""
+        path = "/cluster/audit-policy"
         try:
-            content = await self._calls.request(
-                node, "GET", "/cluster/audit-policy", timeout_s=CALL_S, bytes_max=BYTES_MAX
-            )
+            content = await self._calls.request(node, "GET", path, timeout_s=CALL_S, bytes_max=BYTES_MAX)
         except CallError as error:
             if "not_found" in error.codes:
                 return None

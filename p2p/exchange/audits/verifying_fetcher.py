@@ -1,12 +1,12 @@
-"""VerifyingShardFetcher: fetches shards for this node, and has those that only guests hold read before they are kept.
+"""VerifyingShardFetcher: fetches shards for this node, and verifies those that only guests hold before storing them.
 
-This is for guests that are not audited (audits/). Such a guest's shard is kept, listed, trained on and counted only
-after a node that is not a guest has replayed its games. That is the node that takes the first copy (replication/placement.py); the
-others copy it from there. A shard must match a job, and a merged one must consist of parts that were checked. A guest
-whose shard fails the check is skipped for a while, and the log names it.
+This is for guests that are not audited (policy.py). Such a guest's shard is stored, listed, trained on and counted only
+after a node that is not a guest has replayed its games: the one that takes the first replica (placement.py); the others
+copy it from there. A shard must match a job, and a merged one must consist of parts that were checked. A guest whose
+shard fails the check is blocked for a while, and the log names it.
 
-Some games are also searched again by the net that their player names. A guest that does something else, or whose games
-do not replay, is accused: its games are no longer used (withdrawn_guests.py), and the leader gives it no jobs
+Some games also get an audit search by the net that their player names. A guest that plays otherwise, or whose games do
+not replay, is withdrawn: its games are no longer used (withdrawn_guests.py), and the leader gives it no jobs
 (managers/audit/member_reliability.py) until a person restores it.
 """
 
@@ -33,10 +33,10 @@ from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.reader_protocol import ShardReadRequest, ShardReadResponse
 from ringrift_core.selfplay.shard_manifest import ShardManifest
 
-INVALID_BLOCK_S = 3600.0  # for which a guest is left alone after a shard that is not what it should be
+INVALID_BLOCK_S = 3600.0  # for which a guest is blocked after an invalid shard
 SILENT_BLOCK_S = 60.0  # the same after one that could not be fetched
 AHEAD_S = 3600.0  # by which the clock of a guest may be ahead
-SEARCH_S = 5.0  # after which no further game of a shard is searched again
+SEARCH_S = 5.0  # after which no further game of a shard gets an audit search
 SEARCH_BURST_S = 60.0  # of searches for a new guest, before its share of games shrinks to fit OWN_DUTY
 REJECTED_MAX = 100_000  # shards that are remembered
 
@@ -47,29 +47,23 @@ class VerifyingShardFetcher:
     def __init__(self, files: NodeFiles, reader: ShardReaderProcess) -> None:
         self._files, self._node = files, files.node
         self._reader = reader
-        self._compared: dict[str, AuditCounts] = defaultdict(
-            AuditCounts
-        )  # the games of each guest with second searches
+        self._compared: dict[str, AuditCounts] = defaultdict(AuditCounts)  # results of audit searches, by guest
         self._coverage: dict[str, AuditCoverage] = defaultdict(AuditCoverage)  # by guest
         self._budgets: dict[str, TokenBucket] = {}  # seconds of searches, by guest
         self._rejections: dict[str, str] = {}  # why the latest shard of a guest was rejected, if it was
-        self._until: dict[str, float] = {}  # when each guest that is left alone is asked again
-        self._counted_until: dict[
-            str, dict[str, float]
-        ] = {}  # by guest and configuration; see `without_already_counted`
+        self._blocked_until: dict[str, float] = {}  # by guest
+        self._counted_until: dict[str, dict[str, float]] = {}  # by guest and configuration
 
     @property
     def blocked_guests(self) -> frozenset[str]:
         """The guests of which no shard is fetched now."""
         now = self._node.clock()
-        return (
-            frozenset(guest for guest, until in self._until.items() if until > now)
-            | self._files.withdrawn.member_reasons.keys()
-        )
+        blocked = frozenset(guest for guest, until in self._blocked_until.items() if until > now)
+        return blocked | self._files.withdrawn.member_reasons.keys()
 
     @property
     def conditions(self) -> Iterator[Condition]:
-        """The guests whose games are being rejected, or cannot be searched again."""
+        """The guests whose games are being rejected, or cannot be audited."""
         for guest, reason in tuple(self._rejections.items()):
             if guest in self._node.state.members:
                 yield Condition(
@@ -91,14 +85,14 @@ class VerifyingShardFetcher:
                 )
 
     def without_withdrawn(self, holders: Holders) -> Holders:
-        """The same without the shards of withdrawn guests, as far as this node knows them; reads the disk."""
+        """Drop the shards of withdrawn guests, as far as this node knows them; reads the disk."""
         if not self._files.withdrawn.known:
             return holders
-        makers = ((sha256, self._find_producing_guest(holdings)) for sha256, holdings in holders.items())
-        return {sha256: holders[sha256] for sha256, maker in makers if maker not in self._files.withdrawn}
+        producers = ((sha256, self._find_producing_guest(holdings)) for sha256, holdings in holders.items())
+        return {sha256: holders[sha256] for sha256, producer in producers if producer not in self._files.withdrawn}
 
     def without_already_counted(self, holders: Holders, guests: Collection[str]) -> Holders:
-        """The same without the shards that only one of `guests` lists, and that counted before this node kept it.
+        """Drop the shards that only one of `guests` lists, and that counted before this node became its neighbour.
 
         In a large cluster the node that has counted them may no longer be a neighbour, and they must not count twice.
         """
@@ -109,19 +103,15 @@ class VerifyingShardFetcher:
             else {it.game: it.data[guest].newest_at for it in learners if guest in it.data}
             for guest in guests
         }
-
         if not counted:
             return holders
 
         def has_counted(node: str, ref: FileRef) -> bool:
             return node in counted and ref.at <= counted[node].get(ref.game, -1)
 
-        return {
-            sha256: holdings for sha256, holdings in holders.items() if not has_counted(*holdings[0])
-        }  # guests come last
+        return {sha256: held for sha256, held in holders.items() if not has_counted(*held[0])}  # guests come last
 
     def _find_producing_guest(self, holdings: Sequence[tuple[str, FileRef]]) -> str | None:
-        """The guest that made a shard, if one did."""
         node, ref = holdings[0]  # guests come last
         own = node if ref.own and self._node.state.is_guest(node) else None
         return ref.guest or own or self._files.table.guests.find_producer(ref.game, ref.stem)
@@ -147,8 +137,8 @@ class VerifyingShardFetcher:
     async def _fetch_merge_parts(self, merged: FileRef, holders: Holders, guests: Collection[str]) -> None:
         """Fetch the parts of a merged shard that are not here, because it is compared with them."""
         here = {path.stem for path in await asyncio.to_thread(self._local_merge_parts, merged)}
-        lacking = {*merged.parts} - here
-        for ref in [it[0][1] for it in holders.values() if it[0][1].stem in lacking] if lacking else ():
+        missing = {*merged.parts} - here
+        for ref in [it[0][1] for it in holders.values() if it[0][1].stem in missing] if missing else ():
             if not ref.parts:
                 await self.fetch(ref, holders, guests)
 
@@ -163,12 +153,10 @@ class VerifyingShardFetcher:
         """
         parsed = ShardManifest.parse(manifest)
         result = ShardReadResponse(problem=self._find_manifest_mismatch(ref, parsed))
-        if not result.problem:
-            result = await (
-                self._verify_merged_shard(guest, ref, path)
-                if ref.parts
-                else self._replay_and_audit(guest, parsed, path)
-            )
+        if not result.problem and ref.parts:
+            result = await self._verify_merged_shard(guest, ref, path)
+        elif not result.problem:
+            result = await self._replay_and_audit(guest, parsed, path)
         if result.is_false:
             await self._withdraw_guest(guest, ref, result.problem)
         if result.problem:
@@ -195,7 +183,7 @@ class VerifyingShardFetcher:
         raise FetchError(f"discarded shard {ref.stem} and all other shards from {guest}: {fault}")
 
     async def _replay_and_audit(self, guest: str, manifest: ShardManifest, path: Path) -> ShardReadResponse:
-        """Replay a shard, and search some of its games again: fewer as the guest's part of the budget runs out."""
+        """Replay a shard, and audit some of its games: fewer as the guest's part of the budget runs out."""
         if problem := self._files.requested_selfplay().mismatch_reason(guest, manifest):
             self._reject_shard(guest, manifest.blob.sha256, problem)
         player = await self._files.fetch_shard_player(manifest)
@@ -234,7 +222,6 @@ class VerifyingShardFetcher:
         return "its date is in the future" if ref.at > self._node.clock() + AHEAD_S else ""
 
     def _block_guest(self, guest: str, for_s: float) -> None:
-        """Fetch no shard of a guest for a while."""
         now = self._node.clock()
-        self._until = {name: until for name, until in self._until.items() if until > now}
-        self._until[guest] = max(now + for_s, self._until.get(guest, 0.0))
+        self._blocked_until = {name: until for name, until in self._blocked_until.items() if until > now}
+        self._blocked_until[guest] = max(now + for_s, self._blocked_until.get(guest, 0.0))

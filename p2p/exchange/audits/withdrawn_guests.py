@@ -1,9 +1,9 @@
 """WithdrawnGuests: the guests whose games are no longer used, as known to all nodes except guests.
 
 A guest is withdrawn when a node finds that its games do not match its net, or when a person removes it with its
-results. Each node deletes what it has copied of that guest's games. When a person restores an accused guest, its games
-are copied again. Nodes tell each other in their lists of files, and the latest report counts. Thread-safe; methods that
-write the file are not for the event loop's thread.
+results. Each node deletes what it has copied of that guest's games. When a person restores such a guest, its games are
+copied again. Nodes exchange withdrawals in their manifests, and the latest one wins. Thread-safe; methods that write
+the file are not for the event loop's thread.
 """
 
 import logging
@@ -18,7 +18,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import UnreadableError, exists, make_folder, read_bounded, write_atomic
 
 BYTES_MAX = 1 << 20
-DRAIN_S = 600.0  # for the leader to drain an accused guest; one that gets jobs after that was restored by a person
+DRAIN_S = 600.0  # for the leader to drain a withdrawn guest; one that gets jobs after that was restored by a person
 FILE_ADAPTER = TypeAdapter[dict[str, GuestWithdrawal]](Withdrawals)
 
 logger = logging.getLogger(__name__)
@@ -56,15 +56,14 @@ class WithdrawnGuests:
         self.merge({guest: GuestWithdrawal(at=at, why=reason)})
 
     def merge(self, reported: Mapping[str, GuestWithdrawal]) -> None:
-        """Take what another node knows; it must not be a guest."""
+        """Merge the withdrawals that another node reports; that node must not be a guest."""
         with self._lock:
-            updates = {
-                guest: it for guest, it in reported.items() if guest not in self.known or it.at > self.known[guest].at
-            }
+            known = self.known
+            updates = {guest: it for guest, it in reported.items() if guest not in known or it.at > known[guest].at}
             if not updates:
                 return
             stored = self._load() if self._is_unread else {}
-            latest = sorted({**stored, **self.known, **updates}.items(), key=lambda it: it[1].at)
+            latest = sorted({**stored, **known, **updates}.items(), key=lambda it: it[1].at)
             self.known = dict(latest[-WITHDRAWALS_MAX:])
             if self._is_unread:
                 return
@@ -75,7 +74,7 @@ class WithdrawnGuests:
                 logger.warning("cannot save the list of guests whose games are no longer used: %s", error)
 
     def reinstate_restored(self) -> None:
-        """Use the games of accused guests again once a person has restored them."""
+        """Use the games of withdrawn guests again once a person has restored them."""
         now, members = self._node.clock(), self._node.state.members
         for guest in self.member_reasons:
             if not members[guest].draining and now - self.known[guest].at > DRAIN_S:

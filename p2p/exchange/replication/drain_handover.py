@@ -40,7 +40,7 @@ class DrainHandover:
         self.service = periodic_service("HANDOVER", POLL_S, self.copy_at_risk_files, timeout_s=STEP_S)
 
     async def copy_at_risk_files(self) -> int:
-        """Fetch what this node should copy, by the manifests that SHARD_SYNC has read; return how many files came."""
+        """Fetch what this node should copy, by the manifests that SHARD_SYNC has read; return how many arrived."""
         alive = self._files.live_nodes()
         wanted = await self._find_at_risk_files(alive.without_audited)
         if alive.audited:
@@ -82,9 +82,8 @@ class DrainHandover:
 
     def _find_sole_copies(self, node: str, mine: Collection[FileRef], alive: LiveNodes) -> Iterator[FileRef]:
         unneeded = unneeded_nets(self._node.state).union(self._files.table.rejected)
-        held = {
-            sha256: dict(found) for kind in KINDS for sha256, found in self._files.peers.holders_by_digest(kind).items()
-        }
+        peers = self._files.peers
+        held = {sha256: dict(found) for kind in KINDS for sha256, found in peers.holders_by_digest(kind).items()}
         for ref in mine:
             held.setdefault(ref.sha256, {})[alive.me] = ref
         others = alive.nodes - alive.draining - {node}
@@ -110,11 +109,10 @@ class DrainHandover:
         return True
 
     def _is_plausible_holder(self, node: str, ref: FileRef) -> bool:
-        """Whether a node has a reason to hold a file: a guest only nets of the cluster, and results if it may judge."""
+        """Whether a node may hold a file: a guest only nets of the cluster, and results if it may play gauntlets."""
         if not self._node.state.is_guest(node) or ref.kind == "shard":
             return True
         if ref.kind == "net":
             return ref.sha256 in self._node.state.learner(ref.game).nets
-        return not TrustPolicy.from_settings(self._node.settings).refusal_reason(
-            self._node.state.origin(node), "gauntlet"
-        )
+        trust = TrustPolicy.from_settings(self._node.settings)
+        return not trust.refusal_reason(self._node.state.origin(node), "gauntlet")

@@ -1,7 +1,7 @@
-"""PART_SYNC: fetches the chunks of this node's gauntlets that other nodes have played.
+"""PART_SYNC: fetches the parts of this node's gauntlets that other nodes have played.
 
-Beside each gauntlet lies an offer (evaluation/gate/part_offer.py): the chunks that other nodes are playing, and the files of
-those that are finished and here. A chunk that cannot be fetched is not offered, so this node plays it itself.
+Each gauntlet has an offer (evaluation/gate/part_offer.py): the parts that other nodes are playing, and the files of
+those that are finished and here. A part that cannot be fetched is not offered, so this node plays it itself.
 """
 
 import asyncio
@@ -23,8 +23,8 @@ from ringrift_core.game.config_key import CONFIG_KEYS
 
 PASS_S = 1.0
 STEP_S = 300.0  # for one pass, its fetches included
-FETCH_S = 10.0  # for a chunk, so that a node that hangs delays no other
-TRIES_MAX = 5  # for a chunk that cannot be fetched
+FETCH_S = 10.0  # for a part, so that a node that hangs delays no other
+TRIES_MAX = 5  # for a part that cannot be fetched
 CLEAN_PASSES = 60  # passes between two removals of files that nobody needs
 
 logger = logging.getLogger(__name__)
@@ -41,7 +41,7 @@ class GauntletPartFetcher:
         self.service = periodic_service("PART_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S)
 
     async def fetch_missing(self) -> int:
-        """Fetch the finished parts of this node's gauntlets; return how many files came."""
+        """Fetch the finished parts of this node's gauntlets; return how many files arrived."""
         state, fetched = self._node.state, 0
         mine = [job for job in state.jobs.on(self._node.name) if job.kind == "gauntlet"]
         self._offers = {job.id: self._offers[job.id] for job in mine if job.id in self._offers}
@@ -64,13 +64,13 @@ class GauntletPartFetcher:
         """Remove the parts of gauntlets that have ended; return how many. Works on the disk."""
         if any(job.kind == "part" for job in state.jobs.on(self._node.name)):
             return 0  # a part may have been written that is not in the state yet
-        under_way = (job for job in state.jobs.active.values() if job.kind == "gauntlet")
-        needed = {self._part_path(part) for job in under_way for part in find_parts(state, job)}
-        there = (path for game in CONFIG_KEYS for path in self._node.folder.parts(str(game)).glob("*"))
-        useless = [path for path in there if path not in needed]
-        for path in useless:
+        active = (job for job in state.jobs.active.values() if job.kind == "gauntlet")
+        needed = {self._part_path(part) for job in active for part in find_parts(state, job)}
+        stored = (path for game in CONFIG_KEYS for path in self._node.folder.parts(str(game)).glob("*"))
+        stale = [path for path in stored if path not in needed]
+        for path in stale:
             path.unlink(missing_ok=True)
-        return len(useless)
+        return len(stale)
 
     async def _write_part_list(self, job: Job, parts: tuple[Job, ...]) -> None:
         """Write the file that lists a gauntlet's parts at other nodes, if the list has changed."""
@@ -99,7 +99,6 @@ class GauntletPartFetcher:
                 yield OfferedPart(row=task.row, first=task.first, last=task.last, file=file)
 
     def _part_path(self, part: Job) -> Path | None:
-        """Return where the file of a finished part is or will be; None before it is finished."""
         digest = _part_digest(part)
         return None if digest is None else destination_path(self._node.folder, digest, "part", part.game)
 
@@ -108,7 +107,6 @@ class GauntletPartFetcher:
         return path is not None and not path.exists()
 
     def _can_fetch(self, part: Job) -> bool:
-        """Whether a part's file may still be fetched: its node is alive, and fewer than TRIES_MAX tries failed."""
         digest = _part_digest(part)
         return digest is not None and part.node in self._files.live_peers() and self._tries.get(digest, 0) < TRIES_MAX
 

@@ -1,8 +1,8 @@
 """MODEL_SYNC: fetches the champions and gauntlet results that a node needs, and monitors their installation.
 
 The leader also fetches the current nets, the next champions, and the matches of their gauntlets, so it knows that these
-files exist. A net that no node can send for LOST_S is lost, and the leader continues without it; a download
-that makes progress, or waits for its turn, does not count. Rented machines skip large champions (learning/transfer_budgets.py).
+files exist. A net that no node can send for LOST_S is lost, and the leader continues without it; a download that makes
+progress, or waits for its turn, does not count. Rented machines skip large champions (learning/transfer_budgets.py).
 Voters also fetch the nets that users have named, so that these outlive any one machine.
 
 A node that lacks a champion fetches it as its sync strategy says (`NodeFiles.fetch_net`); every strategy also
@@ -29,7 +29,6 @@ from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
 from managers.state.cluster_state import ClusterState, is_large_cluster
-from managers.state.records.jobs import Job
 from managers.state.records.tasks import GauntletOutcome
 from p2p.exchange.node_files import NodeFiles, champion_digests, current_leader
 from p2p.exchange.replication.sync_progress import PlannedFile, SyncPassTracker
@@ -53,39 +52,9 @@ LOST_S = 60.0  # how long the leader waits for a net that no node sends, before 
 PAUSE_PASSES = 10  # passes that leave a file out after its fetch has failed
 EPHEMERAL_PAUSE_PASSES = 3
 ARCHIVE_PAUSE_PASSES = 600  # a user may have named a net that no node has any more
-REST_PASSES = 10  # passes of which one looks at the disk, while nothing is missing and the state does not change
+REST_PASSES = 10  # passes between two disk scans, while nothing is missing and the state does not change
 
 logger = logging.getLogger(__name__)
-
-
-class ChampionInstallMonitor:
-    """Compares the installed champions with those in the state at every poll."""
-
-    def __init__(self, node: LocalNode, get_awaited: Callable[[], Mapping[str, PendingNetDownload]]) -> None:
-        """`get_awaited` returns the champions that are not installed yet, by digest."""
-        self._node, self._get_awaited = node, get_awaited
-        self._shares: dict[str, float] = {}  # the most that has arrived of each awaited net
-        self._installed = set[str]()
-        self._duty = node.duties.register(
-            DISTRIBUTION,
-            lambda: max(DEADLINE_MIN_S, node.settings.promotion.distribution_timeout_seconds),
-            is_pending=lambda: bool(self._shares),
-            is_blocked=node.is_cut_off,
-        )
-
-    def record_progress(self) -> None:
-        """Record installations, downloaded chunks and failed downloads."""
-        awaited, installed = self._get_awaited(), set(self._node.installer.installed.values())
-        errors = [net.problem for net in awaited.values() if net.problem]
-        if errors:
-            self._duty.record_failure(errors[0])
-        elif installed - self._installed:
-            self._duty.record_success()
-        # A complete file is no progress: with frequent promotions that would hide a broken installer.
-        if any(self._shares.get(sha256, 0.0) < net.share < 1 for sha256, net in awaited.items()):
-            self._duty.record_progress()
-        self._shares = {sha256: max(net.share, self._shares.get(sha256, 0.0)) for sha256, net in awaited.items()}
-        self._installed = installed
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +107,7 @@ class ModelReplicator:
         return self._files.choose_sync_strategy(game, sha256) == "ephemeral"
 
     async def fetch_missing(self) -> int:
-        """Fetch what is missing; return how many files came."""
+        """Fetch what is missing; return how many files arrived."""
         self.passes.start_pass()
         return self.passes.finish_pass(await self._run_pass())
 
@@ -173,11 +142,9 @@ class ModelReplicator:
     def _record_failure(self, sha256: str) -> None:
         now, before, file = monotonic(), self._failures.get(sha256), self._files.fetcher.incoming.get(sha256)
         share = 0.0 if file is None else file.received_share
-        failed = (
-            FetchFailureStreak(now, now, share)
-            if before is None or share > before.share
-            else replace(before, last_at=now)
-        )
+        failed = FetchFailureStreak(now, now, share)
+        if before is not None and share <= before.share:
+            failed = replace(before, last_at=now)
         self._failures = {**self._failures, sha256: failed}  # a new dict, because deciders read it in a thread
 
     def planned_fetches(self) -> Iterator[PlannedFile]:
@@ -227,7 +194,7 @@ class ModelReplicator:
         return True
 
     async def _fetch_net(self, file: MissingFile) -> None:
-        """Fetch a net; after a failure the leader asks all nodes who has it, so that others can get it from there."""
+        """Fetch a net; after a failure the leader polls all nodes for it, so that others can get it from there."""
         self._served_at[file.game] = monotonic()
         if file in self._problems and current_leader(self._node.state) == self._node.name:
             alive = self._files.live_nodes()
@@ -238,7 +205,6 @@ class ModelReplicator:
             self.wake_installer()
 
     async def _fetch_result_file(self, file: MissingFile, others: frozenset[str]) -> None:
-        """Fetch a gauntlet or a match."""
         found = self._files.peers.find_by_stem(file.kind, file.game, file.name)
         for nodes in (others & {file.maker}, others):
             if found is None:
@@ -251,13 +217,41 @@ class ModelReplicator:
         await self._files.fetcher.fetch(ref.sha256, file.kind, file.game, ordered, ref)
 
 
+class ChampionInstallMonitor:
+    """Monitors at every poll that this node gets each champion installed, whichever step fails or hangs."""
+
+    def __init__(self, node: LocalNode, get_awaited: Callable[[], Mapping[str, PendingNetDownload]]) -> None:
+        """`get_awaited` returns the champions that are not installed yet, by digest."""
+        self._node, self._get_awaited = node, get_awaited
+        self._shares: dict[str, float] = {}  # the most that has arrived of each awaited net
+        self._installed = set[str]()
+        self._duty = node.duties.register(
+            DISTRIBUTION,
+            lambda: max(DEADLINE_MIN_S, node.settings.promotion.distribution_timeout_seconds),
+            is_pending=lambda: bool(self._shares),
+            is_blocked=node.is_cut_off,
+        )
+
+    def record_progress(self) -> None:
+        """Record installations, downloaded chunks and failed downloads."""
+        awaited, installed = self._get_awaited(), set(self._node.installer.installed.values())
+        errors = [net.problem for net in awaited.values() if net.problem]
+        if errors:
+            self._duty.record_failure(errors[0])
+        elif installed - self._installed:
+            self._duty.record_success()
+        # A complete file is no progress: with frequent promotions that would hide a broken installer.
+        if any(self._shares.get(sha256, 0.0) < net.share < 1 for sha256, net in awaited.items()):
+            self._duty.record_progress()
+        self._shares = {sha256: max(net.share, self._shares.get(sha256, 0.0)) for sha256, net in awaited.items()}
+        self._installed = installed
+
+
 def files_all_nodes_need(state: ClusterState) -> Iterator[MissingFile]:
     """Yield the files that every node should have. Pure."""
     for learner in state.learners.values():
-        if learner.champion is not None:
-            yield MissingFile(
-                "net", learner.game, learner.champion, trainer_node(state, learner.game, learner.champion)
-            )
+        if (champion := learner.champion) is not None:
+            yield MissingFile("net", learner.game, champion, trainer_node(state, learner.game, champion))
         net = newest_passed_net(learner)
         if net is not None and net.gauntlet is not None:
             yield MissingFile("gauntlet", learner.game, net.gauntlet, _find_gauntlet_node(state, net.gauntlet))
@@ -286,7 +280,5 @@ def files_leader_needs(state: ClusterState, folder: NodeFolder) -> Iterator[Miss
 
 
 def _find_gauntlet_node(state: ClusterState, stem: str) -> str | None:
-    def holds(job: Job) -> bool:
-        return isinstance(job.outcome, GauntletOutcome) and job.outcome.result == stem
-
-    return next((job.node for job in reversed(state.jobs.finished.values()) if holds(job)), None)
+    jobs = reversed(state.jobs.finished.values())
+    return next((it.node for it in jobs if isinstance(it.outcome, GauntletOutcome) and it.outcome.result == stem), None)

@@ -45,7 +45,7 @@ class NewShardPusher:
             self._wake.set()
 
     async def push_pending(self) -> None:
-        """Have the nodes that should keep the waiting shards copy them now."""
+        """Have the nodes that should store the waiting shards copy them now."""
         waiting, self._waiting = set(self._waiting), []
         refs = await self._files.table.list_shards(at_once=True) if waiting else ()
         alive = self._files.live_nodes().without_audited
@@ -53,6 +53,5 @@ class NewShardPusher:
             for ref in (it for it in refs if it.stem in waiting):
                 for node in {*choose_copy_targets(ref, [(alive.me, ref)], alive)} - {alive.me}:
                     body = ref.model_dump_json().encode()
-                    group.create_task(
-                        self._files.offer_file(f"shard {ref.stem}", [node], "/cluster/shards", body, OFFER_S)
-                    )
+                    offer = self._files.offer_file(f"shard {ref.stem}", [node], "/cluster/shards", body, OFFER_S)
+                    group.create_task(offer)

@@ -1,19 +1,17 @@
 """Where replicas of shards go (rendezvous hashing, or a ring in large clusters), and which are missing. Pure.
 
-The living nodes stand on a ring, in the order of the digests of their names. The keeper of a node is the next suitable
-one. It copies every file of that node that has too few copies. So a node reads about three lists, whatever the size of
-the cluster: that of its keeper, those of the nodes that it keeps, and those of the nodes that these keep. The last ones
-tell it which files of its neighbours are second copies already.
-
-A shard is stored on `replica_count` nodes: its maker and the first nodes of an order that every node computes from the names
-of its maker and of the living nodes (rendezvous hashing). So no coordination is needed, and the death of a node moves
-only what it held. What a node makes on one day goes to the same node, which so holds a merged shard with its parts.
+A shard is stored on `replica_count` nodes: its producer, and the first nodes of an order that every node computes from
+the names of the producer and of the live nodes. So no coordination is needed, and the death of a node moves only what
+it held. What a node produces on one day goes to the same node, which thus holds a merged shard with its parts.
 
 Where there are nodes that are not spot instances, one of them is chosen. Copies on a draining node do not count,
-because its machine may soon be switched off. What guests say that they hold counts only where there are too few other
-nodes. Of a shard that only guests hold one node takes the first copy, reads the games, and counts them.
+because its machine may soon be switched off. Copies that guests report count only where there are too few other
+nodes. Of a shard that only guests hold, one node takes the first copy, replays the games, and counts them.
 
-In a large cluster no node knows what all others hold. There the keeper of each holder takes the next copy (placement.py).
+In a large cluster no node knows what all others hold. There the live nodes form a ring, ordered by the digests of their
+names. A node's successor, the next suitable node, copies every file of it that has too few replicas. So a node polls
+about three manifests, whatever the size of the cluster: those of its successor, of its predecessors, and of their
+predecessors. The last ones show which files of its neighbours are second copies already.
 """
 
 import hashlib
@@ -28,48 +26,17 @@ from managers.files.shard_table import MissingShards
 ROWS_MAX = 50
 REPLICAS = 2
 DAY_S = 86_400
-# Nodes that hold a shard, with what they say of it, by digest; guests come last.
+# Nodes that hold a shard, with their references to it, by digest; guests come last.
 Holders = Mapping[str, Sequence[tuple[str, FileRef]]]
 
 
-def find_unavailable_shards(
-    silent: Mapping[str, Collection[FileRef]], available: Collection[str], merged: Collection[str] = ()
-) -> tuple[MissingShards, ...]:
-    """Return what silent nodes held last and nobody else holds, by configuration and nodes.
-
-    `silent` has the last known files by silent node, `available` the digests that are here or on living nodes, `merged`
-    the names of shards that merged ones have replaced.
-    """
-    makers: dict[str, list[str]] = {}
-    refs: dict[str, FileRef] = {}
-    for node, holds in silent.items():
-        for ref in holds:
-            if ref.kind == "shard" and ref.sha256 not in available and ref.stem not in merged:
-                makers.setdefault(ref.sha256, []).append(node)
-                refs[ref.sha256] = ref
-    found: dict[tuple[str, tuple[str, ...]], list[FileRef]] = {}
-    for sha256, nodes in makers.items():
-        found.setdefault((refs[sha256].game, tuple(sorted(nodes))), []).append(refs[sha256])
-    rows = (
-        MissingShards(
-            game=game,
-            nodes=nodes,
-            shards=len(shards),
-            games=sum(it.games for it in shards),
-            rows=sum(it.rows for it in shards),
-        )
-        for (game, nodes), shards in sorted(found.items())
-    )
-    return tuple(rows)[:ROWS_MAX]
-
-
 class ReplicaRing:
-    """The keepers of all living nodes; every node computes the same ones."""
+    """The successors of all live nodes; every node computes the same ones."""
 
     def __init__(self, nodes: Iterable[str], choices: Iterable[Collection[str]], spot: Collection[str] = ()) -> None:
-        """`choices` are the nodes that may be keepers, the preferred ones first; a later set is used only if needed.
+        """`choices` are the nodes that may be successors, the preferred first; a later set is used only if needed.
 
-        The keeper of a `spot` node is not one itself, where possible.
+        The successor of a `spot` node is not one itself, where possible.
         """
         positions = {node: hashlib.sha256(node.encode()).digest() for node in nodes}
         rings = [sorted((positions[node], node) for node in choice) for choice in choices]
@@ -82,15 +49,15 @@ class ReplicaRing:
                     break
 
     def successors(self, nodes: Iterable[str]) -> set[str]:
-        """The nodes that keep the copies of some others."""
+        """The nodes that hold the replicas of `nodes`."""
         return {self._successors[node] for node in nodes if node in self._successors}
 
     def predecessors(self, successors: Collection[str]) -> set[str]:
-        """The nodes whose copies some others keep."""
+        """The nodes whose replicas `successors` hold."""
         return {node for node, successor in self._successors.items() if successor in successors}
 
     def neighbours(self, node: str, *, is_draining: bool = False) -> frozenset[str]:
-        """The nodes whose lists a node reads; a draining one also looks for the second copy, as its own is leaving."""
+        """The nodes whose manifests a node polls; a draining one also follows the second copy, as its own leaves."""
         sources, successors = self.predecessors({node}), self.successors([node])
         further = self.successors(successors) if is_draining else ()
         return frozenset({*sources, *self.predecessors(sources), *successors, *further} - {node})
@@ -98,7 +65,7 @@ class ReplicaRing:
 
 @dataclass(frozen=True)
 class LiveNodes:
-    """The living nodes, this one included, and those of them that are spot instances or draining."""
+    """The live nodes, this one included, and those of them that are spot instances or draining."""
 
     me: str
     nodes: frozenset[str]
@@ -122,12 +89,12 @@ class LiveNodes:
     @cached_property
     def ring(self) -> ReplicaRing | None:
         """The ring of a large cluster; None in a small one, and while too few nodes know of rings."""
-        able = self.non_draining & self.on_ring
-        return ReplicaRing(self.nodes, (able - self.guests, able), self.spot) if len(able) >= REPLICAS else None
+        nodes = self.non_draining & self.on_ring
+        return ReplicaRing(self.nodes, (nodes - self.guests, nodes), self.spot) if len(nodes) >= REPLICAS else None
 
     @cached_property
     def neighbours(self) -> frozenset[str]:
-        """The other nodes whose lists of files this one reads all the time."""
+        """The other nodes whose manifests this one polls all the time."""
         if self.ring is None:
             return self.nodes - {self.me}
         return self.ring.neighbours(self.me, is_draining=self.me in self.draining)
@@ -152,12 +119,12 @@ class LiveNodes:
         return len(self.non_draining & frozenset(holders)) >= self.replica_count and self.is_durable(holders)
 
     def is_durable(self, holders: Collection[str]) -> bool:
-        """Return whether enough living nodes hold a shard, one of them not a spot instance where possible.
+        """Return whether enough live nodes hold a shard, one of them not a spot instance where possible.
 
         Guests do not count, unless there are no others: so no guest can keep the games of others from counting.
         """
-        there, counting = self.non_draining & frozenset(holders), self.trusted or self.non_draining
-        return len(there & counting) >= min(REPLICAS, len(counting)) and self._has_non_spot_holder(there)
+        holding, counting = self.non_draining & frozenset(holders), self.trusted or self.non_draining
+        return len(holding & counting) >= min(REPLICAS, len(counting)) and self._has_non_spot_holder(holding)
 
     def _has_non_spot_holder(self, chosen: frozenset[str]) -> bool:
         return bool(chosen - self.spot) or self.non_draining <= self.spot
@@ -168,21 +135,17 @@ def holder_names(holdings: Iterable[tuple[str, FileRef]]) -> list[str]:
     return [node for node, _ in holdings]
 
 
-def choose_replica_nodes(key: str, makers: Collection[str], alive: LiveNodes) -> tuple[str, ...]:
-    """Return the nodes that should hold a shard: living makers, then others in the order of a key.
+def choose_replica_nodes(key: str, producers: Collection[str], alive: LiveNodes) -> tuple[str, ...]:
+    """Return the nodes that should hold a shard: live producers, then others in the order of a key.
 
     Guests are among them only where there are too few other nodes.
     """
-    able = alive.trusted if len(alive.trusted) >= alive.replica_count else alive.non_draining
-    living = able & frozenset(makers)
+    eligible = alive.trusted if len(alive.trusted) >= alive.replica_count else alive.non_draining
+    living = eligible & frozenset(producers)
     chosen = sorted(living)[: alive.replica_count]
-    others = sorted(
-        able - set(chosen), key=lambda node: (node not in alive.guests, _rendezvous_hash(key, node)), reverse=True
-    )
-    for node in others:
-        if len(chosen) >= alive.replica_count:
-            break
-        chosen.append(node)
+    others = list(eligible - set(chosen))
+    others.sort(key=lambda node: (node not in alive.guests, _rendezvous_hash(key, node)), reverse=True)
+    chosen += others[: alive.replica_count - len(chosen)]
     steady = [node for node in others if node not in alive.spot]
     if len(chosen) > len(living) and steady and not set(chosen) - alive.spot:
         chosen[-1] = steady[0]
@@ -198,20 +161,20 @@ def choose_copy_targets(ref: FileRef, holdings: Sequence[tuple[str, FileRef]], a
         found = alive.ring.successors(holder_names(holdings))
         is_unread = alive.guests.issuperset(holder_names(holdings))
         return tuple(found - alive.guests if is_unread and alive.trusted else found)
-    makers = [node for node, it in holdings if it.own]
-    if own := [node for node in makers if node not in alive.guests]:
+    producers = [node for node, it in holdings if it.own]
+    if own := [node for node in producers if node not in alive.guests]:
         key = f"{min(own)} {ref.at // DAY_S}"
     else:  # one node counts all games of a guest, whatever it says of them
-        key = min(makers, default=ref.sha256)
+        key = min(producers, default=ref.sha256)
     if alive.trusted and alive.guests.issuperset(holder_names(holdings)):
         return (max(alive.trusted, key=lambda node: _rendezvous_hash(key, node)),)
-    return choose_replica_nodes(key, makers, alive)
+    return choose_replica_nodes(key, producers, alive)
 
 
 def shards_to_replicate(known: Holders, mine: Collection[str], alive: LiveNodes) -> list[FileRef]:
     """Return the shards that this node should hold and does not, newest first.
 
-    `known`: the living nodes that hold a shard, without this one, by digest; `mine`: the digests that are here.
+    `known`: the live nodes that hold a shard, without this one, by digest; `mine`: the digests that are here.
     """
     found = []
     for sha256, holdings in known.items():
@@ -228,7 +191,7 @@ def durable_merged_shards(
 ) -> list[tuple[FileRef, list[str]]]:
     """Return the merged shards that enough nodes hold, with these nodes.
 
-    `mine`: the shards that are here; `others`: those of the other living nodes, by digest. Those in `wrong`
+    `mine`: the shards that are here; `others`: those of the other live nodes, by digest. Those in `wrong`
     are left out: they lack games of the shards that they name.
     """
     merged = {ref.sha256: (ref, [alive.me]) for ref in mine if ref.parts}
@@ -259,6 +222,37 @@ def fit_shards_to_quota(
         elif left < 0 and ref.sha256 in here:
             drop.append(ref)
     return fetch, drop
+
+
+def find_unavailable_shards(
+    silent: Mapping[str, Collection[FileRef]], available: Collection[str], merged: Collection[str] = ()
+) -> tuple[MissingShards, ...]:
+    """Return what silent nodes held last and nobody else holds, by configuration and nodes.
+
+    `silent` has the last known files by silent node, `available` the digests that are here or on live nodes, `merged`
+    the names of shards that merged ones have replaced.
+    """
+    holders: dict[str, list[str]] = {}
+    refs: dict[str, FileRef] = {}
+    for node, holds in silent.items():
+        for ref in holds:
+            if ref.kind == "shard" and ref.sha256 not in available and ref.stem not in merged:
+                holders.setdefault(ref.sha256, []).append(node)
+                refs[ref.sha256] = ref
+    found: dict[tuple[str, tuple[str, ...]], list[FileRef]] = {}
+    for sha256, nodes in holders.items():
+        found.setdefault((refs[sha256].game, tuple(sorted(nodes))), []).append(refs[sha256])
+    rows = (
+        MissingShards(
+            game=game,
+            nodes=nodes,
+            shards=len(shards),
+            games=sum(it.games for it in shards),
+            rows=sum(it.rows for it in shards),
+        )
+        for (game, nodes), shards in sorted(found.items())
+    )
+    return tuple(rows)[:ROWS_MAX]
 
 
 def _rendezvous_hash(sha256: str, node: str) -> bytes:

@@ -1,8 +1,8 @@
 """SHARD_SYNC: copies new shards to a second node within seconds, so that no data is lost with one node.
 
-Every few seconds a node asks its neighbours what they hold and fetches the shards that it should
-keep (placement.py), newest first. The same answers show which of its own shards are announced: stored on enough nodes. A
-shard that was announced once stays so. Shards that only guests hold are read first (audits/verifying_fetcher.py).
+Every few seconds a node polls the manifests of its neighbours and fetches the shards that it should hold
+(placement.py), newest first. The same responses show which of its own shards are announced: stored on enough nodes. A
+shard that was announced once stays so. Shards that only guests hold are verified first (audits/verifying_fetcher.py).
 Audited guests take no part in this (audits/), so they announce their shards at once.
 """
 
@@ -78,7 +78,7 @@ class ShardReplicator:
         )
 
     async def fetch_missing(self) -> int:
-        """Compare manifests with the other nodes and fetch shards, once; return how many came."""
+        """Compare manifests with the other nodes and fetch shards, once; return how many arrived."""
         self.passes.start_pass()
         with self._duty.attempt():
             fetched = await self._sync_shards()
@@ -101,10 +101,10 @@ class ShardReplicator:
 
     async def _sync_shards(self) -> int:
         alive = self._files.live_nodes().without_audited
-        followed = alive.neighbours if is_large_cluster(self._node.state) else self._files.live_peers()
-        if followed:
-            await self._files.catalogue.contents()  # others ask for this list when gossip reports that it has changed
-        await self._files.peers.poll_neighbours(followed)
+        polled = alive.neighbours if is_large_cluster(self._node.state) else self._files.live_peers()
+        if polled:
+            await self._files.catalogue.contents()  # others request this manifest when gossip reports a change
+        await self._files.peers.poll_neighbours(polled)
         await asyncio.to_thread(self._files.withdrawn.reinstate_restored)
         here, withdrawn = await self._table.list_shards(), self._files.withdrawn
         seen = here, self._files.peers.version, alive, frozenset(self._node.state.members), withdrawn.known
@@ -114,16 +114,12 @@ class ShardReplicator:
         unused = len(mine) != len(here)
         holders = await asyncio.to_thread(self._find_shard_holders, alive)
         await asyncio.to_thread(self._announce_durable_shards, mine, holders, alive)
-        there = {*(holders.keys() - self._paused.keys()), *(ref.sha256 for ref in mine)}
+        available = {*(holders.keys() - self._paused.keys()), *(ref.sha256 for ref in mine)}
         self._replaced = self._superseded_shards(mine, holders, alive)
         silent = self._files.peers.files_on_silent_nodes(self._node.state.members)
         is_audited = self._files.policy.is_audited  # their copies are not listed, so nothing is known of them
-        silent = {
-            node: it
-            for node, it in silent.items()
-            if not (node in withdrawn or is_audited(node) or is_audited(alive.me))
-        }
-        self._table.missing = await asyncio.to_thread(find_unavailable_shards, silent, there, self._replaced)
+        silent = {it: silent[it] for it in silent if not (it in withdrawn or is_audited(it) or is_audited(alive.me))}
+        self._table.missing = await asyncio.to_thread(find_unavailable_shards, silent, available, self._replaced)
         wanted, errors = self._shards_to_fetch(mine, holders, alive), self._fetch_errors
         wanted_digests = {ref.sha256 for ref in wanted}
         wanted = [ref for ref in wanted if not self._tick_retry_backoff(ref.sha256)]
@@ -133,7 +129,7 @@ class ShardReplicator:
         if drop and not self._node.jobs.training_jobs:
             await asyncio.to_thread(self._table.delete, drop)
         elif drop:
-            fetch = []  # there is room again once nobody reads them
+            fetch = []  # there is space again once nobody reads them
         self._settled = None if fetch or drop or unused or self._paused or self._source.blocked_guests else seen
         return await self._fetch_all(fetch[:FETCHED_PER_PASS], self._drop_blocked_guests(holders))
 
@@ -151,7 +147,7 @@ class ShardReplicator:
         return await self._fetch_all([ref], {ref.sha256: holdings}) == 1
 
     def planned_fetches(self) -> Iterator[PlannedFile]:
-        """Yield the shards that the next passes will fetch, as of the last look at other nodes."""
+        """Yield the shards that the next passes will fetch, as of the last poll of other nodes."""
         alive = self._files.live_nodes().without_audited
         mine, holders = self._table.list_shards_blocking(), self._find_shard_holders(alive)
         fetch, _ = self._fit_to_quota(mine, self._shards_to_fetch(mine, holders, alive), holders, alive)
@@ -167,7 +163,6 @@ class ShardReplicator:
         return self._source.without_already_counted(holders, counted_elsewhere)
 
     def _drop_blocked_guests(self, holders: Holders) -> Holders:
-        """The same without what guests say that are left alone."""
         blocked = self._source.blocked_guests
         if not blocked:
             return holders
@@ -179,10 +174,8 @@ class ShardReplicator:
 
     def _shards_to_fetch(self, mine: Collection[FileRef], holders: Holders, alive: LiveNodes) -> list[FileRef]:
         merged = self._superseded_shards(mine, holders, alive)
-        wanted, usable = (
-            shards_to_replicate(holders, {ref.sha256 for ref in mine}, alive),
-            self._drop_blocked_guests(holders),
-        )
+        wanted = shards_to_replicate(holders, {ref.sha256 for ref in mine}, alive)
+        usable = self._drop_blocked_guests(holders)
         wanted = [ref for ref in wanted if ref.stem not in merged and ref.sha256 in usable]
         wanted = [ref for ref in wanted if ref.sha256 not in self._table.rejected]
         return [ref for ref in wanted if ref.at > self._table.deleted_until.get(ref.game, -1)]
@@ -204,17 +197,16 @@ class ShardReplicator:
             asyncio.get_running_loop().call_later(SOON_S, self.passes.wake.set)
 
     def _announce_durable_shards(self, mine: Iterable[FileRef], holders: Holders, alive: LiveNodes) -> None:
-        """Announce the own shards that enough nodes hold."""
         pending = (ref for ref in mine if ref.own and ref.stem not in self._table.announced)
         self._table.announce(
             it.stem for it in pending if alive.is_durable([alive.me, *holder_names(holders.get(it.sha256, ()))])
         )
 
     async def _fetch_all(self, refs: Iterable[FileRef], holders: Holders) -> int:
-        gate, fetched = asyncio.Semaphore(FETCHED_AT_ONCE), list[FileRef]()
+        slots, fetched = asyncio.Semaphore(FETCHED_AT_ONCE), list[FileRef]()
 
         async def fetch(ref: FileRef) -> None:
-            async with gate:
+            async with slots:
                 if await self._try_fetch(ref, holders):
                     fetched.append(ref)
 

@@ -29,11 +29,8 @@ def choose_evicted_nets(
     if not state.is_rented(node):
         unneeded = unneeded_nets(state)
         spare = [net for net in held if net in unneeded]
-        return (
-            spare
-            if shortage_bytes > 0
-            else _take_until_bytes(spare, held, sum(held[net] for net in spare) - quota_bytes)
-        )
+        excess_bytes = sum(held[net] for net in spare) - quota_bytes
+        return spare if shortage_bytes > 0 else _take_until_bytes(spare, held, excess_bytes)
     pinned = set(_pinned_nets_on_rented(state, node))
     useful = {net for learner in state.learners.values() for net in _nets_in_use(learner)}
     spare = [net for net in held if net not in pinned and any(net in game.nets for game in state.learners.values())]
@@ -82,7 +79,6 @@ def _nets_used_by_jobs(state: ClusterState) -> set[str]:
 
 
 def _take_until_bytes(nets: Iterable[str], sizes: Mapping[str, int], wanted_bytes: int) -> list[str]:
-    """The first nets that add up to `wanted_bytes`."""
     taken = []
     for net in nets:
         if wanted_bytes <= 0:

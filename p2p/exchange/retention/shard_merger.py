@@ -72,25 +72,21 @@ class ShardMerger:
         alive = self._files.live_nodes().without_audited
         holders = self._files.peers.holders_by_digest("shard", among=alive.neighbours)
         merged = durable_merged_shards(mine, holders, alive, self._files.table.false_merges)
-        there = {stem for ref, _ in merged for stem in ref.parts}
+        replaced = {stem for ref, _ in merged for stem in ref.parts}
         for game in sorted({ref.game for ref in mine}):
             own = [ref for ref in mine if ref.game == game and ref.own]
             newest = max((ref.at for ref in own), default=0)
             due = [ref for ref in own if not ref.parts and is_merge_due(ref.rows, ref.at, newest, before)]
-            count = sum(ref.stem not in there for ref in due)
+            count = sum(ref.stem not in replaced for ref in due)
             has_enough = count >= self._left.get(game, 0) + max(PARTS_MAX, len(own) // NEW_PART)
             if has_enough and (written := await self._run_merge_process(game, before)) is not None:
                 self._left[game] = count - PARTS_MAX * written
         now = self._node.clock()
-        self._replaced_at = {stem: self._replaced_at.get(stem, now) for stem in there}
-        useless = {
-            it.stem: it for it in mine if self._replaced_at.get(it.stem, inf) < self._oldest_training_time(it.game)
-        }
+        self._replaced_at = {stem: self._replaced_at.get(stem, now) for stem in replaced}
+        old = {it.stem: it for it in mine if self._replaced_at.get(it.stem, inf) < self._oldest_training_time(it.game)}
         found = list[FileRef]()
-        for ref, nodes in [it for it in merged if not useless.keys().isdisjoint(it[0].parts)][:READ_MAX]:
-            found += await self._verify_merged_parts(
-                ref, nodes, [useless[stem] for stem in ref.parts if stem in useless]
-            )
+        for ref, nodes in [it for it in merged if not old.keys().isdisjoint(it[0].parts)][:READ_MAX]:
+            found += await self._verify_merged_parts(ref, nodes, [old[stem] for stem in ref.parts if stem in old])
         await asyncio.to_thread(self._files.table.delete, found)
 
     def _oldest_training_time(self, game: str) -> float:
@@ -102,9 +98,7 @@ class ShardMerger:
         self, merged: FileRef, nodes: list[str], parts: Sequence[FileRef]
     ) -> Sequence[FileRef]:
         """Return the parts whose games are all in a merged shard, which is fetched from `nodes` if it is not here."""
-        is_here = (
-            await asyncio.to_thread(find_local_file, self._node.folder, merged.sha256, "shard", merged.game) is not None
-        )
+        local = await asyncio.to_thread(find_local_file, self._node.folder, merged.sha256, "shard", merged.game)
         paths = tuple(path for it in parts if (path := self._files.table.find_path(it.sha256)) is not None)
         try:
             path = await self._source.fetch(merged, {merged.sha256: [(node, merged) for node in nodes]}, ())
@@ -112,7 +106,7 @@ class ShardMerger:
         except (FetchError, StorageError) as error:
             logger.info("SHARD_MERGER: keeping the parts of merged shard %s for now: %s", merged.stem, error)
             return ()
-        if not is_here:
+        if local is None:
             await asyncio.to_thread(self._files.table.delete, [merged])
         found = [part for part in parts if part.stem in response.found]
         if len(found) < len(parts):

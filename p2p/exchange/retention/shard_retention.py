@@ -23,8 +23,8 @@ POLL_S = 60.0
 POLL_TIMEOUT_S = 600.0
 GB = 1_000_000_000
 SPARE_GB = 3.0  # more than `node.disk_floor_gb`, below which the node would stop working
-FREED_GB = 2.0  # beyond that, so that not every look deletes a few files
-WINDOWS = 2.0  # times the rows of the present window, which grows
+FREED_GB = 2.0  # beyond that, so that not every pass deletes a few files
+WINDOWS = 2.0  # times the samples of the present window, which grows
 DEADLINE_S = 1800.0
 GAME_RETENTION = DutySpec(
     "game_retention",
@@ -80,9 +80,8 @@ class ShardRetention:
         training = {job.game for job in self._node.jobs.training_jobs}
         mine = [ref for ref in await table.list_shards() if not ref.own or ref.stem in table.announced]
         starts = {game: replay_window_start(state, game, self._node.name) for game in {ref.game for ref in mine}}
-        chosen = choose_guest_evictions(
-            [it for it in mine if it.game not in training or it.at < starts[it.game]], starts, shortage
-        )
+        unused = [it for it in mine if it.game not in training or it.at < starts[it.game]]
+        chosen = choose_guest_evictions(unused, starts, shortage)
         await asyncio.to_thread(table.delete, chosen)
         if recent := sum(ref.at >= starts[ref.game] for ref in chosen):
             logger.warning("SHARD_RETENTION: the disk is nearly full; deleting %d copies of recent shards", recent)
@@ -113,7 +112,7 @@ def find_expired_shards(
 
     `elsewhere`: digests that other nodes hold; `samples_made`: by configuration, by the whole cluster.
     """
-    left = {game: WINDOWS * replay_window_size(rows) for game, rows in samples_made.items()}
+    left = {game: WINDOWS * replay_window_size(samples) for game, samples in samples_made.items()}
     newest_first, old = sorted(mine, key=lambda it: it.sort_key), list[FileRef]()
     merged = {stem for ref in newest_first for stem in ref.parts}
     for ref in newest_first:

@@ -1,5 +1,4 @@
-"""Moves one file between nodes: serves blobs, downloads and verifies chunks, relays nets along a chain, and limits
-bandwidth.
+"""Moves one file between nodes: serves blobs, downloads and verifies chunks, relays nets, and limits bandwidth.
 
 Open first: fetcher.py.
 """

@@ -26,7 +26,7 @@ YIELD_S = 0.5  # longest pause after each piece of data, while a more urgent fil
 
 
 class BandwidthLimiter:
-    """Called with the number of bytes received; returns when more may come. At 0 bytes a second there is no limit."""
+    """Limits all downloads that share it, together; each calls it with the bytes received. 0 bytes/s: no limit."""
 
     def __init__(self, bytes_s: float) -> None:
         self._bytes_s = max(bytes_s, MIN_BYTES_S) if bytes_s > 0 else 0.0
@@ -53,7 +53,7 @@ class UploadSpeedMeter:
         self._measured: deque[int] = deque(maxlen=MEASUREMENTS_MAX)
 
     def record_transfer(self, size_bytes: int, writing_s: float) -> None:
-        """Note a transfer; `writing_s` is the time for which the connection took no more data."""
+        """Record a transfer; `writing_s` is the time for which the connection took no more data."""
         if size_bytes >= MEASURED_BYTES_MIN:
             self._measured.append(max(1, min(MBIT_MAX, int(size_bytes * 8 / 1e6 / max(writing_s, 1e-6)))))
 
@@ -64,7 +64,7 @@ class UploadSpeedMeter:
 
 
 class TransferSlots:
-    """Places for a number of transfers at once; for the event loop's thread."""
+    """Slots for a number of transfers at once; for the event loop's thread."""
 
     def __init__(self, count: int) -> None:
         self._free = count
@@ -75,7 +75,7 @@ class TransferSlots:
 
     @asynccontextmanager
     async def acquire(self, kind: FileKind) -> AsyncIterator[None]:
-        """Wait for a place, and hold it within the block."""
+        """Wait for a slot, and hold it within the block."""
         urgency = URGENCY[kind]
         if self._free:
             self._free -= 1
@@ -89,7 +89,7 @@ class TransferSlots:
 
     @contextmanager
     def prioritize(self, kind: FileKind) -> Iterator[None]:
-        """Make less urgent transfers give way within the block, without taking a place."""
+        """Make less urgent transfers give way within the block, without taking a slot."""
         urgency = URGENCY[kind]
         self._active[urgency] += 1
         try:
@@ -113,12 +113,12 @@ class TransferSlots:
         try:
             await turn
         except asyncio.CancelledError:
-            if turn.done() and not turn.cancelled():  # it got the place in the same moment
+            if turn.done() and not turn.cancelled():  # it got the slot in the same moment
                 self._release()
             raise
 
     def _release(self) -> None:
-        """Give a place that has become free to the most urgent transfer that waits."""
+        """Give a freed slot to the most urgent transfer that waits."""
         while self._waiting:
             _, _, turn = heapq.heappop(self._waiting)
             if not turn.done():

@@ -1,7 +1,7 @@
 """HTTP handlers that serve files by digest, whole or in byte ranges, their chunk lists, and the manifest.
 
 Files are read in threads, piece by piece; the limits of the connection end a client that does not read. Of a file that
-is still being fetched, only clients that say `Prefer: wait=SECONDS` (RFC 7240) get chunks. Clients that accept byte
+is still being fetched, only clients that send `Prefer: wait=SECONDS` (RFC 7240) get chunks. Clients that accept byte
 planes (weight_compression.py) get them; a range always refers to the file itself.
 """
 
@@ -40,26 +40,6 @@ class UnsatisfiableRangeError(ValueError):
     """The range lies outside the file."""
 
 
-def parse_range_header(header: str | None, size: int) -> range | None:
-    """Return the requested bytes, at least one, or None for the whole file; Unsatisfiable when it has none of them.
-
-    An invalid header, and one with several ranges, are ignored, as the RFC allows.
-    """
-    found = None if header is None or len(header) > HEADER_CHARS_MAX else RANGE.fullmatch(header)
-    if found is None or not (found[1] or found[2]):
-        return None
-    first, last = found[1], found[2]
-    if not first:  # the last bytes, as many as `last` says
-        if int(last) == 0 or size == 0:
-            raise UnsatisfiableRangeError
-        return range(max(0, size - int(last)), size)
-    if last and int(last) < int(first):
-        return None
-    if int(first) >= size:
-        raise UnsatisfiableRangeError
-    return range(int(first), min(int(last) + 1, size) if last else size)
-
-
 def blob_handlers(
     catalogue: FileCatalogue,
     champions: Callable[[], Mapping[str, str]],
@@ -83,9 +63,7 @@ def blob_handlers(
         unchanged = request.query.get("unless") == contents.root
         change = None if unchanged or kind or game else catalogue.changes.delta_since(request.query.get("since", ""))
         try:
-            page, more = (
-                ((), None) if unchanged else paginate_refs(refs, cursor) if change is None else (change.new, None)
-            )
+            page, more = ((), None) if unchanged else (change.new, None) if change else paginate_refs(refs, cursor)
         except ValueError:
             raise RequestError(f"invalid cursor {str(cursor)[:20]!r}; use `next` from an earlier response") from None
         response = ManifestPage(
@@ -104,14 +82,12 @@ def blob_handlers(
 
     async def chunks(request: web.Request) -> web.Response:
         await catalogue.contents()
-        found = await asyncio.to_thread(
-            catalogue.read_chunk_digests, parse_path_digest(request), chunk_bytes := _parse_chunk_bytes(request)
-        )
+        sha256, chunk_bytes = parse_path_digest(request), _parse_chunk_bytes(request)
+        found = await asyncio.to_thread(catalogue.read_chunk_digests, sha256, chunk_bytes)
         if found is None:
             raise _blob_not_found_error(request)
-        return raw_json_response(
-            ChunkList(size_bytes=found[0], chunks=found[1], chunk_bytes=chunk_bytes).model_dump_json()
-        )
+        chunk_list = ChunkList(size_bytes=found[0], chunks=found[1], chunk_bytes=chunk_bytes)
+        return raw_json_response(chunk_list.model_dump_json())
 
     async def blob(request: web.Request) -> web.StreamResponse:
         sha256, wait_s = parse_path_digest(request), _parse_prefer_wait_s(request)
@@ -159,6 +135,26 @@ async def send_file(
         return response
     finally:
         await asyncio.to_thread(os.close, handle)
+
+
+def parse_range_header(header: str | None, size: int) -> range | None:
+    """Return the requested bytes, at least one, or None for the whole file; UnsatisfiableRangeError if it has none.
+
+    An invalid header, and one with several ranges, are ignored, as RFC 9110, 14.2 allows.
+    """
+    found = None if header is None or len(header) > HEADER_CHARS_MAX else RANGE.fullmatch(header)
+    if found is None or not (found[1] or found[2]):
+        return None
+    first, last = found[1], found[2]
+    if not first:  # the last bytes, as many as `last` says
+        if int(last) == 0 or size == 0:
+            raise UnsatisfiableRangeError
+        return range(max(0, size - int(last)), size)
+    if last and int(last) < int(first):
+        return None
+    if int(first) >= size:
+        raise UnsatisfiableRangeError
+    return range(int(first), min(int(last) + 1, size) if last else size)
 
 
 async def _relay_incoming_file(
@@ -239,7 +235,6 @@ def parse_path_digest(request: web.Request) -> str:
 
 
 def _parse_chunk_bytes(request: web.Request) -> int:
-    """Return the size of the chunks that a client asks for."""
     chunk_bytes = parse_int_param(request, "bytes", CHUNK_BYTES_MIN, CHUNK_BYTES, CHUNK_BYTES)
     if chunk_bytes & (chunk_bytes - 1):
         raise RequestError(f"the chunk size (`bytes`) is {chunk_bytes}; use a power of two")

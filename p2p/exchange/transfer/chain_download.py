@@ -15,7 +15,7 @@ from p2p.exchange.transfer.incoming_files import IncomingFile
 from p2p.exchange.transfer.weight_compression import InvalidFrameError
 from p2p.transport.client.signed_calls import CallError, CallRefusedError, SignedClient
 
-WAIT_S = 5  # for a node that does not have the next chunk yet, before the plan is asked again
+WAIT_S = 5  # for a node that does not have the next chunk yet, before a parent is requested again
 EPHEMERAL_WAIT_S, EPHEMERAL_SILENCE_S = 1, 3.0  # so that a vanished parent is replaced within five seconds
 STARVED_S = 30.0  # without any new chunk, before the file is fetched in the ordinary way
 

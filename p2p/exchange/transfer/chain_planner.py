@@ -1,7 +1,7 @@
-"""RelayChainPlanner: asks one node for the plan of a file that many nodes fetch, and makes the plans that others ask for.
+"""RelayChainPlanner: requests this node's parent in the relay chain of a file, and assigns parents to other nodes.
 
-The leader is asked, because all nodes know it. If it does not respond, a node that has the file is asked instead. Any
-node can do it: a plan consists of nothing but the nodes that have asked for it.
+Requests go to the leader, because all nodes know it; if it does not respond, to a node that has the file. Any node can
+plan a chain: it consists of nothing but the nodes that have requested a parent.
 
 Rented machines form a chain of their own. The owner's link may be slow, and would hold up every machine behind it.
 So do nodes with the ephemeral strategy, so that no other node waits behind one that vanishes.
@@ -30,7 +30,7 @@ PLANS_MAX = 256  # the least recently used ones are forgotten
 
 
 class ChainParentRequest(PeerMessage):
-    """A node's question from whom it should fetch a file."""
+    """A request for the node from which to fetch a file."""
 
     chunks: Annotated[int, Field(ge=1, le=CHUNKS_MAX)]  # of the file
     sources: Annotated[tuple[Name, ...], Field(min_length=1, max_length=SOURCES_MAX)]  # nodes that have all of it
@@ -46,7 +46,7 @@ class ChainParentResponse(PeerMessage):
 
 
 class RelayChainPlanner:
-    """The plans that this node makes, and its questions to others."""
+    """The plans that this node makes, and its requests to others."""
 
     def __init__(
         self, node: str, calls: SignedClient, state: Callable[[], ClusterState], speed: UploadSpeedMeter
@@ -58,17 +58,15 @@ class RelayChainPlanner:
         self._plans: OrderedDict[tuple[str, bool, bool], RelayChain] = OrderedDict()  # by digest and kind of node
 
     def assign_parent(self, sha256: str, node: str, request: ChainParentRequest) -> ChainParentResponse:
-        """Answer a node."""
+        """Handle a node's request for a parent."""
         key = sha256, self._state().is_rented(node), request.is_ephemeral
         plan = self._plans.setdefault(key, RelayChain(request.chunks))
         self._plans.move_to_end(key)
         while len(self._plans) > PLANS_MAX:
             self._plans.popitem(last=False)
         member = self._state().members.get(node)
-        can_be_dialled = member is not None and bool(member.addresses)
-        return ChainParentResponse(
-            parent=plan.assign_parent(node, request.sources, request.lost, request.mbit if can_be_dialled else 0)
-        )
+        mbit = request.mbit if member is not None and member.addresses else 0  # else it cannot be dialled
+        return ChainParentResponse(parent=plan.assign_parent(node, request.sources, request.lost, mbit))
 
     async def request_parent(
         self, sha256: str, sources: Sequence[str], chunks: int, lost: Sequence[str], *, is_ephemeral: bool = False

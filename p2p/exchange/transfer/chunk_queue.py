@@ -46,23 +46,22 @@ class ChunkQueue:
                 requested.remove(index)
 
     def requeue_undelivered(self, holder: str) -> None:
-        """Take back what a holder has not delivered, so that others can be asked for it."""
+        """Take back what a holder has not delivered, so that it can be requested from others."""
         left = self._requested.pop(holder, [])
         elsewhere = {index for requested in self._requested.values() for index in requested}
         self._free = sorted({*self._free, *(index for index in left if index not in elsewhere)} & self._missing)
 
     def _pick_hedged_chunks(self, holder: str) -> range | None:
-        """Return the last part of what the busiest other holder has not delivered, unless a third is asked for it."""
-        often = [index for requested in self._requested.values() for index in requested]
+        """Return the last part of what the busiest other holder has not delivered, unless it is hedged already."""
+        pending = [index for requested in self._requested.values() for index in requested]
         for other, requested in sorted(self._requested.items(), key=lambda it: -len(it[1])):
-            once = [index for index in requested if often.count(index) == 1]
+            once = [index for index in requested if pending.count(index) == 1]
             if other != holder and once:
                 return _last_consecutive(once, max(1, len(once) // 2))
         return None
 
 
 def _first_consecutive(indices: list[int], limit: int) -> range | None:
-    """Return the first consecutive indices, at most `limit`."""
     if not indices:
         return None
     stop = 1
@@ -72,7 +71,6 @@ def _first_consecutive(indices: list[int], limit: int) -> range | None:
 
 
 def _last_consecutive(indices: list[int], limit: int) -> range:
-    """Return the last consecutive indices, at most `limit`."""
     start = 1
     while start < min(limit, len(indices)) and indices[-1 - start] == indices[-1] - start:
         start += 1

@@ -49,13 +49,12 @@ class DownloadInstaller:
         if kind == "net":
             return await self._install_net(file, sha256, game)
         if manifest is not None and validate is not None:
-            return await self._validate_and_install(
-                file, destination_path(self._folder, sha256, kind, game), manifest, validate
-            )
+            target = destination_path(self._folder, sha256, kind, game)
+            return await self._validate_and_install(file, target, manifest, validate)
         return await asyncio.to_thread(self._move_into_place, file, sha256, kind, game, manifest)
 
     async def _install_net(self, file: PartialFile, sha256: str, game: str) -> Path:
-        """Admit a net through the intake, which reads it in a separate process."""
+        """Admit a net through the NetImporter, which reads it in a separate process."""
         staged = self._folder.incoming_nets / f"{sha256}.pth"
         await asyncio.to_thread(file.move_to, staged)
         try:
@@ -72,21 +71,19 @@ class DownloadInstaller:
     ) -> Path:
         staged = self._folder.incoming / target.name
 
-        def put_aside() -> None:
+        def stage() -> None:
             file.move_to(staged)
             write_atomic(staged.with_suffix(MANIFEST_SUFFIX), manifest)
 
-        def put_in_place() -> None:
+        def commit() -> None:
             make_folder(target.parent)
             move_atomic(staged, target)
-            move_atomic(
-                staged.with_suffix(MANIFEST_SUFFIX), target.with_suffix(MANIFEST_SUFFIX)
-            )  # last, as in `_move_into_place`
+            move_atomic(staged.with_suffix(MANIFEST_SUFFIX), target.with_suffix(MANIFEST_SUFFIX))  # last: completes it
 
         try:
-            await asyncio.to_thread(put_aside)
+            await asyncio.to_thread(stage)
             await validate(staged, manifest)
-            await asyncio.to_thread(put_in_place)
+            await asyncio.to_thread(commit)
         finally:
             await asyncio.to_thread(remove_shard, staged)
         return target
@@ -100,9 +97,7 @@ class DownloadInstaller:
             return target
         if manifest is not None:
             file.move_to(target)
-            write_atomic(
-                target.with_suffix(MANIFEST_SUFFIX), manifest
-            )  # last: a shard is complete once it has a manifest
+            write_atomic(target.with_suffix(MANIFEST_SUFFIX), manifest)  # last: the manifest completes a shard
             fsync_folder(target.parent)
             return target
         staged = self._folder.incoming / target.name  # the file is checked under its final name

@@ -2,16 +2,15 @@
 
     path = await fetcher.fetch(sha256, "net", "hex8_2p", ["node-2", "node-3"])
 
-Only the SHA-256 is trusted. Holders report the digests of a file's chunks; those that report the same list are asked
+Only the SHA-256 is trusted. Holders report the digests of a file's chunks; those that report the same list are used
 together, the largest such group first. If the complete file has another digest, the list was wrong and the next group
-is asked. A net goes through the intake, like one that a person adds; a shard must be named by its manifest; a match or
-gauntlet must be readable. Fetches of the same digest run one at a time; an interrupted one continues after a restart.
+is tried. A net is admitted like one that a person adds; a shard must be named by its manifest; a match or gauntlet
+must be readable. Fetches of the same digest run one at a time; an interrupted one continues after a restart.
 
-A slot is held only while holders send. Checking a file and waiting in a chain may depend on other transfers, so
-they take none.
+A slot is held only while holders send: checking a file and waiting in a chain may depend on other transfers.
 
-Many nodes need a new net at the same time, so a net comes from others that fetch it too, as planned (relay_chain.py). What
-is missing after that, a broadcast net and any other file come from the holders.
+Many nodes need a new net at the same time, so a net comes from others that fetch it too (relay_chain.py). What is
+missing after that, a broadcast net and any other file come from the holders.
 """
 
 import asyncio
@@ -51,10 +50,10 @@ from ringrift_core.selfplay.shard_manifest import MANIFEST_BYTES_MAX
 
 FETCHES_MAX = 4
 SHARD_FETCHES_MAX = 32  # besides those: shards are small, so round trips limit their rate
-HOLDERS_MAX = 8  # asked for the chunk list of a file
+HOLDERS_MAX = 8  # queried for the chunk list of a file
 LIST_BYTES_MAX = 70 * CHUNKS_MAX + 1000
 LIST_S = 30.0  # for a list of chunks: the holder may have to read the file first
-# For further chunk lists once one has arrived, and for a manifest before the next holder is asked too.
+# For further chunk lists once one has arrived, and for a manifest before the next holder is queried too.
 OTHERS_S = 2.0
 SMALL_S = 20.0  # for a file of one chunk
 RECEIPTS_MAX = 2048  # of the latest nets; most never become champion
@@ -65,8 +64,6 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class _FetchRequest:
-    """A file to fetch."""
-
     sha256: str
     kind: FileKind
     game: str
@@ -123,9 +120,8 @@ class FileFetcher:
             known = await asyncio.to_thread(download_installer.find_local_file, self._folder, sha256, kind, game)
             if known is not None:
                 return known
-            return await self._download_and_install(
-                _FetchRequest(sha256, kind, game, ref, read, strategy), holders, throttle
-            )
+            wanted = _FetchRequest(sha256, kind, game, ref, read, strategy)
+            return await self._download_and_install(wanted, holders, throttle)
 
     async def _download_and_install(self, wanted: _FetchRequest, holders: Sequence[str], throttle: Throttle) -> Path:
         sha256, kind, game = wanted.sha256, wanted.kind, wanted.game
@@ -142,13 +138,11 @@ class FileFetcher:
             file = PartialFile(folder, sha256, content)
             async with self.incoming.track_download(file, lingers=kind == "net") as incoming:
                 if kind == "net" and self._plans is not None and wanted.strategy != "broadcast":
-                    is_ephemeral = wanted.strategy == "ephemeral"
-                    get_parent = partial(
-                        self._plans.request_parent, sha256, group, len(content.chunks), is_ephemeral=is_ephemeral
-                    )
-                    await ChainDownload(
-                        self._calls, incoming, self._limits, get_parent, slots, is_ephemeral=is_ephemeral
-                    ).run()
+                    ephemeral = wanted.strategy == "ephemeral"
+                    plans, chunks = self._plans, len(content.chunks)
+                    parent = partial(plans.request_parent, sha256, group, chunks, is_ephemeral=ephemeral)
+                    chain = ChainDownload(self._calls, incoming, self._limits, parent, slots, is_ephemeral=ephemeral)
+                    await chain.run()
                 download = ParallelDownload(self._calls, incoming, self._limits, self._build_throttle(kind, throttle))
                 if not (complete := incoming.received_share == 1):
                     async with slots.acquire(kind):
@@ -218,10 +212,7 @@ class FileFetcher:
         return {holder: found[holder] for holder in holders if holder in found}
 
     async def _fetch_chunk_list(self, wanted: _FetchRequest, holder: str, problems: dict[str, str]) -> ChunkList | None:
-        """Return the chunk list that a holder reports.
-
-        None, with the reason in `problems`, when it has no valid one.
-        """
+        """Return the chunk list that a holder reports; None, with the reason in `problems`, if it has no valid one."""
         path = f"/blobs/{wanted.sha256}/chunks"
         if wanted.kind == "net":
             path += f"?bytes={NET_CHUNK_BYTES}"
@@ -265,9 +256,8 @@ class FileFetcher:
 
     async def _fetch_small_blob(self, holder: str, sha256: str) -> bytes:
         """Return a small file; empty when the holder does not send it."""
+        path = f"/blobs/{sha256}"
         try:
-            return await self._calls.request(
-                holder, "GET", f"/blobs/{sha256}", timeout_s=SMALL_S, bytes_max=MANIFEST_BYTES_MAX
-            )
+            return await self._calls.request(holder, "GET", path, timeout_s=SMALL_S, bytes_max=MANIFEST_BYTES_MAX)
         except CallError:
             return b""

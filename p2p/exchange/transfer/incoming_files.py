@@ -1,11 +1,10 @@
-"""Files that are being downloaded: their chunks survive a restart, and can be relayed to other nodes.
+"""Files that are being downloaded: their chunks arrive in any order, survive a restart, and can be relayed to others.
 
-No record of progress is kept: opening the file checks which chunks have the right digest. For threads other than the
-event loop's. Every failure of the disk is a StorageError that says what to do.
+PartialFile is for threads other than the event loop's. No record of progress is kept: opening the file checks which
+chunks have the right digest. Every failure of the disk is a StorageError that says what to do.
 
-The entry of a net outlives its download by LINGER_S, because the catalogue only lists it after a process has checked
-it. The files are read through their open handles, so it does not matter where they are moved meanwhile. For the event
-loop's thread.
+IncomingFiles is for the event loop's thread. The entry of a net outlives its download by LINGER_S, because the
+catalogue only lists it after a process has checked it. Files are read through open handles, so they may be moved.
 """
 
 import asyncio
@@ -36,7 +35,7 @@ class PartialFile:
         self._unflushed = 0  # bytes, about: several threads write
 
     def create_or_resume(self) -> frozenset[int]:
-        """Create the file if necessary and return the chunks that it has; StorageError when there is no room for it."""
+        """Create the file if necessary and return the chunks that it has; StorageError if there is no space for it."""
         make_folder(self.path.parent)
         with _as_storage_errors(self.path):
             known = self.path.stat().st_size if self.path.exists() else 0
@@ -87,15 +86,6 @@ class PartialFile:
             )
 
 
-@contextmanager
-def _as_storage_errors(path: Path) -> Iterator[None]:
-    try:
-        yield
-    except OSError as error:
-        advice = ADVICE.get(error.errno or 0, "check the disk")
-        raise StorageError(f"{path}: cannot be written ({error.strerror}); {advice}") from error
-
-
 class IncomingFile:
     """A file of which some chunks are here and verified."""
 
@@ -114,7 +104,7 @@ class IncomingFile:
         return len(self.received) / len(self.content.chunks)
 
     def mark_received(self, index: int) -> None:
-        """Note that a chunk is here and verified."""
+        """Record that a chunk is here and verified."""
         self.received.add(index)
         self._changed.set()
         self._changed = asyncio.Event()
@@ -152,7 +142,7 @@ class IncomingFiles:
     async def track_download(self, file: PartialFile, *, lingers: bool) -> AsyncIterator[IncomingFile]:
         """Offer the chunks of a file that the block fetches, and with `lingers` for a while longer.
 
-        StorageError when there is no room for it.
+        StorageError when there is no space for it.
         """
         received = await asyncio.to_thread(file.create_or_resume)
         incoming = self._files[file.sha256] = IncomingFile(file, received)
@@ -168,3 +158,12 @@ class IncomingFiles:
         if self._files.get(incoming.file.sha256) is incoming:
             del self._files[incoming.file.sha256]
         incoming.close()
+
+
+@contextmanager
+def _as_storage_errors(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        advice = ADVICE.get(error.errno or 0, "check the disk")
+        raise StorageError(f"{path}: cannot be written ({error.strerror}); {advice}") from error

@@ -1,8 +1,8 @@
 """ParallelDownload: fetches one file from several holders at once and verifies each chunk as it arrives.
 
-Up to SEATS holders are asked at a time, each for a run of chunks. A holder that is silent, slow, refuses or sends a
-wrong chunk is not asked again for this file: the next holder takes its place, and its chunks are requested from the
-others. So when this process or a holder dies, at most one unfinished chunk per holder is lost.
+Up to HOLDERS_AT_ONCE holders each send a run of chunks. A holder that is silent, slow, refuses or sends a wrong chunk
+is dropped for this file: the next holder takes its place, and its chunks are requested from the others. So when this
+process or a holder dies, at most one unfinished chunk per holder is lost.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from ringrift_core.blob_digest import CHUNK_BYTES
 from ringrift_core.errors import RingriftError
 
 BYTE_PLANES = ContentEncoding(ENCODING, decode_frames)
-HOLDERS_AT_ONCE = 4  # holders that are asked at once
+HOLDERS_AT_ONCE = 4
 
 logger = logging.getLogger(__name__)
 Throttle = Callable[[int], Awaitable[None]]  # called with the number of bytes received; returns when more may come
@@ -66,7 +66,7 @@ class ParallelDownload:
         self._queue = ChunkQueue(0, (), 1)
         self._holders = 1
         self._progress = asyncio.Condition()
-        self.failed: dict[str, str] = {}  # holders that are no longer asked, and why
+        self.failed: dict[str, str] = {}  # holders that were dropped, and why
 
     async def run(self, holders: Sequence[str]) -> bool:
         """Fetch what is missing; False when all holders failed before that. StorageError when the disk fails."""
@@ -94,7 +94,7 @@ class ParallelDownload:
             await self._progress.wait_for(lambda: self._queue.is_complete)
 
     async def _run_worker(self, waiting: list[str]) -> None:
-        """Ask one holder after the other, each until it fails or the file is complete."""
+        """Download from one holder after the other, each until it fails or the file is complete."""
         while waiting and not self._queue.is_complete:
             holder = waiting.pop(0)
             try:
@@ -123,7 +123,6 @@ class ParallelDownload:
         return None
 
     async def _download_range(self, holder: str, run: range) -> None:
-        """Fetch a run and store each chunk as soon as it is complete."""
         size = self._content.chunk_bytes
         first, stop = run.start * size, min(run.stop * size, self._content.size_bytes)
         limit_s = self._limits.range_timeout_s(stop - first)
@@ -146,7 +145,7 @@ async def verify_and_store_chunks(
 ) -> AsyncIterator[int]:
     """Verify and store the chunks that come, from number `first` on; yield the number of each.
 
-    BadChunkError when one has not the digest that it should have.
+    BadChunkError when one does not match its digest.
     """
     index = first
     async for chunk in assemble_chunks(parts, incoming.content.chunk_bytes, throttle):

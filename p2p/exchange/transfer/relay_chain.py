@@ -29,8 +29,7 @@ class RelayChain:
         """Return the node from which `node` should fetch the file; None if all are lost.
 
         `sources` have the whole file, at least one. `lost` did not send to `node` what they should: they lose their
-        places, but get new ones when they ask again themselves. `mbit` is the speed at which `node` can send, 0 if it
-        cannot.
+        places, but get new ones with their next request. `mbit` is the speed at which `node` can send, 0 if it cannot.
         """
         for other in lost:
             if (node, other) not in self._reported and (other in self._speeds or other in self._others):

@@ -1,5 +1,4 @@
-"""What a running node records and reports about its health: its log, incidents, notifications, event loop lag and path
-MTU.
+"""What a running node records and reports about its health: log, incidents, notifications, loop lag and path MTU.
 
 Open first: incident_monitor.py.
 """

@@ -90,10 +90,8 @@ class LineFormatter(logging.Formatter):
         text = record.getMessage()
         if record.exc_text:
             text = f"{text}\n{record.exc_text}"
-        fields = "".join(
-            f" {escape_unprintable(name)}={format_field_value(value)}"
-            for name, value in get_extra_fields(record).items()
-        )
+        extra = get_extra_fields(record).items()
+        fields = "".join(f" {escape_unprintable(name)}={format_field_value(value)}" for name, value in extra)
         line = f"{escape_unprintable(text)[:LINE_CHARS_MAX]}{fields[:LINE_CHARS_MAX]}"
         return f"{at} logger={escape_unprintable(record.name)} {line} level={record.levelname.lower()}"
 
@@ -101,8 +99,7 @@ class LineFormatter(logging.Formatter):
 class SecretsFilter(logging.Filter):
     """Replaces secrets in text, fields and traceback by `***`; drops no record.
 
-    Finds secrets also as Python's repr and URLs write them. Expects records that `BoundedQueueHandler` has prepared: text
-    without arguments.
+    Also finds secrets as repr and URLs write them. Expects records without arguments, from `BoundedQueueHandler`.
     """
 
     def __init__(self, secrets: Iterable[str]) -> None:
@@ -120,8 +117,7 @@ class SecretsFilter(logging.Filter):
         if self._known is not None:
             record.msg, record.args = self._redact(record.getMessage()), None
             record.exc_text = self._redact(record.exc_text) if record.exc_text else None
-            fields = get_extra_fields(record)
-            if fields:
+            if fields := get_extra_fields(record):
                 record.fields = {name: self._redact(str(value)) for name, value in fields.items()}
         return True
 

@@ -10,16 +10,16 @@ from managers.runtime.service import Beat, Service
 from p2p.api.health_probe import HttpNodeProbe
 from p2p.node.cluster_link import ClusterLink
 
-PROBE_S = 10.0  # between two rounds of questions to silent nodes
+PROBE_S = 10.0  # between two rounds of probes of silent nodes
 PROBE_TIMEOUT_S = 60.0
 
 
 async def build_health_services(node: LocalNode, link: ClusterLink, board: StatusCache) -> tuple[Service, ...]:
-    """The services that store facts of the node and ask silent nodes; StorageError if reading the facts fails."""
+    """The services that store facts of the node and probe silent nodes; StorageError if reading the facts fails."""
     breaker = CircuitBreaker()
-    recorder = LocalStateSaver(link.basics.store, node.clock, node, node.machine, breaker)
-    await recorder.restore()
-    node.conditions.add_source(lambda: recorder.conditions(node.name))
+    saver = LocalStateSaver(link.basics.store, node.clock, node, node.machine, breaker)
+    await saver.restore()
+    node.conditions.add_source(lambda: saver.conditions(node.name))
     checks = HealthCheckOrchestrator(
         node.name,
         lambda: LocalHealthInputs(board.health(), node.machine.resources),
@@ -36,6 +36,6 @@ async def build_health_services(node: LocalNode, link: ClusterLink, board: Statu
         await every(PROBE_S, probe_silent, timeout_s=PROBE_TIMEOUT_S, beat=beat)
 
     return (
-        Service(name="STATE_MANAGER", run=recorder.run, progress_s=10 * SAVE_S),
+        Service(name="STATE_MANAGER", run=saver.run, progress_s=10 * SAVE_S),
         Service(name="HEALTH_CHECKS", run=probe, progress_s=10 * PROBE_S),
     )

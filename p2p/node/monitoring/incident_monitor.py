@@ -69,7 +69,7 @@ class IncidentMonitor:
 
     @asynccontextmanager
     async def persist_history(self) -> AsyncIterator[None]:
-        """Continue where the previous run ended, and note a clean shutdown afterwards; StorageError."""
+        """Continue where the previous run ended, and record a clean shutdown afterwards; StorageError."""
         self._tracker.open = await self._history.restore()
         try:
             self._saved = _SavedState.model_validate_json((await self._store.load_records(KIND)).get(NAME, "{}"))
@@ -129,7 +129,7 @@ class IncidentMonitor:
         disconnected = self._voters.missing if self._gossip.connected_peers() else local.state.members
         lease_s = local.settings.jobs.lease_seconds
         contact.update(local.state, time.monotonic(), lease_s, is_leader=local.is_leader, disconnected=disconnected)
-        self._paused &= contact.unreachable  # a silent node no longer says that it is paused
+        self._paused &= contact.unreachable  # a silent node no longer reports that it is paused
         self._paused |= {node for node, reason in unfit.items() if resolve_reason("", reason) in INTENDED}
         return Connectivity(
             local.state,

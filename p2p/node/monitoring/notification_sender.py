@@ -75,9 +75,8 @@ class ClusterNotificationSender(NotificationSender):
         senders = rank_senders(self._node.state)
         if self.name not in senders:
             return notifier.sent_logs.logs.keys()
-        receivers = await asyncio.gather(
-            *(self._exchange_sent_logs(peer, notifier) for peer in senders if peer != self.name)
-        )
+        peers = (peer for peer in senders if peer != self.name)
+        receivers = await asyncio.gather(*(self._exchange_sent_logs(peer, notifier) for peer in peers))
         return {digest for digests in receivers[: senders.index(self.name)] for digest in digests}
 
     async def _exchange_sent_logs(self, peer: str, notifier: Notifier) -> Collection[str]:
@@ -90,7 +89,7 @@ class ClusterNotificationSender(NotificationSender):
             response = NotificationLogs.model_validate_json(content)
         except (CallError, ValidationError) as error:
             logger.debug("cannot exchange notification logs: %s", error)
-            # Release 0.3.0 lacks the route, and sends by the same ranking without asking
+            # Release 0.3.0 lacks the route, and sends by the same ranking without exchanging logs
             is_old = isinstance(error, CallRefusedError) and error.status == HTTPStatus.NOT_FOUND
             if is_old and peer == rank_senders(self._node.state)[0]:
                 self._announced_until = self._node.clock()

@@ -1,4 +1,4 @@
-"""PathMtuMonitor: finds the paths to other nodes that drop large packets, names them, and has requests use smaller ones.
+"""PathMtuMonitor: finds the paths to peers that drop large packets, names them, and has requests use smaller ones.
 
 It runs from the start of the process, because a node behind such a path cannot even join. Each node probes for itself:
 its peers at the start, any node after a call to it has failed, and otherwise one address every two minutes.
@@ -64,10 +64,9 @@ class PathMtuMonitor:
         return {it.addresses[0]: it.node for it in members if it.addresses and it.node != own}
 
     def pop_failed_nodes(self) -> Collection[str]:
-        """The nodes to which calls have failed since this was last asked."""
-        return (
-            () if self._link is None else self._link.calls.pop_failed_nodes() | self._link.file_calls.pop_failed_nodes()
-        )
+        """The nodes to which calls have failed since this was last called."""
+        link = self._link
+        return () if link is None else link.calls.pop_failed_nodes() | link.file_calls.pop_failed_nodes()
 
     def conditions(self, node: str) -> tuple[Condition, ...]:
         """What is wrong with the paths from this node, whose name is `node`."""

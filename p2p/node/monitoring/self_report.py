@@ -1,4 +1,4 @@
-"""SelfReporter: what a node tells the others about itself. Which fact takes which way: docs/design/membership.md."""
+"""SelfReporter: what a node reports about itself, by gossip or by heartbeat: docs/design/membership.md."""
 
 from collections.abc import Callable
 from dataclasses import asdict
@@ -68,9 +68,8 @@ class SelfReporter:
         """The node's report as of now, with what only the leader needs."""
         accused = dict(islice(self._pipeline.files.accused.items(), ACCUSED_MAX))
         conditions = select_forwarded(self._node.conditions.active, self._node.name)
-        return NodeReport.model_validate(
-            {**dict(self._node.report), **asdict(measured), "accused": accused, "conditions": conditions}
-        )
+        fields = {**dict(self._node.report), **asdict(measured), "accused": accused, "conditions": conditions}
+        return NodeReport.model_validate(fields)
 
     def can_skip_heartbeat(self) -> bool:
         """Whether the leader needs no heartbeat now: this node is idle, and gossip shows every member to everybody."""
