@@ -1,15 +1,13 @@
 """Verifies the gauntlets that guests have played, and takes refuted or withdrawn matches out of the ratings.
 
-The files stay, because a person may restore a guest, and because gauntlet results refer to them.
-
 A net trained by a guest must be on this node before it becomes champion, which means that it has been read in full
 (net_importer.py). A gauntlet that guests have played, in whole or in part, is checked with its matches by a child
-process (ringrift_core/jobs/gauntlet_verification.py), whether the net has passed or not. Nets and games from the cluster's own
-machines need neither check. On every node, the matches of withdrawn guests and of refuted gauntlets are taken out of
-the ratings.
+process (ringrift_core/jobs/gauntlet_verification.py), whether the net has passed or not. Nets and games from the
+cluster's own machines need neither check. Checks share a time budget (verification_budget.py). Configurations take
+turns, and a gauntlet that is still waiting gives its place to a newer one with the same verdict.
 
-Checks share a time budget (verification_budget.py). Configurations take turns, and a gauntlet that is still waiting
-gives its place to a newer one with the same verdict.
+On every node, the matches of withdrawn guests and of refuted gauntlets are taken out of the ratings. Their files stay,
+because a person may restore a guest, and because gauntlet results refer to them.
 """
 
 import asyncio
@@ -47,43 +45,16 @@ MISSING_S = 600.0  # for the files to come from other nodes; then the gauntlet c
 CHECK_S = 1800.0  # for a check; most take seconds
 POLL_TIMEOUT_S = 4 * CHECK_S  # for all that wait
 RETRY_S = 60.0  # before a check that could not be made is tried again
-KNOWN_MAX = 1000  # gauntlets whose findings are remembered
-BLOCKS_MAX = 1 << 30  # beyond the last block of any row
+KNOWN_MAX = 1000  # gauntlets whose verification results are remembered
+BLOCKS_MAX = 1 << 30  # beyond the last block of any matchup
 VERIFYING = PromotionBlocker("verifying the gauntlet games that other machines played")
-BlockRange = tuple[int, int, int]  # index of a row, its first block, and the one after the last
+BlockRange = tuple[int, int, int]  # index of a matchup, its first block, and the one after the last
 
 logger = logging.getLogger(__name__)
 
 
-def update_unrated_matches(
-    folder: NodeFolder, state: ClusterState, guests: Collection[str], refuted: Collection[str]
-) -> None:
-    """Update the list of each configuration; `refuted` are stems of gauntlets. StorageError if it cannot be stored."""
-    found: dict[str, dict[str, str]] = defaultdict(dict)
-    for job in state.jobs.finished.values() if guests or refuted else ():
-        if isinstance(job.outcome, GauntletOutcome) and job.outcome.result in refuted:
-            found[job.game] |= dict.fromkeys(_match_stems(job, folder), REFUTED)
-        elif job.node is not None and job.node in guests:
-            found[job.game] |= dict.fromkeys(_match_stems(job, folder), job.node)
-    for game in state.learners:
-        listed = read_unrated(folder.results(game))
-        kept = {stem: reason for stem, reason in listed.items() if reason == REFUTED or reason in guests}
-        if (unrated := found[game] | kept) != listed:
-            write_unrated(folder.results(game), unrated)
-
-
-def _match_stems(job: Job, folder: NodeFolder) -> list[str]:
-    """The stems of a job's matches; those of a gauntlet are known only if its result is on this node."""
-    if isinstance(job.outcome, CanaryOutcome):
-        return [it.match for it in job.outcome.blocks]
-    if isinstance(job.outcome, GauntletOutcome):
-        with suppress(StorageError):
-            return [row.match for row in read_gauntlet(folder.gauntlet(job.game, job.outcome.result)).rows]
-    return []
-
-
 class GauntletVerifier:
-    """What this node has found out about gauntlets that others have played; `service` finds it out."""
+    """This node's verification results for gauntlets that guests have played; `service` runs the checks."""
 
     def __init__(
         self,
@@ -132,15 +103,14 @@ class GauntletVerifier:
         if job is None and not state.guest_origins(learner.game):
             return None  # only the cluster's own machines have ever been members
         if job is None:
-            return PromotionBlocker(
-                "the machine that played its gauntlet is no longer known: request another gauntlet", is_final=True
-            )
+            reason = "the machine that played its gauntlet is no longer known: request another gauntlet"
+            return PromotionBlocker(reason, is_final=True)
         if not (fault := self._lookup_fault(job)):
             return VERIFYING if fault is None else None
         return PromotionBlocker(f"the gauntlet from {job.node} failed verification: {fault}", is_final=True)
 
     def _lookup_fault(self, job: Job) -> str | None:
-        """What is wrong with a gauntlet; "" if nothing, None while that is being found out."""
+        """What is wrong with a gauntlet; "" if nothing, None while it is being verified."""
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
         if not any(guest_blocks(self._source.state, job)):
             return ""
@@ -187,7 +157,7 @@ class GauntletVerifier:
             )
 
     async def _verify_if_ready(self, stem: str, job: Job) -> None:
-        """Check a gauntlet if its files are here; the next look tries again if that was not possible."""
+        """Check a gauntlet if its files are here; the next poll tries again if that was not possible."""
         now = self._clock()
         requested_at = self._requested_at.setdefault(stem, now)
         if now < requested_at:  # after a check that could not be made
@@ -211,17 +181,10 @@ class GauntletVerifier:
         """Find out who submitted the invalid results: the node that ran the gauntlet, or some of its helpers."""
         if is_guest_job(self._source.state, job) and await self._run_check_process(stem, job, ()):
             return {job.node}  # not only the decisions are wrong
-        parts = [
-            it
-            for it in find_parts(self._source.state, job)
-            if it.status is JobStatus.SUCCEEDED and is_guest_job(self._source.state, it)
-        ]
+        parts = _guest_parts(self._source.state, job)
         helpers = {it.node for it in parts}
-        found = {
-            it
-            for it in helpers
-            if await self._run_check_process(stem, job, [_part_blocks(part) for part in parts if part.node == it])
-        }
+        blocks = {node: [_part_blocks(part) for part in parts if part.node == node] for node in helpers}
+        found = {node for node in helpers if await self._run_check_process(stem, job, blocks[node])}
         return found or ({job.node} if is_guest_job(self._source.state, job) else helpers)
 
     def _record_verdict(self, stem: str, job: Job, fault: str, faulty: Collection[str | None]) -> None:
@@ -233,9 +196,8 @@ class GauntletVerifier:
             return
         for node in faulty:
             if node is not None:
-                self._quarantine.record_fault(
-                    node, f"the gauntlet {job.id} failed verification: {fault}", self._clock()
-                )
+                reason = f"the gauntlet {job.id} failed verification: {fault}"
+                self._quarantine.record_fault(node, reason, self._clock())
 
     def _has_all_files(self, stem: str, job: Job) -> bool:
         """Whether a result and its matches are here; works on the disk."""
@@ -270,19 +232,48 @@ class GauntletVerifier:
         return fault
 
 
+def update_unrated_matches(
+    folder: NodeFolder, state: ClusterState, guests: Collection[str], refuted: Collection[str]
+) -> None:
+    """Update each configuration's list of unrated matches; `refuted` are stems of gauntlets. May raise StorageError."""
+    found: dict[str, dict[str, str]] = defaultdict(dict)
+    for job in state.jobs.finished.values() if guests or refuted else ():
+        if isinstance(job.outcome, GauntletOutcome) and job.outcome.result in refuted:
+            found[job.game] |= dict.fromkeys(_match_stems(job, folder), REFUTED)
+        elif job.node is not None and job.node in guests:
+            found[job.game] |= dict.fromkeys(_match_stems(job, folder), job.node)
+    for game in state.learners:
+        listed = read_unrated(folder.results(game))
+        kept = {stem: reason for stem, reason in listed.items() if reason == REFUTED or reason in guests}
+        if (unrated := found[game] | kept) != listed:
+            write_unrated(folder.results(game), unrated)
+
+
 def is_guest_job(state: ClusterState, job: Job) -> bool:
     """Whether a machine that is not the cluster's own has done a job."""
     return job.node is not None and state.is_guest(job.node)
 
 
 def guest_blocks(state: ClusterState, gauntlet: Job) -> Iterator[BlockRange]:
-    """The blocks of a gauntlet that machines of others have played."""
+    """The blocks of a gauntlet that guests have played."""
     if is_guest_job(state, gauntlet) and isinstance(gauntlet.task, GauntletTask):
         yield from ((matchup, 0, BLOCKS_MAX) for matchup in range(3 + len(gauntlet.task.anchors)))
-        return
-    for part in find_parts(state, gauntlet):
-        if part.status is JobStatus.SUCCEEDED and is_guest_job(state, part):
-            yield _part_blocks(part)
+    else:
+        yield from map(_part_blocks, _guest_parts(state, gauntlet))
+
+
+def _match_stems(job: Job, folder: NodeFolder) -> list[str]:
+    """The stems of a job's matches; those of a gauntlet are known only if its result is on this node."""
+    if isinstance(job.outcome, CanaryOutcome):
+        return [it.match for it in job.outcome.blocks]
+    if isinstance(job.outcome, GauntletOutcome):
+        with suppress(StorageError):
+            return [it.match for it in read_gauntlet(folder.gauntlet(job.game, job.outcome.result)).rows]
+    return []
+
+
+def _guest_parts(state: ClusterState, gauntlet: Job) -> list[Job]:
+    return [it for it in find_parts(state, gauntlet) if it.status is JobStatus.SUCCEEDED and is_guest_job(state, it)]
 
 
 def _part_blocks(part: Job) -> BlockRange:

@@ -27,15 +27,13 @@ def replay_window_start(state: ClusterState, game: str, node: str = "") -> float
 
     The trials on `node` count too: they read one window for much longer than a run of the loop.
     """
-    running = [
-        job.task.rows_made for job in state.jobs.for_game(game, "training") if isinstance(job.task, TrainingTask)
-    ]
+    running = [it.task.rows_made for it in state.jobs.for_game(game, "training") if isinstance(it.task, TrainingTask)]
     trials = (job.task for job in state.jobs.on(node) if job.task.kind == "trial" and job.game == game)
     running += [run.rows_made for trial in trials for run in trial.runs]
-    rows = min([state.learner(game).total_data.rows, *running])
-    first_row = rows - replay_window_size(rows)
+    samples = min([state.learner(game).total_data.rows, *running])
+    first_sample = samples - replay_window_size(samples)
     for job in reversed(state.jobs.finished.values()):
-        if isinstance(job.task, TrainingTask) and job.game == game and job.task.rows_made <= first_row:
+        if isinstance(job.task, TrainingTask) and job.game == game and job.task.rows_made <= first_sample:
             return max(0.0, job.queued_at - COUNT_LAG_S)
     return 0.0
 
@@ -53,7 +51,7 @@ def matches_listing(ref: FileRef, manifest: ShardManifest) -> bool:
 
 
 class RequestedSelfplay:
-    """The players and simulations that the selfplay jobs in a state have asked for."""
+    """The players and simulations that the selfplay jobs in a state have requested."""
 
     def __init__(self, state: ClusterState) -> None:
         self.state = state
@@ -68,7 +66,7 @@ class RequestedSelfplay:
                 self._latest[job.node, job.game] = kind
 
     def mismatch_reason(self, guest: str, manifest: ShardManifest) -> str:
-        """Why no job has asked for the games of a shard; "" if one has.
+        """Why no job has requested the games of a shard; "" if one has.
 
         A guest's latest job always matches, because a node continues it while it is cut off.
         """

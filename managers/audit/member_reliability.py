@@ -1,7 +1,7 @@
 """MemberReliability: members that the leader cannot currently rely on, based on its own observations.
 
-Such nodes do not start jobs (job_reaper.py), submit results that fail verification (managers/audit/gauntlet_verifier.py),
-have trained nets that no node can fetch, or send games that do not match their net.
+Such nodes do not start jobs (job_reaper.py), submit results that fail verification (gauntlet_verifier.py), have
+trained nets that no node can fetch, or send games that do not match their net.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -17,7 +17,7 @@ from managers.state.commands import Drain
 
 
 class MemberReliability:
-    """What a node knows of them while it leads; times are monotonic seconds."""
+    """What a node knows of unreliable members while it leads; times are monotonic seconds."""
 
     def __init__(self, settings: LiveSettings, clock: Callable[[], float] = monotonic) -> None:
         self.quarantine = Quarantine()
@@ -25,11 +25,11 @@ class MemberReliability:
         self._unstarted = UnstartedJobReaper(settings)
         self._clock = clock
         self._lost: Mapping[str, str] = {}
-        self._stopped = set[str]()  # accused members, each stopped once, because a person may let it continue
+        self._stopped = set[str]()  # suspected members, each stopped once, because a person may let it continue
 
     @property
     def quarantined(self) -> Mapping[str, str]:
-        """Members that may neither train nor judge for now, and why."""
+        """Members that may neither train nor evaluate for now, and why."""
         barred = dict.fromkeys(self.not_rented, "it is not among the machines that the cluster rents")
         return barred | {node: it.reason for node, it in self.quarantine.active_entries(self._clock()).items()}
 
@@ -52,11 +52,11 @@ class MemberReliability:
         return self._unstarted.penalized_nodes(at)
 
     def reclaim_unstarted(self, state: ClusterState, named: Collection[str], at: float) -> Decision:
-        """Take back the jobs that did not start in time; `named` are those that their nodes say they have."""
+        """Take back the jobs that did not start in time; `named` are those that their nodes' heartbeats list."""
         return self._unstarted.decide(state, named, at)
 
     def drain_suspects(self, state: ClusterState, suspects: Mapping[str, str]) -> Decision:
-        """Give members no more jobs whose games are not by the player that they name."""
+        """Quarantine and drain the members whose games were not played by the player that they name."""
         found = [node for node in suspects if node in state.members and node not in self._stopped]
         self._stopped = set(suspects)
         for node in found:
@@ -64,13 +64,10 @@ class MemberReliability:
         return Decision(tuple(Drain(node=node) for node in found if not state.members[node].draining))
 
     def record_lost_nets(self, state: ClusterState, lost: Mapping[str, str], silent: Collection[str]) -> None:
-        """Doubt members that are here, but not the nets that they say they have trained; `lost` has those by game."""
+        """Quarantine members that are in contact although a net that they trained is lost; `lost` has those by game."""
         for game, sha256 in lost.items() - self._lost.items():
             trainer = trainer_node(state, game, sha256)
             if trainer in state.members and trainer not in silent:
-                self.quarantine.record_fault(
-                    trainer,
-                    f"the net {sha256[:16]}, which it reported having trained, is not on any node",
-                    self._clock(),
-                )
+                reason = f"the net {sha256[:16]}, which it reported having trained, is not on any node"
+                self.quarantine.record_fault(trainer, reason, self._clock())
         self._lost = lost

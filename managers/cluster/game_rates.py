@@ -15,8 +15,15 @@ POINTS_MAX = 128
 PARTS = 3  # of the counted time, whose rates show how steady the rate is
 
 
+@dataclass(frozen=True, slots=True)
+class NodeThroughput:
+    """The measured figures of one node; None: not measured yet."""
+
+    games_per_h: float | None = None
+
+
 class GameRate:
-    """The rate of one configuration or node; times are unix seconds that never fall."""
+    """The rate of one configuration or node; times are unix seconds that never decrease."""
 
     def __init__(self) -> None:
         self._points: deque[tuple[float, int]] = deque(maxlen=POINTS_MAX)
@@ -24,7 +31,7 @@ class GameRate:
         self._is_idle = False
 
     def record(self, now: float, games: int, *, is_playing: bool = True) -> None:
-        """Take the number of games at a moment, and whether a selfplay job is running; only changes are stored."""
+        """Record the number of games at a moment, and whether a selfplay job is running; only changes are stored."""
         if is_playing or not self._points or games != self._points[-1][1]:
             self._active_at = now
         self._is_idle = now - self._active_at > IDLE_S
@@ -54,28 +61,18 @@ class GameRate:
         if not latest or last < 2 * PARTS:
             return None
         marks = [self._points[last * part // PARTS] for part in range(PARTS + 1)]
-        rates = [
-            latest,
-            *((games - before) * 3600 / (at - started) for (started, before), (at, games) in pairwise(marks)),
-        ]
-        return min(rates), max(rates)
-
-
-@dataclass(frozen=True, slots=True)
-class NodeThroughput:
-    """The measured figures of one node; None: not measured yet."""
-
-    games_per_h: float | None = None
+        rates = [(games - before) * 3600 / (at - started) for (started, before), (at, games) in pairwise(marks)]
+        return min(latest, *rates), max(latest, *rates)
 
 
 class ThroughputMeter:
-    """Measures the output of all members; times are unix seconds that never fall."""
+    """Measures the output of all members; times are unix seconds that never decrease."""
 
     def __init__(self) -> None:
         self._rates: dict[str, GameRate] = {}
 
     def record(self, now: float, state: ClusterState) -> None:
-        """Take the number of games of each member at a moment."""
+        """Record the number of games of each member at a moment."""
         playing = {it.node for it in state.jobs.active.values() if it.kind == "selfplay"}
         self._rates = {node: self._rates.get(node) or GameRate() for node in state.members}
         for node, rate in self._rates.items():

@@ -1,11 +1,11 @@
 """Measures the share of paid GPU time that reaches training, and where the rest goes; pure.
 
-meter.record(at, state, reports, silent, withdrawn)  # on the leader, about every POLL_S
+    meter.record(at, state, reports, silent, withdrawn)  # on the leader, about every POLL_S
     meter.efficiency
 
 Paid time is that of rented machines, from their invitation on. It passes three stages, each measured over the last
-PERIOD_S: a job computes (gpu_efficiency.py), its games are counted, and a training run uses them (selfplay_backlogs.py). Training and
-evaluation are useful as they are. The share is the product of the stages, so games on their way do not lower it.
+PERIOD_S: a job computes (`classify_gpu_time`), its games are counted, and a run uses them (selfplay_backlogs.py).
+Training and evaluation always count. The share is the product of the stages, so games in transit do not lower it.
 """
 
 import math
@@ -46,7 +46,7 @@ class WasteCause(StrEnum):
     GPU_UNUSED = "gpu_unused"  # its jobs are running, but not on the GPU, or hardly
     UNCOUNTED = "uncounted"  # its games were not counted in time
     RETRACTED = "retracted"  # its results were withdrawn
-    TRAINING_BEHIND = "training_behind"  # training runs had no room for all new samples
+    TRAINING_BEHIND = "training_behind"  # training runs had no capacity for all new samples
     TRAINING_STALLED = "training_stalled"  # no training run finished in time
 
 
@@ -58,59 +58,13 @@ class UsefulWork:
     games_per_s: float = 0.0  # of selfplay, as the job reports it
 
 
-def classify_gpu_time(
-    member: Member, jobs: Sequence[Job], report: NodeReport | None
-) -> Iterator[tuple[WasteCause | UsefulWork, float]]:
-    """Split the time of a responsive machine into shares that add up to 1; its `jobs` share it by their cores."""
-    if report is None or report.session != member.session:
-        yield WasteCause.STARTING, 1.0
-        return
-    progress = {(running.job, running.fence): running.word for running in report.jobs}
-    started = [job for job in jobs if job.status is JobStatus.RUNNING and (job.id, job.fence) in progress]
-    if not started:
-        is_downloading = any((job.id, job.fence) in progress for job in jobs)
-        yield (
-            WasteCause.DRAINING if member.draining else WasteCause.DOWNLOADING if is_downloading else WasteCause.IDLE,
-            1.0,
-        )
-        return
-    used, cores = _gpu_utilization(member, report), sum(job.cores for job in started)
-    yield WasteCause.GPU_UNUSED, 1.0 - used
-    for job in started:
-        gauge = progress[job.id, job.fence].gauge
-        games_per_s = 0.0 if gauge is None else gauge.per_s or 0.0
-        yield (
-            UsefulWork(job.game, games_per_s) if job.kind == "selfplay" else UsefulWork(None),
-            used * job.cores / cores,
-        )
-
-
-def _gpu_utilization(member: Member, report: NodeReport) -> float:
-    """The share of a machine's GPUs that its jobs use; 1 for a machine that has none, or does not report them."""
-    if report.gpus is None:
-        return 1.0
-    devices = report.gpus.devices
-    if not devices:
-        has_broken_driver = report.machine is not None and any(found.kind == "gpu" for found in report.machine.lacks)
-        return 0.0 if member.gpus or has_broken_driver else 1.0
-    return sum(map(_device_utilization, devices)) / len(devices)
-
-
-def _device_utilization(device: GpuReport) -> float:
-    """A GPU always waits for its jobs at times, so its load matters only when it is mostly idle."""
-    if device.trouble or not device.jobs:
-        return 0.0
-    load = 1.0 if device.busy_percent is None else max(0.0, device.busy_percent / 100)
-    return load if load < IDLE_SHARE else 1.0
-
-
 class GpuEfficiency(StateRecord):
     """What became of the GPU time of rented machines recently; a machine without a known GPU counts as one."""
 
     period_s: float  # that was measured
     gpu_hours: float  # paid for in that period
     share: float  # that reached training, 0 to 1
-    wasted: dict[str, float]  # the rest by cause (Waste), the largest first
+    wasted: dict[str, float]  # the rest by WasteCause, the largest first
     bottleneck: str | None  # the main cause; None unless the share is below TARGET_SHARE
     needs_attention: bool  # the share is low, machines are still rented, and a normal start does not explain it
 
@@ -122,7 +76,7 @@ class _PollInterval:
     began: float
     wasted: dict[WasteCause, float] = field(default_factory=lambda: defaultdict(float))
     startup: dict[tuple[str, WasteCause], float] = field(default_factory=dict)  # of `wasted`: on new machines, by node
-    worked: dict[str | None, float] = field(default_factory=lambda: defaultdict(float))  # by Work.selfplay_game
+    worked: dict[str | None, float] = field(default_factory=lambda: defaultdict(float))  # by selfplay_game
     worked_by_node: dict[str, float] = field(default_factory=lambda: defaultdict(float))
     counted_s: float = 0.0
     uncounted_s: float = 0.0
@@ -171,9 +125,8 @@ class EfficiencyMeter:
             node, gpus = member.node, max(1, member.gpus) if member.is_real else 1
             all_gpus += gpus
             if node in withdrawn or node in silent:
-                self._intervals[-1].wasted[WasteCause.RETRACTED if node in withdrawn else WasteCause.SILENT] += (
-                    gpus * passed_s
-                )
+                cause = WasteCause.RETRACTED if node in withdrawn else WasteCause.SILENT
+                self._intervals[-1].wasted[cause] += gpus * passed_s
                 continue
             for use, share in classify_gpu_time(member, jobs.get(node, ()), reports.get(node)):
                 self._charge_gpu_time(state, node, use, share * gpus * passed_s, passed_s)
@@ -256,6 +209,47 @@ class EfficiencyMeter:
             counted_s = gpu_s * valid * (1 - uncounted)
             yield WasteCause.TRAINING_BEHIND, counted_s * _ratio(skipped, samples)
             yield WasteCause.TRAINING_STALLED, counted_s * _ratio(overdue, samples)
+
+
+def classify_gpu_time(
+    member: Member, jobs: Sequence[Job], report: NodeReport | None
+) -> Iterator[tuple[WasteCause | UsefulWork, float]]:
+    """Split the time of a responsive machine into shares that add up to 1; its `jobs` share it by their cores."""
+    if report is None or report.session != member.session:
+        yield WasteCause.STARTING, 1.0
+        return
+    progress = {(running.job, running.fence): running.word for running in report.jobs}
+    started = [job for job in jobs if job.status is JobStatus.RUNNING and (job.id, job.fence) in progress]
+    if not started:
+        cause = WasteCause.DOWNLOADING if any((job.id, job.fence) in progress for job in jobs) else WasteCause.IDLE
+        yield WasteCause.DRAINING if member.draining else cause, 1.0
+        return
+    used, cores = _gpu_utilization(member, report), sum(job.cores for job in started)
+    yield WasteCause.GPU_UNUSED, 1.0 - used
+    for job in started:
+        gauge = progress[job.id, job.fence].gauge
+        games_per_s = 0.0 if gauge is None else gauge.per_s or 0.0
+        work = UsefulWork(job.game, games_per_s) if job.kind == "selfplay" else UsefulWork(None)
+        yield work, used * job.cores / cores
+
+
+def _gpu_utilization(member: Member, report: NodeReport) -> float:
+    """The share of a machine's GPUs that its jobs use; 1 for a machine that has none, or does not report them."""
+    if report.gpus is None:
+        return 1.0
+    devices = report.gpus.devices
+    if not devices:
+        has_broken_driver = report.machine is not None and any(found.kind == "gpu" for found in report.machine.lacks)
+        return 0.0 if member.gpus or has_broken_driver else 1.0
+    return sum(map(_device_utilization, devices)) / len(devices)
+
+
+def _device_utilization(device: GpuReport) -> float:
+    """A GPU always waits for its jobs at times, so its load matters only when it is mostly idle."""
+    if device.trouble or not device.jobs:
+        return 0.0
+    load = 1.0 if device.busy_percent is None else max(0.0, device.busy_percent / 100)
+    return load if load < IDLE_SHARE else 1.0
 
 
 def _counted_games(state: ClusterState, node: str, game: str) -> int:

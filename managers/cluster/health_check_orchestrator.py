@@ -2,7 +2,7 @@
 
     health = await checks.check_node_health("gpu-node-1")
 
-This node is judged by its services, its machine and whether its state can be written. Other nodes are probed, with the
+This node is checked by its services, its machine and whether its state can be written. Other nodes are probed, with the
 timeout PROBE_S. One that fails to respond several times is skipped for a while (circuit_breaker.py) and reported as
 unknown.
 """
@@ -20,17 +20,17 @@ from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
 from ringrift_core.errors import InvalidArgumentError, RingriftError, RulesError
 
-PROBE_S = 5.0  # for the answer of another node
+PROBE_S = 5.0  # for the response of another node
 PROBES_MAX = 16  # at the same time
-CHECKED_MAX = 1000  # nodes of one look at all of them
-SILENT_MAX = 64  # silent nodes that are asked directly
+CHECKED_MAX = 1000  # nodes in one check of the whole cluster
+SILENT_MAX = 64  # silent nodes that are probed directly
 
 HealthStatus = Literal["healthy", "degraded", "unhealthy", "unknown"]
 WORST_FIRST: tuple[HealthStatus, ...] = ("unhealthy", "degraded", "unknown", "healthy")
 
 
 class ProbeError(RingriftError):
-    """The health of another node cannot be requested, or its answer cannot be understood."""
+    """The health of another node cannot be requested, or its response cannot be understood."""
 
 
 class NodeProbe(Protocol):
@@ -41,7 +41,7 @@ class NodeProbe(Protocol):
 
 
 class HealthCheck(StateRecord):
-    """One thing that was looked at."""
+    """The result of one check."""
 
     name: str
     status: HealthStatus
@@ -50,7 +50,7 @@ class HealthCheck(StateRecord):
 
 
 class NodeHealth(StateRecord):
-    """How a node is: as its worst check."""
+    """The health of a node; its status is that of its worst check."""
 
     node: str
     status: HealthStatus
@@ -64,11 +64,11 @@ class LocalHealthInputs:
     """What this node knows of itself."""
 
     health: Health
-    resources: ResourceSnapshot | None  # None: not looked yet
+    resources: ResourceSnapshot | None  # None: not polled yet
 
 
 class HealthCheckOrchestrator:
-    """Looks at nodes when it is asked."""
+    """Checks the health of nodes on request."""
 
     def __init__(
         self,
@@ -81,7 +81,7 @@ class HealthCheckOrchestrator:
         *,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`own` and `members` say what is known now, `clock` gives unix seconds."""
+        """`own` and `members` return what is known now, `clock` gives unix seconds."""
         self._node = node
         self._own = own
         self._members = members
@@ -92,7 +92,7 @@ class HealthCheckOrchestrator:
         self._probe_slots = asyncio.Semaphore(PROBES_MAX)
 
     async def check_node_health(self, node_id: str) -> NodeHealth:
-        """The current health of a node. RulesError if it is not a member."""
+        """The current health of a node. InvalidArgumentError if it is not a member."""
         if node_id == self._node:
             return self._combine_checks(node_id, check_local_health(self._own()))
         if node_id not in self._members():
@@ -101,11 +101,11 @@ class HealthCheckOrchestrator:
             return self._combine_checks(node_id, (await self._probe_node(node_id),))
 
     async def check_all(self) -> tuple[NodeHealth, ...]:
-        """How every member is, by name; of a very large cluster the first CHECKED_MAX."""
+        """The health of every member, by name; of a very large cluster the first CHECKED_MAX."""
         return await self._check_nodes(sorted({self._node, *self._members()})[:CHECKED_MAX])
 
     async def probe_silent(self, silent: Collection[str]) -> dict[str, str]:
-        """What nodes do that send no heartbeats, when they are asked: it tells a dead node from a cut connection."""
+        """Probe nodes that send no heartbeats; the result distinguishes a dead node from a cut connection."""
         found = await self._check_nodes(sorted(silent)[:SILENT_MAX])
         return {it.node: "; ".join(check.reason for check in it.checks) or "it is responding" for it in found}
 
@@ -151,25 +151,24 @@ class HealthCheckOrchestrator:
 
 
 def check_local_health(own: LocalHealthInputs) -> tuple[HealthCheck, ...]:
-    """What this node finds when it looks at itself."""
-    services, found = health_to_check("services", own.health), own.resources
-    if found is None:
+    """This node's checks of its own services, machine and GPUs."""
+    services, resources = health_to_check("services", own.health), own.resources
+    if resources is None:
         return services, HealthCheck(name="machine", status="unknown", reason="not checked yet")
-    problems = {"machine": found.unfit, "gpus": describe_gpu_problems(found)}
+    problems = {"machine": resources.unfit, "gpus": describe_gpu_problems(resources)}
     statuses: Mapping[bool, HealthStatus] = {True: "degraded", False: "healthy"}
-    return services, *(
-        HealthCheck(name=it, status=statuses[bool(reason)], reason=reason) for it, reason in problems.items()
-    )
+    checks = (HealthCheck(name=name, status=statuses[bool(reason)], reason=reason) for name, reason in problems.items())
+    return services, *checks
 
 
-def describe_gpu_problems(found: ResourceSnapshot) -> str:
+def describe_gpu_problems(resources: ResourceSnapshot) -> str:
     """What is wrong with the GPUs."""
-    broken = (f"GPU {gpu.index}: {gpu.trouble}" for gpu in found.gpus.devices if gpu.trouble)
-    return "; ".join(filter(None, (found.gpus.trouble, *broken)))
+    broken = (f"GPU {gpu.index}: {gpu.trouble}" for gpu in resources.gpus.devices if gpu.trouble)
+    return "; ".join(filter(None, (resources.gpus.trouble, *broken)))
 
 
 def health_to_check(name: str, health: Health, latency_ms: float = 0.0) -> HealthCheck:
-    """The answer of `/health` as a check; a node that is halted works, but not on jobs."""
+    """The response of `/health` as a check; a node that is halted works, but not on jobs."""
     halted = ["halted"] if health.status == "halted" else []
     reasons = health.reasons or (*halted, *health.degraded)
     status: HealthStatus = "unhealthy" if health.status == "failing" else "degraded" if reasons else "healthy"

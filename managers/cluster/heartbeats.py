@@ -1,7 +1,7 @@
 """What the leader last heard from each node: its machine and jobs, and whether it runs twice. Pure.
 
 A node reports its machine and jobs with every heartbeat; only the latest report of its latest session counts. The
-leader's own report is not kept here.
+leader's own report is not stored here. Heartbeats of two sessions at once show that a node runs twice.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -34,16 +34,79 @@ from managers.state.records.members import MEMBERS_MAX, Member, describe_implaus
 
 LATE_S = 5.0  # requests of a process that has ended may still arrive, but all at once
 FORGET_S = 60.0
-JOBS_MAX = 256  # that a node tells of
+JOBS_MAX = 256  # that a node reports
 # Fields of a report that leaders may refuse: a node then leaves them out
 OPTIONAL_FIELDS = frozenset({"gpus", "machine", "accused"})
-# Fields that releases up to 0.3 refuse: a node sends them once its leader has said that it reads them
+# Fields that releases up to 0.3 refuse: a node sends them once its leader has announced that it reads them
 EXTENDED_FIELDS = ("conditions", "unfit_reason")
 FORWARDED_MAX = 5  # conditions in a heartbeat
 ACCUSED_MAX = 64
 CHAMPIONS_MAX = 64
 SECONDS_MAX = 1e6
+DUPLICATE_NODE = unschedulable_condition(DUPLICATE_KEY, ", because its data folder was copied", "stop one of them")
 Seconds = Annotated[float, Field(ge=-SECONDS_MAX, le=SECONDS_MAX)]
+
+
+class RunningJob(StateRecord):
+    """A job that a node is running."""
+
+    job: Name
+    fence: Count
+    ahead: PendingChunks = ()  # of a gauntlet: chunks that it does not play now and will need
+    word: JobProgress = JobProgress()
+
+
+class NodeReport(StateRecord):
+    """The machine and the jobs of a node; self_report.py makes it."""
+
+    session: Count
+    versions: NodeVersions
+    resources: NodeResources | None = None  # None: not polled yet
+    jobs: Annotated[tuple[RunningJob, ...], Field(max_length=JOBS_MAX)] = ()
+    manifest: Annotated[str, Field(max_length=128)] = ""  # only older nodes send it, and nothing reads it
+    champions: Annotated[dict[Game, Digest], Field(max_length=CHAMPIONS_MAX)] = Field(default_factory=dict)  # installed
+    round_trip_s: Seconds | None = None  # of its previous heartbeat
+    clock_ahead_s: Seconds | None = None  # by which its clock is ahead of the leader's, as that heartbeat showed
+    gpus: NodeGpus | None = None  # None: not reported; see OPTIONAL_FIELDS
+    machine: MachineReport | None = None  # as for `gpus`
+    # guests whose games failed this node's verification, and the fault (p2p/exchange/audits/verifying_fetcher.py)
+    accused: Annotated[dict[Name, Line], Field(max_length=ACCUSED_MAX)] = Field(default_factory=dict)
+    conditions: Annotated[tuple[Condition, ...], Field(max_length=FORWARDED_MAX)] = ()  # see forwarded_conditions.py
+    unfit_reason: Reason = ""  # `resources.unfit` for programs
+
+
+@dataclass(frozen=True, slots=True)
+class HeartbeatRecord:
+    """A report and when it arrived, in monotonic seconds."""
+
+    report: NodeReport
+    at: float
+
+
+@dataclass(frozen=True)
+class NodesSnapshot:
+    """What is known of nodes at a moment, for rows of a status."""
+
+    reports: Mapping[str, NodeReport] = field(default_factory=dict)  # of this node and, while it leads, of the others
+    unfit: Mapping[str, str] = field(default_factory=dict)
+    heard_ago_s: Mapping[str, float] = field(default_factory=dict)  # seconds since each was heard
+    health: Mapping[str, str] = field(default_factory=dict)  # as each reports its own
+    outputs: Mapping[str, NodeThroughput] = field(default_factory=dict)  # by node, as counted here
+    probed: Mapping[str, str] = field(default_factory=dict)  # how silent nodes respond to a direct probe
+    unfit_reasons: Mapping[str, str] = field(default_factory=dict)  # `unfit` for programs, where known
+
+    @cached_property
+    def gpus(self) -> Mapping[str, NodeGpus]:
+        """The GPUs of the nodes that report them."""
+        return {node: it.gpus for node, it in self.reports.items() if it.gpus is not None}
+
+    @cached_property
+    def machines(self) -> Mapping[str, MachineReport]:
+        """The machines of the nodes that report them."""
+        return {node: it.machine for node, it in self.reports.items() if it.machine is not None}
+
+
+EMPTY_SNAPSHOT = NodesSnapshot()
 
 
 class DuplicateNodeDetector:
@@ -67,71 +130,6 @@ class DuplicateNodeDetector:
         return latest - first > LATE_S
 
 
-class RunningJob(StateRecord):
-    """A job that a node is running."""
-
-    job: Name
-    fence: Count
-    ahead: PendingChunks = ()  # of a gauntlet: chunks that it does not play now and will need
-    word: JobProgress = JobProgress()
-
-
-class NodeReport(StateRecord):
-    """The machine and the jobs of a node; self_report.py makes it."""
-
-    session: Count
-    versions: NodeVersions
-    resources: NodeResources | None = None  # None: not looked yet
-    jobs: Annotated[tuple[RunningJob, ...], Field(max_length=JOBS_MAX)] = ()
-    manifest: Annotated[str, Field(max_length=128)] = ""  # only older nodes send it, and nothing reads it
-    champions: Annotated[dict[Game, Digest], Field(max_length=CHAMPIONS_MAX)] = Field(default_factory=dict)  # installed
-    round_trip_s: Seconds | None = None  # of its heartbeat before
-    clock_ahead_s: Seconds | None = None  # of its clock before the leader's, by that one
-    gpus: NodeGpus | None = None  # None: it does not say; see OPTIONAL_FIELDS
-    machine: MachineReport | None = None  # as for `gpus`
-    # guests whose games are not by the player that they name, and what is wrong (p2p/exchange/audits/verifying_fetcher.py)
-    accused: Annotated[dict[Name, Line], Field(max_length=ACCUSED_MAX)] = Field(default_factory=dict)
-    conditions: Annotated[tuple[Condition, ...], Field(max_length=FORWARDED_MAX)] = ()  # see forwarded_conditions.py
-    unfit_reason: Reason = ""  # `resources.unfit` for programs
-
-
-@dataclass(frozen=True, slots=True)
-class HeartbeatRecord:
-    """A report and when it came, in monotonic seconds."""
-
-    report: NodeReport
-    at: float
-
-
-@dataclass(frozen=True)
-class NodesSnapshot:
-    """What is known of nodes at a moment, for rows of a status."""
-
-    reports: Mapping[str, NodeReport] = field(default_factory=dict)  # of this node and, while it leads, of the others
-    unfit: Mapping[str, str] = field(default_factory=dict)
-    heard_ago_s: Mapping[str, float] = field(default_factory=dict)  # seconds since each was heard
-    health: Mapping[str, str] = field(default_factory=dict)  # as each judges itself
-    outputs: Mapping[str, NodeThroughput] = field(default_factory=dict)  # by node, as counted here
-    probed: Mapping[str, str] = field(default_factory=dict)  # what silent nodes do when they are asked directly
-    unfit_reasons: Mapping[str, str] = field(default_factory=dict)  # `unfit` for programs, where known
-
-    @cached_property
-    def gpus(self) -> Mapping[str, NodeGpus]:
-        """The GPUs of the nodes that report them."""
-        return {node: it.gpus for node, it in self.reports.items() if it.gpus is not None}
-
-    @cached_property
-    def machines(self) -> Mapping[str, MachineReport]:
-        """The machines of the nodes that report them."""
-        return {node: it.machine for node, it in self.reports.items() if it.machine is not None}
-
-
-EMPTY_SNAPSHOT = NodesSnapshot()
-
-
-DUPLICATE_NODE = unschedulable_condition(DUPLICATE_KEY, ", because its data folder was copied", "stop one of them")
-
-
 class HeartbeatTable:
     """The latest reports by node; as many as there may be members."""
 
@@ -141,7 +139,7 @@ class HeartbeatTable:
 
     @property
     def latest(self) -> Mapping[str, HeartbeatRecord]:
-        """By node."""
+        """The latest heartbeat of each node."""
         return MappingProxyType(self._latest)
 
     def heard(self, node: str, report: NodeReport, at: float) -> bool:
@@ -155,11 +153,11 @@ class HeartbeatTable:
         return True
 
     def ahead(self, state: ClusterState) -> Mapping[str, PendingChunks]:
-        """What nodes tell of the gauntlets that they have now, by job."""
+        """The pending chunks that nodes report for their current gauntlets, by job."""
         return {job.id: running.ahead for job, running in self._reported_jobs(state) if job.kind == "gauntlet"}
 
     def words(self, state: ClusterState) -> Mapping[str, JobProgress]:
-        """What nodes tell of the jobs that they have now, by job."""
+        """The progress that nodes report for their current jobs, by job."""
         return {job.id: running.word for job, running in self._reported_jobs(state)}
 
     def _reported_jobs(self, state: ClusterState) -> Iterator[tuple[Job, RunningJob]]:
@@ -170,7 +168,7 @@ class HeartbeatTable:
                     yield job, running
 
     def accused(self, state: ClusterState) -> dict[str, str]:
-        """The guests that nodes of the cluster's own accuse, and of what."""
+        """The guests whose games failed verification on one of the cluster's own nodes, and why."""
         return {
             guest: reason
             for node, it in self._latest.items()
@@ -180,21 +178,18 @@ class HeartbeatTable:
         }
 
     def keep(self, members: Iterable[str]) -> None:
-        """Forget all but these."""
+        """Drop the reports of all nodes but these."""
         kept = set(members)
         self._latest = {node: it for node, it in self._latest.items() if node in kept}
 
     def unfit(self, state: ClusterState) -> Mapping[str, str]:
-        """Members that should get no jobs for what they are or say, and why."""
+        """Members that should get no jobs because of their records or reports, and why."""
         return {node: condition.summary for node, condition in self.unschedulable_nodes(state).items()}
 
     def unschedulable_nodes(self, state: ClusterState) -> dict[str, Condition]:
-        """The same as conditions."""
-        return {
-            node: condition
-            for node, member in state.members.items()
-            if (condition := self._unschedulable_reason(member))
-        }
+        """As `unfit`, with conditions instead of messages."""
+        reasons = ((node, self._unschedulable_reason(member)) for node, member in state.members.items())
+        return {node: condition for node, condition in reasons if condition}
 
     def _unschedulable_reason(self, member: Member) -> Condition | None:
         if self.twins.is_running_twice(member):
@@ -209,18 +204,16 @@ class HeartbeatTable:
         else:
             protocol, rules, reason, message = member.protocol or PROTOCOL_OLDEST, member.rules, "", ""
         if protocol < PROTOCOL_OLDEST:
-            return unschedulable_condition(
-                PROTOCOL_TOO_OLD, f"{protocol}, but the oldest supported version is {PROTOCOL_OLDEST}", "update it"
-            )
+            detail = f"{protocol}, but the oldest supported version is {PROTOCOL_OLDEST}"
+            return unschedulable_condition(PROTOCOL_TOO_OLD, detail, "update it")
         if rules and rules != OWN_VERSIONS.rules:
-            return unschedulable_condition(
-                RULES_DIFFER, f"({rules[:12]}, but this node's rules are {OWN_VERSIONS.rules[:12]})", "update it"
-            )
+            detail = f"({rules[:12]}, but this node's rules are {OWN_VERSIONS.rules[:12]})"
+            return unschedulable_condition(RULES_DIFFER, detail, "update it")
         return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message) if message else None
 
 
 def reported_capacities(reports: Mapping[str, NodeReport]) -> dict[str, ReportedCapacity]:
-    """What nodes have for jobs; a node that says nothing of its GPUs gives none to its jobs."""
+    """What nodes have for jobs; a node that does not report its GPUs gives none to its jobs."""
     return {
         node: ReportedCapacity(
             memory_free_bytes=it.resources.memory_free_bytes,

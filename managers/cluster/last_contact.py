@@ -1,7 +1,7 @@
-"""When each member was last heard of, by gossip or heartbeat; leases and voter selection depend on it. Pure.
+"""When each member was last heard from, by gossip or heartbeat; leases and voter selection depend on it. Pure.
 
 Contact is normally observed through gossip. For members that do not gossip, such as nodes of version 0.1.0, the leader
-relies on their heartbeats, and other nodes on the leader's summary. Pure: times are arguments, in monotonic seconds.
+relies on their heartbeats, and other nodes on the leader's summary. Times are arguments, in monotonic seconds.
 """
 
 from collections.abc import Collection, Mapping
@@ -12,7 +12,7 @@ from typing import Protocol
 from managers.state.cluster_state import ClusterState
 
 CHAMPIONS_BYTES = 16
-STANDSTILL_S = 5.0  # between two looks, which are a second apart; a longer pause means that this node stood still
+STANDSTILL_S = 5.0  # between two polls, which are a second apart; a longer pause means that this node was stalled
 PAIR = 2  # members; neither can tell whether the other one is gone or it is cut off itself
 
 
@@ -22,16 +22,16 @@ class GossipObservation:
 
     session: int  # in which it has signed the record
     is_alive: bool  # False: it is suspected, dead, or has left
-    has_left: bool = False  # in good order
+    has_left: bool = False  # announced its shutdown
     addresses: tuple[str, ...] = ()
-    health: str = "ok"  # ok, degraded or failing, by its own judgement
+    health: str = "ok"  # ok, degraded or failing, as it reports itself
     cause: str = ""  # why it is not ok, as a short code
-    files: str = ""  # a digest that changes with its files and installed champions; "": it does not tell
+    files: str = ""  # a digest that changes with its files and installed champions; "": not reported
     champions: bytes = b""  # `champions_digest` of those that it has installed
 
     @property
     def health_text(self) -> str:
-        """Its health in words."""
+        """Its health with the cause, for people."""
         return f"{self.health}: {self.cause}" if self.cause else self.health
 
 
@@ -42,7 +42,7 @@ def champions_digest(champions: Mapping[str, str]) -> bytes:
 
 
 class GossipView(Protocol):
-    """What the gossip of this node has found out."""
+    """This node's view of the others through gossip."""
 
     @property
     def is_cut_off(self) -> bool:
@@ -72,11 +72,11 @@ class ContactTracker:
         self._excused_s = 0.0
 
     def record_contact(self, node: str, session: int, at: float) -> None:
-        """A member was there at this time."""
+        """Record that a member was in contact at this time."""
         self._heard_at[node, session] = max(at, self._heard_at.get((node, session), at))
 
     def update(self, state: ClusterState, gossip: GossipView, at: float, ignored: Collection[str] = ()) -> None:
-        """Take in what gossip knows; call it once a second.
+        """Record what gossip knows; call it once a second.
 
         A new member counts as heard. Time in which this node was stalled, or may itself have been cut off, does not
         count as silence of the others. The `ignored` members cannot work, so their gossip does not count as contact.

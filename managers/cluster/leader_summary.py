@@ -19,15 +19,14 @@ GUESTS_SILENT_MAX, GUESTS_UNFIT_MAX = 16_000, 2_000
 Value = TypeVar("Value")
 SILENT_S_MAX = 1e9
 SilenceSeconds = Annotated[float, Field(ge=0, le=SILENT_S_MAX)]
+_Message = Annotated[str, Field(max_length=LINE_MAX)]
 
 
 class LeaderSummary(StateRecord):
-    """The cluster as its leader sees it; of too many nodes or jobs the first."""
+    """The cluster as its leader sees it; of too many nodes or jobs, only the first ones."""
 
     silent_s: Annotated[dict[Name, SilenceSeconds], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
-    unfit: Annotated[
-        dict[Name, Annotated[str, Field(max_length=LINE_MAX)]], Field(max_length=NODES_MAX)
-    ] = Field(default_factory=dict)  # fmt: skip
+    unfit: Annotated[dict[Name, _Message], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
     jobs: Annotated[dict[Name, JobProgress], Field(max_length=JOBS_MAX)] = Field(default_factory=dict)
     # `unfit` for programs; releases up to 0.3 refuse the field
     unfit_reasons: Annotated[dict[Name, Reason], Field(max_length=NODES_MAX)] = Field(
@@ -41,7 +40,7 @@ def build_summary(
     jobs: Mapping[str, JobProgress],
     unfit_reasons: Mapping[str, str] | None = None,
 ) -> LeaderSummary:
-    """As much as a summary has room for."""
+    """Build a summary from as many entries as its limits allow."""
     return LeaderSummary(
         silent_s={node: min(for_s, SILENT_S_MAX) for node, for_s in islice(silent_s.items(), NODES_MAX)},
         unfit={node: one_line(reason) for node, reason in islice(unfit.items(), NODES_MAX)},

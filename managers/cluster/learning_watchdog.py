@@ -131,9 +131,8 @@ class LearningWatchdog:
         unevaluated = {payload.game for payload in feedback.decide(state, now).commands if payload.kind == "judge"}
         for game in self._games:
             self._update_selfplay(snapshot, game, is_playing=game in playing, is_busy=_is_any_running(jobs))
-            self._update_job_duty(
-                snapshot, game, "training", jobs, is_due=training.wait_reason(state, game, now) is None
-            )
+            can_train = training.wait_reason(state, game, now) is None
+            self._update_job_duty(snapshot, game, "training", jobs, is_due=can_train)
             self._update_job_duty(snapshot, game, "gauntlet", jobs, is_due=game in unevaluated)
             self._update_promotion(snapshot, game)
         for wait in snapshot.dispatch_waits:

@@ -26,7 +26,7 @@ CONDITION_TYPES = {  # type and reason of a condition, by its kind in a heartbea
     "gpu": (ConditionType.GPU_DEGRADED, ""),
 }
 CONDITION_KINDS = {identity: kind for kind, identity in CONDITION_TYPES.items()}
-PROTOCOL = 2  # what nodes say to each other
+PROTOCOL = 2  # version of the protocol between nodes
 PROTOCOL_OLDEST = 2  # that is still understood
 
 
@@ -34,13 +34,18 @@ class NodeVersions(StateRecord):
     """The versions that a node runs."""
 
     ringrift: str
-    protocol: int  # of what nodes say to each other; 0: nothing
+    protocol: int  # version of the protocol between nodes; 0: none
     rules: str  # digest of what the rules do
     python: str
 
 
+OWN_VERSIONS = NodeVersions(
+    ringrift=full_version(), protocol=PROTOCOL, rules=RULES_DIGEST, python=platform.python_version()
+)
+
+
 class NodeResources(StateRecord):
-    """The machine of a node, in short."""
+    """A summary of a node's resources."""
 
     cpu_percent: float
     memory_free_bytes: int
@@ -52,7 +57,7 @@ class NodeResources(StateRecord):
 
 
 class GpuReport(StateRecord):
-    """A GPU that a node may use; what its driver does not tell is None."""
+    """A GPU that a node may use; what its driver does not report is None."""
 
     index: int
     name: Line
@@ -83,10 +88,8 @@ class MachineCondition(StateRecord):
 
     @classmethod
     def from_condition(cls, condition: Condition, now: float) -> "MachineCondition":
-        """The row for one of `LocalMachine.conditions`."""
-        kind = CONDITION_KINDS.get(
-            (condition.type, condition.reason), "disk"
-        )  # a full disk shares its kind with a forecast
+        """The encoding of one of `LocalMachine.conditions`."""
+        kind = CONDITION_KINDS.get((condition.type, condition.reason), "disk")  # a full disk has its forecast's kind
         for_s = min(max(0.0, now - (condition.since or now)), FOR_S_MAX)
         return cls(kind=kind, text=condition.summary.removeprefix(f"{kind}: "), value=condition.value, for_s=for_s)
 
@@ -97,17 +100,11 @@ class MachineCondition(StateRecord):
 
 
 class MachineReport(StateRecord):
-    """What the machine of a node is, and what keeps it from playing as much as it could."""
+    """A node's hardware, and the conditions that keep it from playing as much as it could."""
 
     processor: Line = ""  # its model
     cores: Count = 0  # all of the machine, whatever the node may use
     boot_id: Annotated[str, Field(max_length=64)] = ""  # the same for all nodes on one machine; "": not known
     lacks: Annotated[tuple[MachineCondition, ...], Field(max_length=CONDITIONS_MAX)] = ()
-    unreached: Annotated[dict[Name, Line], Field(max_length=UNREACHED_MAX)] = Field(
-        default_factory=dict
-    )  # nodes that it could not call several times in a row, and why
-
-
-OWN_VERSIONS = NodeVersions(
-    ringrift=full_version(), protocol=PROTOCOL, rules=RULES_DIGEST, python=platform.python_version()
-)
+    # nodes that it could not call several times in a row, and why
+    unreached: Annotated[dict[Name, Line], Field(max_length=UNREACHED_MAX)] = Field(default_factory=dict)

@@ -1,7 +1,7 @@
 """Membership: what this node knows about the other members now.
 
 The managers and the status get everything about other nodes from here. Every node knows through gossip who is online.
-Details of machines and jobs come with heartbeats to the leader, and the other nodes hear a summary of them. The
+Details of machines and jobs come with heartbeats to the leader, and the other nodes get a summary of them. The
 replicated state says who the members are.
 """
 
@@ -22,12 +22,12 @@ from managers.jobs.job_progress import JobProgress, build_job_progress
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.leadership import Leadership
-from managers.state.records.jobs import Job
 from managers.state.records.members import Member
 
 NO_HEARTBEAT = "it has not sent a heartbeat yet"
 VOTER_SILENCE_MAX_S = 20.0  # a node that has been silent for longer is not made a voter
-FRESH_S = 1.0  # all nodes that ask for the leader's summary meanwhile get the same
+FRESH_S = 1.0  # all nodes that request the leader's summary in this time get the same one
+FORECAST_KINDS = frozenset({"training", "gauntlet", "canary", "helper", "rival", "trial"})
 
 
 class Membership:
@@ -43,54 +43,54 @@ class Membership:
         self.gossip = gossip
         self.sightings = HeartbeatTable()  # the latest heartbeat of every other node, received while this one leads
         self.schemas = SchemaSupport()
-        self.problems: Mapping[str, str] = {}  # nodes that do not work, as this one has found out, and what to do
+        self.problems: Mapping[str, str] = {}  # nodes that do not work, as this one has detected, and what to do
         self.reliability = MemberReliability(settings)
         self._stalled = StalledJobReaper(settings)
-        self._silence = ContactTracker()
+        self._contacts = ContactTracker()
         self._summary = LeaderSummary()  # the latest of another leader
-        self._made, self._made_at = LeaderSummary(), -math.inf  # the latest that this node made as the leader
+        self._own_summary, self._own_summary_at = LeaderSummary(), -math.inf  # the latest as the leader
 
     @property
     def _lease_s(self) -> float:
         return self._settings.current.jobs.lease_seconds
 
-    # ---- what it hears ----
+    # ---- inputs ----
 
     def update(self, state: ClusterState, at: float) -> None:
-        """Take in what gossip has found out; call it once a second."""
+        """Record what gossip knows; call it once a second."""
         self.sightings.keep(state.members)
-        self._silence.record_contact(self._own.node, self._own.session, at)
-        self._silence.update(state, self.gossip, at, ignored=self.schemas.outdated_nodes(state, at))
+        self._contacts.record_contact(self._own.node, self._own.session, at)
+        self._contacts.update(state, self.gossip, at, ignored=self.schemas.outdated_nodes(state, at))
 
     def record_heartbeat(self, node: str, report: NodeReport, at: float) -> None:
-        """Take a heartbeat that a member has sent to this node as the leader."""
+        """Record a heartbeat that a member has sent to this node as the leader."""
         if self.sightings.heard(node, report, at):
-            self._silence.record_contact(node, report.session, at)
+            self._contacts.record_contact(node, report.session, at)
 
     def record_leader_response(
         self, state: ClusterState, leader: str, summary: LeaderSummary | None, at: float
     ) -> None:
-        """Take the leader's answer to a heartbeat; None: it has answered without a summary."""
+        """Record the leader's response to a heartbeat; None: it has no summary."""
         if summary is not None:
             self._summary = summary
         observed = self.gossip.observations()
         for member in state.members.values():
             if member.node == leader or (summary is not None and member.node not in observed):
                 ago_s = 0.0 if member.node == leader or summary is None else summary.silent_s.get(member.node, 0.0)
-                self._silence.record_contact(member.node, member.session, at - ago_s)
+                self._contacts.record_contact(member.node, member.session, at - ago_s)
 
     # ---- who is online ----
 
     def observation_time(self, at: float) -> float:
         """The time for queries between updates; just after a pause of this node, all others would seem silent."""
-        return self._silence.observation_time(at)
+        return self._contacts.observation_time(at)
 
     def silent_s(self, state: ClusterState, at: float) -> dict[str, float]:
         """Other nodes that were not heard for a whole lease, and for how long."""
         return self._silent_longer_than(self._lease_s, state, at)
 
     def silent_reasons(self, state: ClusterState, at: float) -> dict[str, str]:
-        """The same in words."""
+        """The same as messages."""
         return {node: f"silent for {for_s:.0f} s" for node, for_s in self.silent_s(state, at).items()}
 
     def non_votable_s(self, state: ClusterState, at: float) -> dict[str, float]:
@@ -100,7 +100,7 @@ class Membership:
         return new | self._silent_longer_than(VOTER_SILENCE_MAX_S, state, at)
 
     def _silent_longer_than(self, seconds: float, state: ClusterState, at: float) -> dict[str, float]:
-        found = self._silence.silent_longer_than(seconds, state, at)
+        found = self._contacts.silent_longer_than(seconds, state, at)
         found.pop(self._own.node, None)
         return found
 
@@ -111,11 +111,11 @@ class Membership:
     def decide_revocations(self, state: ClusterState, at: float, suspects: Mapping[str, str] | None = None) -> Decision:
         """The leases that end now, because nodes are silent or jobs are stuck; nothing while another node leads.
 
-        Members that this node has `suspects`, or that others have, get no more jobs.
+        Members whose games failed verification, here (`suspects`) or on other nodes, get no more jobs.
         """
         if not self._leadership.is_leader:
             return Decision()
-        progress, listened = self.job_progress(state), self._silence.listening_time(at)
+        progress, listened = self.job_progress(state), self._contacts.listening_time(at)
         reporting = {node for node, heartbeat in self.sightings.latest.items() if at - heartbeat.at <= self._lease_s}
         late = self.reliability.reclaim_unstarted(state, progress, listened)
         late += self._stalled.decide(state, progress, reporting, listened)
@@ -128,9 +128,7 @@ class Membership:
         """Nodes that get no jobs now, and why."""
         if not self._leadership.is_leader:
             return {**self._add_own_unfit(self._summary.unfit), **self.silent_reasons(state, at)}
-        heard = {
-            node for node, it in self.sightings.latest.items() if is_current_session(state, node, it.report.session)
-        }
+        heard = {node for node, report in self.reports.items() if is_current_session(state, node, report.session)}
         found = dict.fromkeys(state.members.keys() - heard, NO_HEARTBEAT)
         found |= {**self._unfit_as_leader(state, at), **self.silent_reasons(state, at)}
         found.pop(self._own.node, None)  # it needs no heartbeat from itself
@@ -146,19 +144,18 @@ class Membership:
     ) -> dict[str, Mapping[str, str]]:
         """Digests of the champions that the others have installed, by node and configuration.
 
-        Gossip tells who has all current ones. What the rest have is known from their heartbeats, or else from their
+        Gossip shows who has all current ones. What the rest have is known from their heartbeats, or else from their
         lists of files (`listed`).
         """
         present = {it.game: it.champion for it in state.learners.values() if it.champion is not None}
         digest, observed = champions_digest(present), self.gossip.observations().items()
-        complete = (
-            node for node, it in observed if it.champions == digest and is_current_session(state, node, it.session)
-        )
+        current = ((node, it) for node, it in observed if is_current_session(state, node, it.session))
+        complete = (node for node, it in current if it.champions == digest)
         reported = {node: it.champions for node, it in self.reports.items()}
         return {**listed, **reported, **dict.fromkeys(complete, present)}
 
     def files_digest(self, node: str) -> str:
-        """A digest that changes with the files and champions of another node; "" if gossip does not tell."""
+        """A digest that changes with the files and champions of another node; "" if gossip has none."""
         found = self.gossip.observations().get(node)
         return "" if found is None else found.files
 
@@ -175,38 +172,31 @@ class Membership:
             reports=self.reports,
             unfit=self._add_own_unfit(self._unfit_as_leader(state, at) if leads else self._summary.unfit),
             unfit_reasons=self._unfit_reasons(state) if leads else self._summary.unfit_reasons,
-            heard_ago_s={it.node: self._silence.since_contact_s(it.node, it.session, at) for it in others},
+            heard_ago_s={it.node: self._contacts.since_contact_s(it.node, it.session, at) for it in others},
             health={node: it.health_text for node, it in self.gossip.observations().items() if it.is_alive},
         )
 
     def leader_summary(self, state: ClusterState, at: float) -> LeaderSummary:
-        """What this node tells the others as their leader; at most FRESH_S old."""
-        if not self._made_at <= at < self._made_at + FRESH_S:
+        """What this node sends the others as their leader; at most FRESH_S old."""
+        if not self._own_summary_at <= at < self._own_summary_at + FRESH_S:
             unfit = self._add_own_unfit(self._unfit_as_leader(state, at))
             progress = self.job_progress(state)
-            # A summary has room for few jobs, and the forecasts need those that are not selfplay
-            first = {
-                it.id: progress[it.id]
-                for it in state.jobs.active.values()
-                if it.id in progress and _is_priority_job(it)
-            }
-            self._made = build_summary(
-                self.silent_s(state, at), unfit, first | dict(progress), self._unfit_reasons(state)
-            )
-            self._made_at = at
-        return self._made
+            # A summary holds few jobs, and the forecasts need those that are not selfplay
+            active = state.jobs.active.values()
+            first = {job.id: progress[job.id] for job in active if job.id in progress and job.kind in FORECAST_KINDS}
+            jobs = first | dict(progress)
+            self._own_summary = build_summary(self.silent_s(state, at), unfit, jobs, self._unfit_reasons(state))
+            self._own_summary_at = at
+        return self._own_summary
 
     def job_progress(self, state: ClusterState) -> Mapping[str, JobProgress]:
         """The progress of jobs, here and elsewhere, as last reported."""
-        own, others = (
-            self.own_progress(),
-            self.sightings.words(state) if self._leadership.is_leader else self._summary.jobs,
-        )
+        own = self.own_progress()
+        others = self.sightings.words(state) if self._leadership.is_leader else self._summary.jobs
         return own | {job: progress for job, progress in others.items() if job not in own}
 
     def _unfit_as_leader(self, state: ClusterState, at: float) -> dict[str, str]:
-        """The nodes that get no jobs, by what this one knows as the leader."""
-        listened = self._silence.listening_time(at)
+        listened = self._contacts.listening_time(at)
         outdated = {node: TOO_OLD for node in self.schemas.outdated_nodes(state, at) if node in state.members}
         unreliable = {**self.reliability.unfit_nodes(listened), **self._stalled.penalized_nodes(listened)}
         return {**unreliable, **self.sightings.unfit(state), **outdated}
@@ -236,7 +226,3 @@ def is_current_session(state: ClusterState, node: str, session: int) -> bool:
     """Whether a node is a member with this session."""
     member = state.members.get(node)
     return member is not None and member.session == session
-
-
-def _is_priority_job(job: Job) -> bool:
-    return job.kind in {"training", "gauntlet", "canary", "helper", "rival", "trial"}

@@ -15,10 +15,10 @@ SENDERS_MAX = 4  # in a receipt; those that sent the most
 class PendingNetDownload(StateRecord):
     """A champion's net that a node has not installed yet."""
 
-    model_config = ConfigDict(extra="ignore")  # later versions may say more
+    model_config = ConfigDict(extra="ignore")  # later versions may add fields
 
     share: Annotated[float, Field(ge=0, le=1)] = 0.0  # share of the file that has arrived
-    problem: Line = ""  # why it does not come
+    problem: Line = ""  # why it is not arriving
 
     def __str__(self) -> str:
         """The problem, or how much has been downloaded."""

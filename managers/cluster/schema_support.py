@@ -31,7 +31,7 @@ class SchemaSupport:
         self._reports: dict[str, SchemaReport] = {}
 
     def record(self, state: ClusterState, node: str, schema: int, at: float) -> None:
-        """Note what a node supports."""
+        """Record what a node supports."""
         self._reports.pop(node, None)
         self._reports[node] = SchemaReport(schema, _current_session(state, node), at)
         if len(self._reports) > MEMBERS_MAX:

@@ -1,6 +1,6 @@
 """What this node reports about itself: its record when it joins, and its machine and jobs in heartbeats.
 
-Heartbeats send it, and this node's own deciders, status and gossip read it.
+Heartbeats carry the report, and this node's own deciders, status and gossip read it.
 """
 
 from collections.abc import Mapping
@@ -40,7 +40,7 @@ REASON_CHARS_MAX = 200  # characters of the reason why a node starts no jobs
 class OwnMemberFields:
     """The fields of a member record that the node's settings and files decide (managers/state/records/members.py)."""
 
-    session: int  # greater than that of any earlier life of the node
+    session: int  # greater than that of any earlier session of the node
     public_key: str = ""
     addresses: tuple[str, ...] = ()
     raft_address: str = ""
@@ -56,16 +56,11 @@ class OwnMemberFields:
 
 
 def build_join_command(settings: Settings, resources: ResourceMonitor, own: OwnMemberFields) -> Join:
-    """The record of a life; looks at the machine, so not for the event loop's thread."""
-    node, found = settings.node, resources.measure()
+    """The command that begins a session; measures the machine, so not for the event loop's thread."""
+    node, measured = settings.node, resources.measure()
     cores = (node.cores or usable_cores()) if node.runs_jobs else 0
-    return Join(
-        node=node.node_id,
-        cores=cores,
-        gpus=found.gpus.usable if cores else 0,
-        memory_bytes=found.memory_bytes,
-        **asdict(own),
-    )
+    gpus = measured.gpus.usable if cores else 0
+    return Join(node=node.node_id, cores=cores, gpus=gpus, memory_bytes=measured.memory_bytes, **asdict(own))
 
 
 def build_node_report(
@@ -77,13 +72,12 @@ def build_node_report(
     breaker: CircuitBreaker,
 ) -> NodeReport:
     """The report as of now; `champions` are those that are installed, `breaker` is that of calls to other nodes."""
-    gpus = build_gpu_reports(machine.resources, {name: it.gpus for name, it in jobs.running.items()})
+    usage, unfit = machine.resources, machine.unfit_message
+    gpus = build_gpu_reports(usage, {name: it.gpus for name, it in jobs.running.items()})
     return NodeReport(
         session=session,
         versions=OWN_VERSIONS,
-        resources=None
-        if machine.resources is None
-        else summarize_resources(machine.resources, machine.unfit_message, jobs.gpus.usable_gpu_count),
+        resources=None if usage is None else summarize_resources(usage, unfit, jobs.gpus.usable_gpu_count),
         jobs=tuple(
             RunningJob(job=name, fence=it.job.fence, ahead=parse_pending_chunks(it.progress), word=progress[name])
             for name, it in islice(jobs.running.items(), JOBS_MAX)
@@ -95,13 +89,15 @@ def build_node_report(
     )
 
 
-def build_gpu_reports(found: ResourceSnapshot | None, granted: Mapping[str, tuple[int, ...]]) -> tuple[GpuReport, ...]:
+def build_gpu_reports(
+    measured: ResourceSnapshot | None, granted: Mapping[str, tuple[int, ...]]
+) -> tuple[GpuReport, ...]:
     """The GPUs of a node with the jobs that they were `granted` to, by job."""
     jobs: dict[int, list[str]] = {}
     for name, gpus in granted.items():
         for gpu in dict.fromkeys(gpus):  # several processes of a team may share one
             jobs.setdefault(gpu, []).append(name)
-    devices = () if found is None else found.gpus.devices[:GPUS_MAX]
+    devices = () if measured is None else measured.gpus.devices[:GPUS_MAX]
     return tuple(
         GpuReport(
             **{name: value for name, value in asdict(gpu).items() if name in GpuReport.model_fields},
@@ -111,24 +107,24 @@ def build_gpu_reports(found: ResourceSnapshot | None, granted: Mapping[str, tupl
     )
 
 
-def summarize_resources(found: ResourceSnapshot, unfit: str, gpus: int | None = None) -> NodeResources:
-    """A measurement of the machine in short; `unfit` says why it runs no jobs, `gpus` how many jobs can use."""
+def summarize_resources(measured: ResourceSnapshot, unfit: str, gpus: int | None = None) -> NodeResources:
+    """Summarize a measurement of the machine; `unfit` says why it runs no jobs, `gpus` how many jobs can use."""
     return NodeResources(
-        cpu_percent=found.cpu_percent,
-        memory_free_bytes=found.memory_free_bytes,
-        memory_bytes=found.memory_bytes,
-        disk_free_bytes=found.disk_free_bytes,
-        disk_bytes=found.disk_bytes,
-        gpus=found.gpus.usable if gpus is None else gpus,
+        cpu_percent=measured.cpu_percent,
+        memory_free_bytes=measured.memory_free_bytes,
+        memory_bytes=measured.memory_bytes,
+        disk_free_bytes=measured.disk_free_bytes,
+        disk_bytes=measured.disk_bytes,
+        gpus=measured.gpus.usable if gpus is None else gpus,
         unfit=one_line(unfit)[:REASON_CHARS_MAX],
     )
 
 
 def _build_machine_report(machine: LocalMachine, breaker: CircuitBreaker) -> MachineReport:
-    """What the machine is and lacks, and which nodes it could not call several times in a row."""
+    """The machine's hardware and conditions, and which nodes it could not call several times in a row."""
     failing = (it for it in breaker.status() if it.circuit is CircuitState.OPEN)
-    unreached, found = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}, machine.resources
-    if found is None:
+    unreached, measured = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}, machine.resources
+    if measured is None:
         return MachineReport(unreached=unreached)
     conditions = tuple(MachineCondition.from_condition(condition, wall_time()) for condition in machine.conditions)
-    return MachineReport(**asdict(found.hardware), lacks=conditions[:CONDITIONS_MAX], unreached=unreached)
+    return MachineReport(**asdict(measured.hardware), lacks=conditions[:CONDITIONS_MAX], unreached=unreached)

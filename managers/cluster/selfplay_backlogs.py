@@ -1,7 +1,7 @@
 """Follows selfplay through the two queues on its way to a net: waiting to be counted, and to be trained on. Pure.
 
 Both queues are first in, first out. What is still waiting within its deadline is neither delivered nor lost, so the
-measured shares do not depend on how rarely counts arrive or runs finish. Times are seconds that never fall.
+measured shares do not depend on how rarely counts arrive or runs finish. Times are seconds that never decrease.
 """
 
 from collections import deque
@@ -42,7 +42,7 @@ class UncountedGames:
             self._batches[-1] = _GameBatch(at if games else last.at, last.gpu_s + gpu_s, last.games + games)
 
     def pop_counted(self, counted: int) -> float:
-        """Take the machine's total in the state; returns the GPU seconds of the games by which it has grown."""
+        """Record the machine's total in the state; returns the GPU seconds of the games by which it has grown."""
         games, gpu_s = float(counted - self._counted), 0.0
         self._counted = counted
         while games > 0 and self._batches:
@@ -67,7 +67,7 @@ class SampleOutcomes:
     """What became of counted samples."""
 
     trained: float = 0.0
-    skipped: float = 0.0  # a run finished, but its replay window or its steps had no room for them
+    skipped: float = 0.0  # a run finished, but its replay window or its steps could not cover them
     overdue: float = 0.0
 
 

@@ -1,7 +1,7 @@
 """StalledJobReaper: takes back started jobs that their node no longer reports, or that make no progress. Pure.
 
 A node stops a hung job itself after `jobs.hang_seconds`; these deadlines are for nodes that fail to. An own node is
-believed while it reports activity, because a job may wait in a Slurm queue for days. A guest's job must also advance.
+trusted while it reports activity, because a job may wait in a Slurm queue for days. A guest's job must also advance.
 A job's deadline for that grows with the pauses that it has recovered from, and doubles whenever it is taken back.
 """
 
@@ -66,16 +66,14 @@ class StalledJobReaper:
         self._stalls = Counter({job: count for job, count in self._stalls.items() if job in state.jobs.active})
         releases = list[Release]()
         for node, jobs in state.jobs.by_node().items():
-            before = len(releases)
+            before, is_guest = len(releases), state.is_guest(node)
             for job in jobs:
                 if job.status is not JobStatus.RUNNING or (len(jobs) > JOBS_MAX and job.id not in progress):
-                    continue  # a heartbeat has no room for more jobs
+                    continue  # a heartbeat cannot list more jobs
                 attempt = self._attempts[job.id, job.fence] = known.get((job.id, job.fence)) or _AttemptProgress(at, at)
                 if job.id in progress or node not in reporting:
                     attempt.reported_at = at
-                if reason := self._check_progress(
-                    job, attempt, progress.get(job.id), at, is_guest=state.is_guest(node)
-                ):
+                if reason := self._check_progress(job, attempt, progress.get(job.id), at, is_guest=is_guest):
                     releases.append(Release(job=job.id, fence=job.fence, reason=reason))
             if len(releases) > before and node not in self.penalized_nodes(at):
                 self._penalties[node] = extend_penalty(self._penalties.get(node), at)
@@ -94,9 +92,8 @@ class StalledJobReaper:
             attempt.text, attempt.advanced_at = progress.progress, at
             attempt.pause_max_s = max(attempt.pause_max_s, paused_s)
             return ""
-        limit_s = backoff_s(
-            self._stall_limit_s * (GAMES_FACTOR if is_playing_games(job, progress) else 1), self._stalls[job.id]
-        )
+        factor = GAMES_FACTOR if is_playing_games(job, progress) else 1
+        limit_s = backoff_s(self._stall_limit_s * factor, self._stalls[job.id])
         if paused_s <= max(limit_s, PAUSE_FACTOR * attempt.pause_max_s) or not is_guest:
             return ""
         self._stalls[job.id] += 1

@@ -56,7 +56,7 @@ class UsageHistory:
         self._series: dict[str, bytes] = {}
 
     def record(self, now: float, samples: Mapping[str, bytes], members: Collection[str]) -> None:
-        """Take the packed samples of the nodes that are reporting; former members are forgotten."""
+        """Record the packed samples of the nodes that are reporting; former members are forgotten."""
         minute = max(self._minute, int(now // MINUTE_S))
         padding = GAP * min(MINUTES_KEPT, minute - self._minute)
         series = {

@@ -1,4 +1,4 @@
-"""MemberExpiryPolicy: forgets members that have been silent for days; a node that returns after that joins as a new one.
+"""MemberExpiryPolicy: forgets members that have been silent for days; one that returns later joins as a new member.
 
 Voters are never forgotten: VoterPolicy first gives their place to another node. If none can take it, they may yet be
 needed for a majority.

@@ -23,9 +23,9 @@ def plan_restart(state: ClusterState, node: str, previous: Values, current: Valu
 
     def is_owner(key: str) -> bool:
         origin = settings.origins.get(key)
-        return (
-            origin is not None and origin.source.is_from_node and (origin.by == node or origin.by not in state.members)
-        )
+        if origin is None or not origin.source.is_from_node:
+            return False
+        return origin.by == node or origin.by not in state.members
 
     def may_set(key: str) -> bool:
         return key not in MACHINE_OVERRIDES or node in state.acting_voters or is_owner(key)

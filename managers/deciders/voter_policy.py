@@ -128,7 +128,7 @@ def can_vote(member: Member) -> bool:
 
 
 def is_durable_voter(member: Member) -> bool:
-    """Whether a node is a good voter: no spot instance, and reached by the others."""
+    """Whether a node is a good voter: not a spot instance, and reachable by the others."""
     return bool(member.raft_address) and not member.spot
 
 

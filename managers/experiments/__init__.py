@@ -1,5 +1,4 @@
 """Experiments as users see them: requests, their plans, and reports with a verdict. Pure. Open first: planner.py.
 
-The state keeps them (managers/state/records/experiments.py), and a decider queues their trials
-(managers/deciders/scheduling/experiment_trials.py).
+state/records/experiments.py stores them, and deciders/scheduling/experiment_trials.py queues their trials.
 """

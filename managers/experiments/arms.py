@@ -56,18 +56,16 @@ def find_net(learner: Learner, typed: str) -> NetRecord:
     if typed and (exact := find_named_net([learner], typed)):
         return exact
     is_digest = DIGEST_PREFIX.fullmatch(name) is not None
-    matches = [net for net in nets if net.name and normalize_keyword(net.name) == name] or [
-        net for net in nets if name == f"v{net.version}" or (is_digest and net.sha256.startswith(name))
-    ]
+    by_name = [net for net in nets if net.name and normalize_keyword(net.name) == name]
+    matches = by_name or [it for it in nets if name == f"v{it.version}" or (is_digest and it.sha256.startswith(name))]
     if not matches:
         raise InvalidArgumentError(
             f"unknown {learner.game} net {typed!r}; use champion, current, a net's name, a version such as v12, "
             "or the start of a digest"
         )
     if len(matches) > 1:
-        raise InvalidArgumentError(
-            f"{typed} matches {len(matches)} nets; use a digest, such as {matches[-1].sha256[:12]}"
-        )
+        example = matches[-1].sha256[:12]
+        raise InvalidArgumentError(f"{typed} matches {len(matches)} nets; use a digest, such as {example}")
     return matches[0]
 
 
@@ -101,9 +99,8 @@ def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedAr
     if name in EXPERTS:
         return PlannedArm(ExperimentArm(label=name + search), TrialPlayer(built_in=name, search=search), FIRST_SIZE)
     net = find_net(learner, name)
-    return PlannedArm(
-        ExperimentArm(label=describe_net(learner, net) + search), TrialPlayer(net=net.sha256, search=search), net.arch
-    )
+    arm = ExperimentArm(label=describe_net(learner, net) + search)
+    return PlannedArm(arm, TrialPlayer(net=net.sha256, search=search), net.arch)
 
 
 def _default_search(request: ExperimentRequest) -> str:
@@ -143,9 +140,8 @@ def _parse_variant(typed: Values, settings: Settings) -> Values:
     keyed = {key if "." in key or key in cluster_values(settings) else f"training.{key}": typed[key] for key in typed}
     patch = parse_patch(current, keyed, ())
     if untestable := [key for key in patch.values if key not in TESTABLE]:
-        raise InvalidArgumentError(
-            f"{untestable[0]} cannot be tested in a single training run; use {', '.join(TESTABLE)}"
-        )
+        choices = ", ".join(TESTABLE)
+        raise InvalidArgumentError(f"{untestable[0]} cannot be tested in a single training run; use {choices}")
     values = validate_patch(current, patch).values
     for key, value in values.items():
         if value == "auto" or (key, value) == ("training.steps", 0):
@@ -193,10 +189,10 @@ def _build_run(
             )
     try:
         # The warm-up of an imported parent would shrink the learning rates that the experiment compares.
-        return TrainingCoordinator(changed).build_task(
-            learner, parent, size, RunSize(steps, batch), seed=0, warmup=False
-        )
+        run = RunSize(steps, batch)
+        return TrainingCoordinator(changed).build_task(learner, parent, size, run, seed=0, warmup=False)
     except RulesError:
         raise PreconditionError(
-            f"{learner.total_data.games:,} games are too few for {steps:,} steps; choose fewer steps, or wait for more games"
+            f"{learner.total_data.games:,} games are too few for {steps:,} steps; choose fewer steps, or wait for "
+            "more games"
         ) from None

@@ -54,11 +54,8 @@ class TrialCostModel:
         """Seconds per decision with a net, or none; `effort` is simulations if it is an int, else seconds."""
         if not isinstance(effort, int):
             return effort
-        net_s = (
-            0.0
-            if size is None
-            else inference_cost(self.game, size) / (GPU_PLAY_PER_S if self.on_gpu else CPU_PLAY_PER_S)
-        )
+        cost = 0.0 if size is None else inference_cost(self.game, size)
+        net_s = cost / (GPU_PLAY_PER_S if self.on_gpu else CPU_PLAY_PER_S)
         return (1 + effort) * (SEARCH_S + net_s)
 
     def block_s(self, decisions_s: Sequence[float], players: int) -> float:
@@ -70,17 +67,11 @@ class TrialCostModel:
         """Seconds for one training run."""
         cost = inference_cost(self.game, size)
         if self.speed is not None and self.speed.on_gpu == self.on_gpu:
-            samples_per_s = (
-                self.speed.samples_per_s / self.speed.speedup * inference_cost(self.game, self.loop_size) / cost
-            )
+            loop_cost = inference_cost(self.game, self.loop_size)
+            samples_per_s = self.speed.samples_per_s / self.speed.speedup * loop_cost / cost
         else:
             samples_per_s = min(GPU_SAMPLES_PER_S_MAX, (GPU_TRAIN_PER_S if self.on_gpu else CPU_COST_PER_S) / cost)
         return self.startup_s + run.steps * run.batch / samples_per_s
-
-
-def format_cost(seconds: float, unit: str) -> str:
-    """Slot time for people, such as "2.5 GPU-hours"."""
-    return f"{seconds / 60:.1f} {unit}-minutes" if seconds < 3600 else f"{seconds / 3600:,.1f} {unit}-hours"
 
 
 def plan_experiment(
@@ -92,16 +83,13 @@ def plan_experiment(
     key = ConfigKey.parse_typed(request.game or (settings.active_games or settings.games)[0])
     game, learner = str(key), state.learner(str(key))
     arms = plan_training_arms(request, state, settings, game) if request.variants else plan_match_arms(request, learner)
-    on_gpu, current = (
-        count_trial_slots(state, settings, unfit, needs_gpu=True) > 0,
-        learner.nets.get(learner.player or ""),
-    )
+    on_gpu = count_trial_slots(state, settings, unfit, needs_gpu=True) > 0
+    current = learner.nets.get(learner.player or "")
     speed = LearningPace(settings).learning_speeds(state).get(game)
     model = TrialCostModel(game, on_gpu, speed, current.arch if current else FIRST_SIZE)
     fixed_s, block_s = _estimate_trial_cost(model, arms, key.players)
-    trials, blocks = (_plan_training_size if request.variants else _plan_match_size)(
-        request, key.players, fixed_s, block_s
-    )
+    plan_size = _plan_training_size if request.variants else _plan_match_size
+    trials, blocks = plan_size(request, key.players, fixed_s, block_s)
     trial_s = fixed_s + blocks * block_s
     if trials * trial_s > (limit_s := request.budget_s or ESTIMATE_MAX_S):
         needed, limit = (format_cost(seconds, "GPU" if on_gpu else "core") for seconds in (trials * trial_s, limit_s))
@@ -127,6 +115,11 @@ def plan_experiment(
         budget_s=request.budget_s or max(BUDGET_MIN_S, BUDGET_FACTOR * trials * trial_s),
         trial_s=trial_s,
     )
+
+
+def format_cost(seconds: float, unit: str) -> str:
+    """Slot time for people, such as "2.5 GPU-hours"."""
+    return f"{seconds / 60:.1f} {unit}-minutes" if seconds < 3600 else f"{seconds / 3600:,.1f} {unit}-hours"
 
 
 def _estimate_trial_cost(model: TrialCostModel, arms: Sequence[PlannedArm], players: int) -> tuple[float, float]:

@@ -34,6 +34,8 @@ def build_report(state: ClusterState, experiment: Experiment) -> ExperimentRepor
     winner = max(better, key=lambda variant: variant.wins, default=None)
     used_share = usage.used_s / usage.capacity_s if usage.capacity_s else 0.0
     used, budget = (format_cost(seconds, plan.slot_unit) for seconds in (usage.used_s, plan.budget_s))
+    is_running = experiment.is_running
+    summary = _describe_progress(state, experiment) if is_running else _describe_verdict(experiment, variants, winner)
     return ExperimentReport(
         id=experiment.id,
         name=plan.name,
@@ -42,9 +44,7 @@ def build_report(state: ClusterState, experiment: Experiment) -> ExperimentRepor
         status=experiment.status,
         created_at=experiment.created_at,
         ended_at=experiment.ended_at,
-        summary=_describe_progress(state, experiment)
-        if experiment.is_running
-        else _describe_conclusion(experiment, variants, winner),
+        summary=summary,
         plan=tuple(_describe_plan(state, plan)),
         cost=f"Cost: {used} (budget: {budget}), on {used_share:.0%} of the cluster (share: {plan.share:.0%}).",
         variants=variants,
@@ -53,7 +53,7 @@ def build_report(state: ClusterState, experiment: Experiment) -> ExperimentRepor
         detectable_elo=round(_detectable_elo(plan), 1),
         trials_planned=design.trials,
         trials=tuple(_report_trials(experiment)),
-        jobs=tuple(job.id for job in state.jobs.active_trials(experiment.id)) if experiment.is_running else (),
+        jobs=tuple(job.id for job in state.jobs.active_trials(experiment.id)) if is_running else (),
         unit=plan.slot_unit,
         estimated_s=design.trials * plan.trial_s,
         budget_s=plan.budget_s,
@@ -74,10 +74,8 @@ def _report_variant(experiment: Experiment, number: int) -> VariantReport:
         comparison = compare_players([sum(column) for column in zip(*matches, strict=True)], len(arms) - 1)
     text = comparison.describe(label, arms[0].label)
     if experiment.status not in WITH_VERDICT:
-        comparison, text = (
-            replace(comparison, verdict="undecided"),
-            f"{label}, preliminary: {comparison.difference_text}.",
-        )
+        text = f"{label}, preliminary: {comparison.difference_text}."
+        comparison = replace(comparison, verdict="undecided")
     if diverged := sum(number in outcome.diverged for outcome in outcomes):
         text += f" Its training diverged with {pluralize(diverged, 'seed')}; those games count as lost."
     return VariantReport(number=number, **dict(arms[number]), **asdict(comparison), text=text, diverged=diverged)
@@ -119,9 +117,8 @@ def _describe_plan(state: ClusterState, plan: ExperimentPlan) -> Iterator[str]:
             yield "Equal simulations favour the larger net; set seconds per decision to compare at equal time."
     else:
         yield f"Each player plays {design.trials * games:,} games of {design.game} against {plan.arms[0].label}."
-    estimate, budget = (
-        format_cost(seconds, plan.slot_unit) for seconds in (design.trials * plan.trial_s, plan.budget_s)
-    )
+    estimate = format_cost(design.trials * plan.trial_s, plan.slot_unit)
+    budget = format_cost(plan.budget_s, plan.slot_unit)
     yield f"Estimated cost: {estimate} (budget: {budget}), on up to {plan.share:.0%} of the cluster."
     yield f"Smallest detectable difference: about {_detectable_elo(plan):.0f} Elo (found {POWER:.0%} of the time)."
 
@@ -153,9 +150,7 @@ def _describe_activity(state: ClusterState, experiment: Experiment) -> str:
     return f"Waiting for a free {unit}." if jobs or not experiment.results else "Pausing to stay within its share."
 
 
-def _describe_conclusion(
-    experiment: Experiment, variants: Sequence[VariantReport], winner: VariantReport | None
-) -> str:
+def _describe_verdict(experiment: Experiment, variants: Sequence[VariantReport], winner: VariantReport | None) -> str:
     done = _format_completed(experiment)
     if experiment.status is ExperimentStatus.CANCELLED:
         return f"Cancelled after {done}, without a verdict."

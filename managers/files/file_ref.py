@@ -27,13 +27,13 @@ class FileRef(PeerMessage):
     sha256: Digest
     size_bytes: Annotated[int, Field(ge=1, le=SIZE_MAX)]
     chunks: Digest  # digest over the digests of its chunks: those in which such a file is fetched
-    at: Annotated[int, Field(ge=0, lt=10**12)]  # unix seconds: when a shard was made, when another file came
+    at: Annotated[int, Field(ge=0, lt=10**12)]  # unix seconds: when a shard was made, when another file arrived
     own: bool  # made here, not fetched
     rows: Annotated[int, Field(ge=0, lt=1 << 53)] = 0  # of a shard
     games: Annotated[int, Field(ge=0, lt=1 << 53)] = 0  # of a shard
     manifest: Digest | None = None  # of a shard: the digest of its manifest, a blob of its own
     parts: Annotated[tuple[Stem, ...], Field(max_length=PARTS_MAX)] = ()  # of a merged shard: the shards it replaces
-    guest: GuestName | None = None  # that made a shard, as the node knows that holds a copy
+    guest: GuestName | None = None  # that made a shard, as far as the holder of a copy knows
 
     @property
     def stem(self) -> str:

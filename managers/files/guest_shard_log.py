@@ -92,21 +92,17 @@ class GuestShardLog:
 
     def _apply_line(self, line: str) -> None:
         fields = line.split(" ")
-        if (
-            not line.endswith("\n")
-            or len(fields) != 7
-            or not STEM.fullmatch(fields[1])
-            or not GUEST_NAME.fullmatch(fields[2])
-        ):
+        if not line.endswith("\n") or len(fields) != 7:
             return
         game, stem, guest = fields[:3]
+        if not STEM.fullmatch(stem) or not GUEST_NAME.fullmatch(guest):
+            return
         try:
-            games, rows, evaluations, newest_at = map(int, fields[3:])
+            games, samples, evaluations, newest_at = map(int, fields[3:])
         except ValueError:
             return
-        self._counts.setdefault(game, {})[guest] = DataCount(
-            games=games, rows=rows, evaluations=evaluations, newest_at=newest_at
-        )
+        count = DataCount(games=games, rows=samples, evaluations=evaluations, newest_at=newest_at)
+        self._counts.setdefault(game, {})[guest] = count
         self._lines[game, stem] = line
         while len(self._lines) > SHARDS_MAX:
             del self._lines[next(iter(self._lines))]

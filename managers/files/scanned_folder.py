@@ -25,7 +25,7 @@ class ScannedFolder:
     suffix: str  # of the files that `read` takes
     # Whether its files also need an entry in the registry, so that one may become valid without a change here.
     is_index: bool = False
-    never_change: bool = False  # valid files are not even looked at again
+    never_change: bool = False  # valid files are not even checked again
     problem: str = ""  # why the folder, which exists, cannot be listed
     read_error: str = ""  # why one of its files cannot be read; each scan tries again
     _changed: tuple[int, float] = (-1, 0.0)  # the time of the folder, and when a scan first saw it
@@ -37,7 +37,7 @@ class ScannedFolder:
         return ((name, ref) for name, (_, ref) in self._found.items() if ref is not None)
 
     def scan(self, now: float) -> bool:
-        """Look for changes, and return whether there are any; `now` is in monotonic seconds."""
+        """Check for changes, and return whether there are any; `now` is in monotonic seconds."""
         try:
             changed_ns = self.folder.stat().st_mtime_ns
             if changed_ns != self._changed[0]:
@@ -50,9 +50,8 @@ class ScannedFolder:
             is_missing = isinstance(error, FileNotFoundError)
             self.problem = "" if is_missing else f"{self.folder}: cannot be listed: {error.strerror}"
         errors: list[str] = []
-        found = {
-            name: entry for name in names if name.endswith(self.suffix) and (entry := self._scan_file(name, errors))
-        }
+        matching = (name for name in names if name.endswith(self.suffix))
+        found = {name: entry for name in matching if (entry := self._scan_file(name, errors))}
         self.read_error = errors[0] if errors else ""
         self._settled = now - self._changed[1] >= SCAN_S and not (self.is_index or self.read_error)
         changed, self._found = found != self._found, found

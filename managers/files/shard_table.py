@@ -1,6 +1,6 @@
 """ShardTable: all that a node knows of its shards. The exchange, the count of games and a training's inputs read it.
 
-It has a row, a `FileRef`, for each shard in the node's folders, and nothing else on the node scans them. An own shard is
+It has a row, a `FileRef`, for each shard in the node's folders, and nothing else there scans them. An own shard is
 *announced* once enough nodes hold it. Then it enters the index, which remembers it after a restart and after it is
 deleted. Only what is in the index counts, so a kill at any moment neither loses a count nor repeats one.
 
@@ -96,10 +96,8 @@ class ShardTable:
         ref = self._by_digest.get(sha256)
         if ref is None:
             return None
-        return (
-            self._shard_folder(ref.game, own=ref.own)
-            / f"{ref.stem}{shard_manifest.ARRAYS_SUFFIX if sha256 == ref.sha256 else shard_manifest.MANIFEST_SUFFIX}"
-        )
+        suffix = shard_manifest.ARRAYS_SUFFIX if sha256 == ref.sha256 else shard_manifest.MANIFEST_SUFFIX
+        return self._shard_folder(ref.game, own=ref.own) / f"{ref.stem}{suffix}"
 
     def announce(self, stems: Iterable[str]) -> None:
         """Let the games of own shards count, for good."""
@@ -206,12 +204,8 @@ class ShardTable:
         except StorageError:
             return None
         blob, stamp = manifest.blob, file_stamp(path.with_suffix(shard_manifest.ARRAYS_SUFFIX))
-        right = (manifest.stem, str(manifest.header.config_key), manifest.rules_digest) == (
-            path.stem,
-            game,
-            RULES_DIGEST,
-        )
-        if not right or stamp is None or stamp[0] != blob.size_bytes:
+        identity = manifest.stem, str(manifest.header.config_key), manifest.rules_digest
+        if identity != (path.stem, game, RULES_DIGEST) or stamp is None or stamp[0] != blob.size_bytes:
             return None
         return FileRef(
             kind="shard",

@@ -1,4 +1,1 @@
-"""Promotions and rollbacks that people ask for, and the installation of champions on this node.
-
-Open first: manual_promotion.py, model_installer.py.
-"""
+"""Promotions and rollbacks that users request, and the installation of champions. Open first: manual_promotion.py."""

@@ -40,7 +40,7 @@ from ringrift_core.registry.net_admission import AdmittedNet
 REQUESTS_MAX = 8  # that are not done
 REFUSED_MAX = 100  # that are remembered
 ACCEPT_S = 2.0  # for a request to reach the state before its ticket is returned; reading a net may take longer
-POLL_S = 1.0  # between two looks at a ticket while the state does not change
+POLL_S = 1.0  # between two polls of a ticket while the state does not change
 NOT_INSTALLED = "the net is now champion, but its file is not installed yet: check the status of the node"
 SKIPPED = "promotion.skip_gauntlet (RINGRIFT_SKIP_GAUNTLET) is set"
 
@@ -60,7 +60,7 @@ class ManualPromotion:
         """`proposer` writes as the leader, `controller` promotes what has passed, `clock` gives unix seconds."""
         self._consensus = consensus
         self._proposer = proposer
-        self._intake = importer
+        self._importer = importer
         self._installer = installer
         self._controller = controller
         self._clock = clock
@@ -89,10 +89,9 @@ class ManualPromotion:
         return await self.promote(PromotionRequest.from_key(key, model_path, gauntlet_games=gauntlet_games))
 
     async def force(self, model_path: str, board_type: str, num_players: int, reason: str) -> PromotionResult:
-        """Promote a net without a gauntlet, even a blocked one; RulesError without a reason."""
-        return await self.promote(
-            PromotionRequest.from_key(ConfigKey(board_type, num_players), model_path, force=True, reason=reason)
-        )
+        """Promote a net without a gauntlet, even a blocked one; InvalidArgumentError without a reason."""
+        key = ConfigKey(board_type, num_players)
+        return await self.promote(PromotionRequest.from_key(key, model_path, force=True, reason=reason))
 
     async def promote(self, request: PromotionRequest) -> PromotionResult:
         """Submit a request and wait for its result; RingriftError if there is none."""
@@ -107,11 +106,11 @@ class ManualPromotion:
     async def submit(self, request: PromotionRequest) -> PromotionTicket:
         """Submit a request to promote a net; one that is open already is only joined.
 
-        RulesError for an invalid request, StorageError if the file is missing, BusyError when REQUESTS_MAX are open.
+        InvalidArgumentError if it is invalid, StorageError if the file is missing, BusyError if REQUESTS_MAX are open.
         """
         if request.force and not request.reason.strip():
             raise InvalidArgumentError("a forced promotion needs a reason")
-        _, sha256 = await self._intake.locate_and_convert(request.model_path, request.config_key)
+        _, sha256 = await self._importer.locate_and_convert(request.model_path, request.config_key)
         ticket = PromotionTicket(number=ticket_number(sha256), request=request)
         self._controller.requested.add(sha256)
         known = self.find_ticket(ticket.number)
@@ -152,7 +151,7 @@ class ManualPromotion:
         return None if current is None else current.model_copy(update={"number": number, "request": logged.request})
 
     def accepted_tickets(self, most: int) -> dict[int, PromotionTicket]:
-        """This leader's latest request for each net, by `ticket_number` and newest first; also waiting or refused ones."""
+        """This leader's latest request for each net, by `ticket_number`, newest first; waiting or refused ones too."""
         self._forget_earlier_epoch()
         return {
             number: self._with_public_number(ticket, position)
@@ -170,16 +169,16 @@ class ManualPromotion:
         return len(self._consensus.state.members) <= 1
 
     def _current_ticket(self, number: int) -> PromotionTicket | None:
-        state, here = self._consensus.state, self._local_tickets.get(number)
-        found = find_ticket_net(state, number) if here is None else None
+        state, local = self._consensus.state, self._local_tickets.get(number)
+        found = find_ticket_net(state, number) if local is None else None
         if found is None:
-            return here
+            return local
         learner, net = found
         ticket = build_ticket(state, learner, net)
         if net.status is NetStatus.UNJUDGED and net.aborted is None:
             return None  # the leader before this one was lost when it had only added the net
         if ticket.result is not None:
-            return self._with_install_status(ticket, ticket.result, learner)
+            return self._check_install(ticket, ticket.result, learner)
         if net.status is NetStatus.PASSED and (reason := self._controller.refused.get(net.gauntlet or "")) is not None:
             return _refused_ticket(ticket, net.sha256, reason)
         return ticket if net.status is NetStatus.CANDIDATE or self._controller.is_requested(state, net) else None
@@ -191,19 +190,17 @@ class ManualPromotion:
             while True:
                 work.create_task(self._process_request(*await self._queue.get()))
 
-    # ---- the way into the state ----
+    # ---- recording requests in the state ----
 
     async def _process_request(self, ticket: PromotionTicket, entered: asyncio.Future[None]) -> None:
         """Record a request in the state, where its ticket is found from then on; one that is refused is kept here."""
         refused = None
         try:
-            net = await self._intake.register(ticket.request.model_path, ticket.request.config_key)
+            net = await self._importer.register(ticket.request.model_path, ticket.request.config_key)
             if self._needs_recheck(ticket.request, net.sha256):
-                await self._intake.revalidate(net.sha256, ticket.request.config_key)
+                await self._importer.revalidate(net.sha256, ticket.request.config_key)
             async with self._lock:  # so that two requests for a net have one gauntlet
-                is_wanted = (
-                    self._local_tickets.get(ticket.number) is ticket
-                )  # not after an election, or a forced one for the net
+                is_wanted = self._local_tickets.get(ticket.number) is ticket  # an election or a forced request drops it
                 reason = await self._propose_request(ticket.request, net) if is_wanted else ""
             if reason:
                 refused = _refused_ticket(ticket, net.sha256, reason)
@@ -231,7 +228,7 @@ class ManualPromotion:
         if isinstance(command, str):
             return command
         if net.sha256 not in self._consensus.state.learner(command.game).nets:
-            await self._intake.require_readable(net, self._consensus.state)
+            await self._importer.require_readable(net, self._consensus.state)
             await self._proposer.propose(AddNet(game=command.game, **net.model_dump(exclude={"rules_digest"})))
         response = await self._proposer.propose(command)
         return "" if response.accepted else response.reason
@@ -250,9 +247,8 @@ class ManualPromotion:
             forced = PromotionPolicy().force(request.config_key, net.sha256, net.rules_digest, present, reason)
             if not forced.promoted:
                 return forced.reason
-            return Promote(
-                game=game, candidate=net.sha256, expected=forced.replaces, how="manual", reason=forced.reason
-            )
+            expected = forced.replaces
+            return Promote(game=game, candidate=net.sha256, expected=expected, how="manual", reason=forced.reason)
         if state.halt is not None:
             return f"cannot start a gauntlet because {state.halt.by} halted all jobs: resume them first"
         passed = next((it for it in passed_nets(learner) if it.sha256 == net.sha256), None)
@@ -263,22 +259,18 @@ class ManualPromotion:
         if any(isinstance(task, GauntletTask) and task.candidate == net.sha256 for task in playing):
             return ""
         seed = derive_seed(f"{settings.seed}/gauntlet/{net.sha256}", state.seq)
-        return QueueGauntlet(
-            game=game, candidate=net.sha256, seed=seed, form=manual_gate_options(settings, request.gauntlet_games)
-        )
+        options = manual_gate_options(settings, request.gauntlet_games)
+        return QueueGauntlet(game=game, candidate=net.sha256, seed=seed, form=options)
 
     # ---- tickets ----
 
     def _count_open_requests(self) -> int:
-        """How many requests are not done."""
         tasks = (job.task for job in self._consensus.state.jobs.active.values())
         playing = sum(isinstance(task, GauntletTask) and task.form.asked for task in tasks)
         return playing + sum(it.progress is not TicketStatus.DONE for it in self._local_tickets.values())
 
-    def _with_install_status(
-        self, ticket: PromotionTicket, result: PromotionResult, learner: Learner
-    ) -> PromotionTicket:
-        """A ticket that is done; a promotion is when its file is installed here, or does not come in time."""
+    def _check_install(self, ticket: PromotionTicket, result: PromotionResult, learner: Learner) -> PromotionTicket:
+        """A finished ticket; a promotion counts as done only once its file is installed here or is overdue."""
         reign = learner.reign
         if not result.promoted or reign is None or reign.sha256 != result.sha256:
             return ticket

@@ -1,4 +1,4 @@
-"""ManualRollback: rolls a champion back on request, and answers questions about rollbacks.
+"""ManualRollback: rolls a champion back on request, and serves queries about rollbacks.
 
     result = await pipeline.rollback.rollback_model("square8_2p", to_version=3, reason="Manual override")
 
@@ -49,7 +49,7 @@ class RollbackResult(StateRecord):
 
 
 class ManualRollback:
-    """Rolls champions back for people, and answers what they ask about rollbacks."""
+    """Rolls champions back for users, and serves their queries about rollbacks and baselines."""
 
     def __init__(
         self,
@@ -85,9 +85,8 @@ class ManualRollback:
         if not decision.should_roll_back and baseline is not None and rating is not None:
             drop_elo = baseline - rating.elo
             if drop_elo - rating.margin > thresholds.elo_drop_threshold:
-                return True, (
-                    f"the champion's Elo is {rating.elo:.0f}, which is {drop_elo:.0f} below its recorded baseline"
-                )
+                reason = f"the champion's Elo is {rating.elo:.0f}, which is {drop_elo:.0f} below its recorded baseline"
+                return True, reason
         return decision.should_roll_back, decision.reason
 
     def baseline_elo(self, model_id: str) -> float | None:
@@ -109,9 +108,9 @@ class ManualRollback:
         """Make a former champion the champion again, and block the digest of the net that it replaces.
 
         `to_version` or the first digits of `to_sha256` name the former champion; without them it is the previous one.
-        An impossible rollback returns `success=False`. RulesError without a reason, or for an unknown or ambiguous
-        version. StorageError when the rollback cannot be written: it is not retried, but a slow disk may still have
-        written it, which the history shows.
+        An impossible rollback returns `success=False`. InvalidArgumentError without a reason, or for an unknown or
+        ambiguous version. StorageError when the rollback cannot be written: it is not retried, but a slow disk may
+        still have written it, which the history shows.
         """
         if not reason.strip():
             raise InvalidArgumentError("a manual rollback needs a reason")
@@ -123,6 +122,7 @@ class ManualRollback:
         payload = self._manager.rollback(learner, Trigger.MANUAL, reason, to)
         assert payload is not None, "the game has a champion and a target"
         response = await self._propose_with_timeout(payload)
+        path = await self._installer.wait_installed(learner.game, payload.to) if response.accepted else None
         return RollbackResult(
             model_id=model_id,
             success=response.accepted,
@@ -132,9 +132,7 @@ class ManualRollback:
             to_sha256=payload.to,
             reason=reason,
             failure_reason=None if response.accepted else response.reason,
-            canonical_path=await self._installer.wait_installed(learner.game, payload.to)
-            if response.accepted
-            else None,
+            canonical_path=path,
         )
 
     async def get_rollback_history(
@@ -145,7 +143,7 @@ class ManualRollback:
         return (await asyncio.to_thread(self._installer.rollback_history, learners))[:limit]
 
     async def set_baseline(self, model_id: str, metrics: Mapping[str, object]) -> None:
-        """Store metrics of the production net with its version, as a baseline; RulesError if the net is unknown.
+        """Store metrics of the production net with its version, as a baseline; PreconditionError without such a net.
 
         Its `elo` counts for `should_rollback` and the baseline metric of every node; before the upgrade is finalized,
         only of this one. Automatic rollbacks ignore it. StorageError if the cluster's state cannot be written.
@@ -173,9 +171,8 @@ class ManualRollback:
 
     async def _propose_with_timeout(self, payload: RollBack | SetBaseline) -> CommandResult:
         try:
-            return await wait_while_possible(
-                self._proposer.propose(payload), lambda: self._consensus.write_problem, WRITE_S
-            )
+            proposal = self._proposer.propose(payload)
+            return await wait_while_possible(proposal, lambda: self._consensus.write_problem, WRITE_S)
         except TimeoutError as error:
             if isinstance(payload, SetBaseline):
                 raise StorageError(f"the baseline of {payload.game} could not be shared ({error}); try again") from None

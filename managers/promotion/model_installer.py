@@ -1,8 +1,8 @@
 """ModelInstaller: installs the champions of the state as the canonical files of this node.
 
 A champion is installed as soon as its net is on this node; the service MODEL_SYNC fetches it from others. A canonical
-file whose digest is not that of the installed net is reported at once, but kept for REINSTALL_AFTER_S, because a person may
-have put it there. Then the champion is installed again, and the unexpected file becomes the backup.
+file whose digest is not that of the installed net is reported at once, but kept for REINSTALL_AFTER_S, because a person
+may have put it there. Then the champion is installed again, and the unexpected file becomes the backup.
 """
 
 import asyncio
@@ -52,9 +52,7 @@ class ModelInstaller:
         self._settings = settings
         self._folder = folder
         self.registry = ModelRegistry(folder.models)
-        self._unexpected_since: dict[
-            str, float
-        ] = {}  # since when the canonical file is an unexpected one, by configuration
+        self._unexpected_since: dict[str, float] = {}  # since when the canonical file is unexpected, by configuration
         self._missing_since: dict[str, float] = {}  # since when a champion's net is not here, by configuration
         self._staged: dict[str, str] = {}  # digest of the net in the staging folder, by configuration
         self.installed: Mapping[str, str] = {}  # digest of the canonical file as last seen, by configuration
@@ -85,9 +83,7 @@ class ModelInstaller:
 
     def verify_installed(self, state: ClusterState, now: float) -> tuple[Condition, ...]:
         """Compare the digests of the canonical files with the champions."""
-        return tuple(
-            condition for learner in state.learners.values() for condition in self._verify_champion_file(learner, now)
-        )
+        return tuple(it for learner in state.learners.values() for it in self._verify_champion_file(learner, now))
 
     def _install_champion(self, learner: Learner, now: float, *, is_alone: bool) -> Iterator[Condition]:
         key, at = ConfigKey.parse(learner.game), utc_datetime(now)
@@ -119,52 +115,47 @@ class ModelInstaller:
         timeout_s = self._settings.current.promotion.distribution_timeout_seconds
         if now - self._missing_since.setdefault(game, now) < timeout_s:
             return file_condition("Awaited", "the champion's net is being copied from another node", game, sha256)
-        return file_condition(
-            "Missing", f"{text}, and no node is sending it: see MODEL_SYNC in logs/coordination.log", game, sha256
-        )
+        text = f"{text}, and no node is sending it: see MODEL_SYNC in logs/coordination.log"
+        return file_condition("Missing", text, game, sha256)
 
     def _verify_champion_file(self, learner: Learner, now: float) -> Iterator[Condition]:
         key = ConfigKey.parse(learner.game)
         path = self.registry.files.canonical_path(key)
         try:
-            present, found = self.registry.production(key), file_sha256(path)
+            present, digest = self.registry.production(key), file_sha256(path)
         except StorageError as error:
             yield file_condition("Failed", str(error), learner.game)
             return
-        self._record_digest(learner.game, found)
-        if present is None or found == present.sha256 or present.sha256 != learner.champion:
+        self._record_digest(learner.game, digest)
+        if present is None or digest == present.sha256 or present.sha256 != learner.champion:
             self._unexpected_since.pop(learner.game, None)
             return
         since = self._unexpected_since.setdefault(learner.game, now)
         left_s = since + REINSTALL_AFTER_S - now
-        is_what = "is missing" if found is None else f"has the digest {found[:16]}"
-        text = f"{path.name} {is_what}, the champion is {present.sha256[:16]}"
+        problem = "is missing" if digest is None else f"has the digest {digest[:16]}"
+        text = f"{path.name} {problem}, the champion is {present.sha256[:16]}"
         if left_s > 0:
-            yield file_condition("Damaged", f"{text}; it will be reinstalled in {left_s:.0f} s", learner.game, found)
+            yield file_condition("Damaged", f"{text}; it will be reinstalled in {left_s:.0f} s", learner.game, digest)
             return
         try:
-            self.registry.install(
-                key, present.version, utc_datetime(now), "the champion's file was damaged", force=True
-            )
+            reason = "the champion's file was damaged"
+            self.registry.install(key, present.version, utc_datetime(now), reason, force=True)
         except RingriftError as error:
-            yield file_condition("Failed", f"{text}; {error}", learner.game, found)
+            yield file_condition("Failed", f"{text}; {error}", learner.game, digest)
             return
         del self._unexpected_since[learner.game]
         self._record_digest(learner.game, present.sha256)
         yield file_condition("Installed", f"{text}; reinstalled", learner.game, present.sha256)
 
     def _record_digest(self, game: str, sha256: str | None) -> None:
-        """Note the digest of a canonical file; replaces the mapping, because another thread may be reading it."""
+        """Record the digest of a canonical file; replaces the mapping, because another thread may be reading it."""
         others = {name: digest for name, digest in self.installed.items() if name != game}
         self.installed = others if sha256 is None else {**others, game: sha256}
 
     def path_if_installed(self, game: str, sha256: str) -> str | None:
         """The canonical file of a configuration, if it holds this net."""
-        return (
-            str(self.registry.files.canonical_path(ConfigKey.parse(game)))
-            if self.installed.get(game) == sha256
-            else None
-        )
+        is_installed = self.installed.get(game) == sha256
+        return str(self.registry.files.canonical_path(ConfigKey.parse(game))) if is_installed else None
 
     async def wait_installed(self, game: str, sha256: str, timeout_s: float = INSTALL_S) -> str | None:
         """Wait until a net is installed as the canonical one, and return its path; None if it is not in time."""

@@ -49,7 +49,7 @@ class NetImporter:
     ) -> None:
         """`clock` returns unix seconds; `command` starts the child process, with its arguments appended.
 
-        `is_read` tells of a digest that another node has read this net whole.
+        `is_read`: whether another node has read the whole net with a digest.
         """
         self._folder = folder
         self._clock = clock
@@ -61,7 +61,7 @@ class NetImporter:
         self._conversions: dict[str, str] = {}  # digests of standard checkpoints, by that of the original file
 
     def remember_holder(self, model_path: str, node: str | None) -> None:
-        """Remember to ask a node first for the net that a path names by its digest."""
+        """Remember to try a node first for the net that a path names by its digest."""
         named = VERSION.search(model_path)
         if named is None or node is None:
             return
@@ -72,7 +72,7 @@ class NetImporter:
     async def locate_and_convert(self, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
         """The file that a request means, and its digest; a net that is named by its digest need not be here yet.
 
-        A net in another form is converted first, because tickets and other nodes know it by its final digest.
+        A net in another format is converted first, because tickets and other nodes know it by its final digest.
         InvalidArgumentError if that fails or the path is not inside `models/`, StorageError if the file is missing.
         """
         path, sha256 = await self.locate(model_path, key)
@@ -85,11 +85,11 @@ class NetImporter:
         return path, sha256
 
     async def locate(self, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
-        """Like `find`, but without converting or registering anything."""
+        """Like `locate_and_convert`, but without converting or registering anything."""
         return await asyncio.to_thread(self._locate_file, model_path, key)
 
     async def register(self, model_path: str, key: ConfigKey) -> AdmittedNet:
-        """Register the net in a file below `models/`; RulesError or StorageError if it is none of the configuration.
+        """Register a net below `models/`; InvalidArgumentError or StorageError unless it is one of the configuration.
 
         A net that is named by its digest is fetched from other nodes if it is not here. Nets are read one at a time,
         because a reader takes a thread, hundreds of megabytes and some seconds, which the learning loop needs. So a
@@ -117,9 +117,8 @@ class NetImporter:
         """Register a net for a configuration that is made from the one with this digest, of a related one."""
         model_path = version_path(sha256)
         await self._fetch_missing(model_path, made_for)
-        return await self._run_serialized(
-            self._read_in_subprocess, resolve_model_path(self._folder, model_path), key, ADAPT
-        )
+        path = resolve_model_path(self._folder, model_path)
+        return await self._run_serialized(self._read_in_subprocess, path, key, ADAPT)
 
     async def _fetch_missing(self, model_path: str, key: ConfigKey) -> None:
         missing = await asyncio.to_thread(missing_net_digest, self._folder, model_path)
@@ -167,10 +166,10 @@ class NetImporter:
                 del self._conversions[next(iter(self._conversions))]
         return sha256
 
-    def _read_in_subprocess(self, path: Path, key: ConfigKey | None, *how: str) -> AdmittedNet:
+    def _read_in_subprocess(self, path: Path, key: ConfigKey | None, *flags: str) -> AdmittedNet:
         """Have a child process read a net whole and register it."""
         now = datetime.fromtimestamp(self._clock(), UTC)
-        arguments = (str(self._folder.models), str(path), str(key or ""), now.isoformat(), *how)
+        arguments = (str(self._folder.models), str(path), str(key or ""), now.isoformat(), *flags)
         try:
             child = subprocess.run(  # noqa: S603 - our own module
                 [*self._command, *arguments], capture_output=True, text=True, check=False, timeout=READ_S
@@ -201,9 +200,9 @@ def missing_net_digest(folder: NodeFolder, model_path: str) -> str | None:
 
 
 def resolve_model_path(folder: NodeFolder, model_path: str, key: ConfigKey | None = None) -> Path:
-    """The file that a request means: `models/x.pth`, `x.pth` or a whole path; RulesError when not below `models/`.
+    """The file that a request means: `models/x.pth`, `x.pth` or a whole path; with a `key` also `expert`.
 
-    For a known configuration also `expert`.
+    InvalidArgumentError when it is not below `models/`.
     """
     if model_path == EXPERT and key is not None:
         return expert_net_path(key)

@@ -87,7 +87,7 @@ class RequestLog:
             del self._paths[next(iter(self._paths))]
 
     def restore_path(self, ticket: PromotionTicket, number: int) -> PromotionTicket:
-        """The ticket with the path by which this node was last asked to promote the net with this ticket number."""
+        """The ticket with the path in this node's latest request for the net with this ticket number."""
         path = self._paths.get(number, ticket.request.model_path)
         return ticket.model_copy(update={"request": ticket.request.model_copy(update={"model_path": path})})
 

@@ -69,9 +69,7 @@ def dry_run_result(task: tasks.GauntletTask, outcome: tasks.GauntletOutcome) -> 
 
 def opponent_results(outcome: tasks.GauntletOutcome) -> tuple[tasks.OpponentResult, ...]:
     """The results against all opponents of a gauntlet."""
-    return tuple(
-        tasks.OpponentResult.model_validate(matchup.model_dump(exclude={"blocks"})) for matchup in outcome.rows
-    )
+    return tuple(tasks.OpponentResult.model_validate(it.model_dump(exclude={"blocks"})) for it in outcome.rows)
 
 
 def win_rates(matchups: Iterable[tasks.GauntletMatchup]) -> dict[str, float]:
@@ -86,12 +84,9 @@ def build_result(state: ClusterState, learner: Learner, net: NetRecord) -> Promo
     """The result of the latest gauntlet or promotion of a net; the state does not know whether it is installed."""
     reign = next((it for it in reversed(learner.reigns) if it.sha256 == net.sha256), None)
     if net.status is not NetStatus.PROMOTED or reign is None:
-        has_changed = net.status is NetStatus.PASSED and net.against != learner.champion
-        reason = (
-            "the champion changed during the gauntlet; request the promotion again"
-            if has_changed
-            else net_status_reason(net)
-        )
+        reason = net_status_reason(net)
+        if net.status is NetStatus.PASSED and net.against != learner.champion:
+            reason = "the champion changed during the gauntlet; request the promotion again"
         changes: dict[str, object] = {"promoted": False, "replaces": net.against, "failure_reason": reason}
     else:
         how = "manual" if reign.kind == "manual" else "gate"
@@ -128,9 +123,8 @@ class GauntletPlan(StateRecord):
     def to_job(self, candidate: str, seed: int) -> Job:
         """A job that plays this gauntlet without being in the state."""
         task = tasks.GauntletTask(candidate=candidate, seed=derive_seed(f"{seed}/dry run/{candidate}", 0), **dict(self))
-        return Job(
-            id=f"dry-run-{self.game}-{candidate[:16]}", task=task, priority=0, cores=1, attempts_max=1, queued_at=0
-        )
+        name = f"dry-run-{self.game}-{candidate[:16]}"
+        return Job(id=name, task=task, priority=0, cores=1, attempts_max=1, queued_at=0)
 
 
 def plan_gauntlet(learner: Learner, settings: Settings, games: int | None, search: int) -> GauntletPlan:
@@ -147,7 +141,7 @@ def plan_gauntlet(learner: Learner, settings: Settings, games: int | None, searc
 
 
 def manual_gate_options(settings: Settings, games: int | None) -> tasks.GateOptions:
-    """The form of a gauntlet that a person requests; `games` is the minimum per opponent, by default the setting."""
+    """The options of a gauntlet that a user requests; `games` is the minimum per opponent, by default the setting."""
     options = gate_options(settings)
     most = options.games_max if games is None or options.games_max is None else max(options.games_max, games)
     changes = {"games": options.games if games is None else games, "games_max": most}

@@ -49,7 +49,7 @@ class PromotionRequest(StateRecord):
 
 
 class TicketStatus(StrEnum):
-    """How far the work on a promotion request is."""
+    """The stages of a promotion request."""
 
     WAITING = "waiting"
     WORKING = "working"
@@ -94,9 +94,8 @@ def _rebuild_request(state: ClusterState, learner: Learner, net: NetRecord) -> P
     key, path = ConfigKey.parse(learner.game), version_path(net.sha256)
     promotions = [reign for reign in learner.reigns if reign.sha256 == net.sha256 and reign.kind != "rollback"]
     if net.status is NetStatus.PROMOTED and promotions and promotions[-1].kind == "manual":
-        return PromotionRequest.from_key(
-            key, path, force=True, reason=promotions[-1].reason.removeprefix(FORCED_PREFIX)
-        )
+        reason = promotions[-1].reason.removeprefix(FORCED_PREFIX)
+        return PromotionRequest.from_key(key, path, force=True, reason=reason)
     for job in (*state.jobs.for_game(learner.game, "gauntlet"), state.jobs.find_gauntlet(net.sha256, net.gauntlet)):
         if job is not None and isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256:
             return PromotionRequest.from_key(key, path).model_copy(update={"gauntlet_games": job.task.form.games})

@@ -45,7 +45,7 @@ class UploadStore:
 
     def __init__(self, folder: NodeFolder, importer: NetImporter, monotonic: Callable[[], float]) -> None:
         self._folder = folder.incoming_nets
-        self._intake = importer
+        self._importer = importer
         self._monotonic = monotonic
         self._uploads: dict[str, Upload] = {}
 
@@ -87,7 +87,7 @@ class UploadStore:
                 raise InvalidArgumentError(
                     f"{upload.filename} changed or was damaged during the upload; upload it again"
                 )
-            upload.net = (await self._intake.register_upload(upload.path, upload.key)).sha256
+            upload.net = (await self._importer.register_upload(upload.path, upload.key)).sha256
         except StorageError as error:
             raise InvalidArgumentError(str(error).replace(str(upload.path), upload.filename)) from error
         finally:

@@ -62,20 +62,16 @@ class VersionNumbers:
         generation = {net for net, number in self.generations.items() if number == version}
         restorable = generation & self._former_champions()
         was_assigned = 0 < version < max(self.registered.values(), default=0)
-        may_be_registry_number = (
-            was_assigned if self._numbering is None else self._numbering is VersionNumbering.REGISTRY
-        )
+        lists_registry = self._numbering is VersionNumbering.REGISTRY
+        may_be_registry_number = was_assigned if self._numbering is None else lists_registry
         if restorable and not registered and may_be_registry_number:
-            text = (
-                f"version {version} of {self._learner.game} may also mean a net that this node has deleted or never had"
-            )
+            game = self._learner.game
+            text = f"version {version} of {game} may also mean a net that this node has deleted or never had"
             raise self._ambiguity_error(text, restorable)
         generation = restorable or generation
         if self._numbering is None:
             return registered | generation
-        listed, other = (
-            (registered, generation) if self._numbering is VersionNumbering.REGISTRY else (generation, registered)
-        )
+        listed, other = (registered, generation) if lists_registry else (generation, registered)
         return listed | set(filter(self._has_been_champion, other)) if listed else other
 
     def _former_champions(self) -> set[str]:
@@ -87,7 +83,8 @@ class VersionNumbers:
 
     def _ambiguity_error(self, problem: str, digests: set[str]) -> RulesError:
         choices = ", ".join(
-            f"{net[:DIGEST_DIGITS]} (generation {self.generations[net]}, registry number {self.registered.get(net, 'none')})"
+            f"{net[:DIGEST_DIGITS]} (generation {self.generations[net]}, "
+            f"registry number {self.registered.get(net, 'none')})"
             for net in sorted(digests)
         )
         return InvalidArgumentError(

@@ -1,4 +1,4 @@
-"""FIRST_NETS: lets a configuration without a net begin with the adapted champion of a related one.
+"""WarmStarter: lets a configuration without a net begin with the adapted champion of a related one.
 
 The net is submitted like one from a user, so its gauntlet decides. Meanwhile, and if it fails, the
 configuration begins as any other does.
@@ -36,16 +36,16 @@ class WarmStarter:
         leadership: Leadership,
     ) -> None:
         self._settings = settings
-        self._intake = importer
+        self._importer = importer
         self._promotion = promotion
         self._source = source
         self._leadership = leadership
         self._tried = set[str]()  # configurations, so that a failure is not repeated for ever
-        self._ready: dict[str, PromotionRequest] = {}  # by configuration, until there is room for them
+        self._ready: dict[str, PromotionRequest] = {}  # by configuration, until the queue of requests accepts them
 
     @property
     def service(self) -> Service:
-        """The service that looks every POLL_S whether a configuration can begin with a net."""
+        """The service that checks every POLL_S whether a configuration can begin with a net."""
         return Service(name="FIRST_NETS", run=self._run, progress_s=READ_S + 2 * POLL_S)
 
     async def _run(self, beat: Beat) -> None:
@@ -64,7 +64,7 @@ class WarmStarter:
             if found is not None:
                 self._tried.add(game)
                 await self._adapt_champion(game, *found)
-        with suppress(BusyError):  # the next look tries again
+        with suppress(BusyError):  # the next poll tries again
             for game, request in tuple(self._ready.items()):
                 await self._promotion.submit(request)
                 del self._ready[game]
@@ -72,7 +72,7 @@ class WarmStarter:
     async def _adapt_champion(self, game: str, other: str, champion: str) -> None:
         key = ConfigKey.parse(game)
         try:
-            net = await self._intake.adapt_to_game(champion, ConfigKey.parse(other), key)
+            net = await self._importer.adapt_to_game(champion, ConfigKey.parse(other), key)
         except RingriftError as error:
             logger.warning("%s cannot start from the champion of %s: %s", game, other, error)
             return

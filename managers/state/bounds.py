@@ -1,8 +1,7 @@
 """Upper bounds for fields that members write: plausible values for real machines and jobs, with a wide margin.
 
-`find_violation` is called wherever a record from another member arrives, before it is proposed or used. Reducers never call
-it: voters of all versions must give the same answers to one log. Readers of the state therefore also cope with larger
-values.
+`find_violation` checks every record from another member before it is proposed or used. Reducers never call it, because
+voters of all versions must compute the same results from one log. So readers of the state also cope with larger values.
 """
 
 import math
@@ -25,9 +24,9 @@ BOUNDS: Mapping[str, float] = {
     "index": 1024,  # of a GPU
     "memory_bytes": 1 << 50,
     "memory_free_bytes": 1 << 50,
-    "disk_bytes": 1 << 64,  # network file systems name as much
+    "disk_bytes": 1 << 64,  # network file systems report this much
     "disk_free_bytes": 1 << 64,
-    "value": 1 << 64,  # of what a machine lacks: degrees, shares, free bytes
+    "value": 1 << 64,  # of a machine's condition: degrees, shares, free bytes
     "cpu_percent": 1e6,
     "busy_percent": 1e6,
     "celsius": 1000,
@@ -84,14 +83,14 @@ def find_violation(record: BaseModel) -> str:
 
 
 def within_bounds(record: BaseModel, names: Iterable[str]) -> bool:
-    """Whether these numbers of a record are within their bounds; for readers of the state, which often ask it."""
+    """Whether these numbers of a record are within their bounds; for readers of the state, which call it often."""
     return all(getattr(record, name) <= BOUNDS.get(name, math.inf) for name in names)
 
 
 def bounded_sum(values: Iterable[int], name: str) -> int:
     """The sum of counts of one name, at most COUNT_MAX; a count beyond its bound is left out."""
-    most = BOUNDS.get(name, math.inf)
-    return min(COUNT_MAX, sum([it for it in values if it <= most]))  # a list is faster, and every decider asks
+    bound = BOUNDS.get(name, math.inf)
+    return min(COUNT_MAX, sum([it for it in values if it <= bound]))  # a list is faster, and every decider calls this
 
 
 @cache
@@ -106,7 +105,6 @@ def _bounded_fields(kind: type[BaseModel]) -> tuple[tuple[str, str], ...]:
 
 
 def _nested_record_types(annotation: object) -> Iterator[type[BaseModel]]:
-    """The kinds of records that a type names."""
     if isinstance(annotation, type) and issubclass(annotation, BaseModel):
         yield annotation
     for part in get_args(annotation):
@@ -114,17 +112,17 @@ def _nested_record_types(annotation: object) -> Iterator[type[BaseModel]]:
 
 
 def _describe_violation(value: object, key: str) -> str:
-    """What is to be said after the name of a field, as for `find_violation`; `key` is its name in BOUNDS."""
-    most = BOUNDS.get(key, math.inf)
+    """The text that follows a field's name in `find_violation`; `key` is the field's name in BOUNDS."""
+    bound = BOUNDS.get(key, math.inf)
     if isinstance(value, int | float):
-        return "" if -most <= value <= most else f" is beyond {most:,.0f}"
+        return "" if -bound <= value <= bound else f" is beyond {bound:,.0f}"
     if isinstance(value, BaseModel):
         found = find_violation(value)
         return f".{found}" if found else ""
     if not isinstance(value, str | tuple | Mapping):
         return ""
-    if len(value) > most:
-        return f" has more than {most:,.0f} {'characters' if isinstance(value, str) else 'entries'}"
+    if len(value) > bound:
+        return f" has more than {bound:,.0f} {'characters' if isinstance(value, str) else 'entries'}"
     if isinstance(value, str):
         return ""
     inner, entries = f"{key}[]", value.values() if isinstance(value, Mapping) else value

@@ -1,4 +1,4 @@
-"""The whole replicated state, the transitions that a command causes, and its result."""
+"""The whole replicated state, and a command's result with the transitions that it causes."""
 
 from enum import StrEnum
 from typing import Literal
@@ -66,7 +66,7 @@ class StateTransition(StateRecord):
 
 
 class CommandResult(StateRecord):
-    """The answer to a command."""
+    """The result of applying a command."""
 
     accepted: bool
     seq: Count  # of the state after the command
@@ -77,7 +77,7 @@ class CommandResult(StateRecord):
 
 
 class LatestResponse(StateRecord):
-    """The latest command of a client and the answer to it."""
+    """The latest command of a client and its result."""
 
     sequence: Count
     result: CommandResult  # without transitions, so that a repeated command does not report them again

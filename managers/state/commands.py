@@ -85,7 +85,7 @@ class Complete(StateRecord):
     job: Name
     fence: Count
     outcome: JobOutcome
-    curve: LossCurve = added_in(2, ())  # of a training; not part of the outcome, which stays with thousands of jobs
+    curve: LossCurve = added_in(2, ())  # of a training run; not part of the outcome, which stays with thousands of jobs
 
 
 class Fail(StateRecord):
@@ -97,7 +97,7 @@ class Fail(StateRecord):
     reason: Text
     retry_after_s: Annotated[float, Field(ge=0, le=1e6)] | None = 5.0
     cause: ReportedCause | None = added_in(2, None)
-    available: DataCount | None = added_in(2, None)  # of a training that lacks counted games: all that it can read
+    available: DataCount | None = added_in(2, None)  # of a run that lacks counted games: all that it can read
 
 
 class Release(StateRecord):
@@ -348,7 +348,7 @@ class RollBack(StateRecord):
 
 
 class HoldRollbacks(StateRecord):
-    """Suspend automatic rollbacks until a person has looked; an empty reason resumes them."""
+    """Suspend automatic rollbacks until a person has reviewed them; an empty reason resumes them."""
 
     kind: Literal["hold_rollbacks"] = "hold_rollbacks"
     game: Game
@@ -459,11 +459,11 @@ class AdoptVariant(StateRecord):
 
 
 CommandPayload = Annotated[
-    Enqueue | Assign | Start | Complete | Fail | Release | Cancel | FoundCluster | Join | ExpireLeases | Drain | Leave | ReportTrainingPace
-    | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportNetwork | SetSyncStrategy
-    | StartExperiment | ReportExperimentUsage | DiscardTrials | EndExperiment | AdoptVariant
-    | TakeRole | YieldRole | SetVoters | ReportDataCount | QualifyCandidate | QueueGauntlet | AddNet | Promote | RollBack | HoldRollbacks
-    | HaltAll | ResumeAll | ChangeSettings | SetBaseline | LabelNet | FinalizeUpgrade,
+    Enqueue | Assign | Start | Complete | Fail | Release | Cancel | FoundCluster | Join | ExpireLeases | Drain | Leave
+    | ReportTrainingPace | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportNetwork
+    | SetSyncStrategy | StartExperiment | ReportExperimentUsage | DiscardTrials | EndExperiment | AdoptVariant
+    | TakeRole | YieldRole | SetVoters | ReportDataCount | QualifyCandidate | QueueGauntlet | AddNet | Promote
+    | RollBack | HoldRollbacks | HaltAll | ResumeAll | ChangeSettings | SetBaseline | LabelNet | FinalizeUpgrade,
     Field(discriminator="kind"),
 ]  # fmt: skip
 

@@ -24,7 +24,7 @@ JobMessage = dict[str, object]  # one JSON line of a job, with at least a text "
 
 
 class BusyError(RingriftError):
-    """Too many proposals wait already; this one was not queued, so it may be tried again."""
+    """Too many proposals are already waiting; this one was not queued, so it may be tried again."""
 
 
 class StateSource(Protocol):
@@ -49,8 +49,8 @@ class Consensus(Protocol[S_co, R_co]):
     async def propose(self, body: bytes, timeout_s: float) -> R_co:
         """Append a command to the log and return its result, once it is durable and applied here.
 
-        RulesError for a command that is too large, BusyError when too many wait, StorageError when it could not be made
-        durable. After a TimeoutError, a cancellation or a StorageError it may still be applied, or not.
+        InvalidArgumentError for a command that is too large, BusyError when too many wait, StorageError when it could
+        not be made durable. After a TimeoutError, a cancellation or a StorageError it may or may not be applied.
         """
 
     async def changed(self, version: int, timeout_s: float) -> int:
@@ -90,7 +90,7 @@ class JobInputs(Protocol):
         """Return when all files are on this node. LaunchError when one cannot be fetched: which, and from whom."""
 
     async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
-        """Return when a net is on this node; `holder` is asked first. RingriftError when it cannot be fetched."""
+        """Return when a net is on this node; `holder` is tried first. RingriftError when it cannot be fetched."""
 
 
 class NoJobInputs:
@@ -119,7 +119,7 @@ class ExitCause(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class LaunchRequest:
-    """A job to run on this node. RulesError for an invalid name or GPU and for numbers out of range."""
+    """A job to run on this node. InvalidArgumentError for an invalid name or GPU and for numbers out of range."""
 
     name: str
     fence: int  # the fencing token of this attempt
@@ -209,8 +209,8 @@ class Launcher(Protocol):
     async def start(self, request: LaunchRequest) -> JobProcess:
         """Start a job. StorageError when its files cannot be written, LaunchError when no process can be started.
 
-        RulesError when this node cannot run the order, such as a job that runs already. A start that is cancelled
-        leaves no process.
+        PreconditionError when this node cannot run the request, as for a job that is already running. A cancelled
+        start leaves no process.
         """
 
     async def sweep(self) -> list[LeftoverJob]:

@@ -1,7 +1,7 @@
-"""Proposer: sends commands to the consensus as one client, one at a time, and retries each until it is answered.
+"""Proposer: sends commands to the consensus as one client, one at a time, and retries each until it has a result.
 
-A retried command keeps its sequence number, so it takes effect only once even if the first answer was lost. It is
-dated anew, because voters refuse a command that is more than a minute old.
+A retried command keeps its sequence number, so it takes effect only once even if the first response was lost. It gets a
+new timestamp, because voters refuse a command that is more than a minute old.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ PAUSE_FIRST_S = 0.5  # before the next try; doubles
 PAUSE_MAX_S = 15.0
 
 logger = logging.getLogger(__name__)
-Clock = Callable[[], float]  # unix seconds that never fall
+Clock = Callable[[], float]  # unix seconds that never decrease
 
 
 class Proposer:
@@ -58,10 +58,7 @@ class Proposer:
                 except (StorageError, BusyError, TimeoutError) as error:
                     if pause_s == PAUSE_FIRST_S:
                         logger.warning(
-                            "%s of %s cannot be written: %s; retrying",
-                            payload.kind,
-                            self._client,
-                            error_text(error),
+                            "%s of %s cannot be written: %s; retrying", payload.kind, self._client, error_text(error)
                         )
                 await asyncio.sleep(pause_s)
                 pause_s = backoff_s(pause_s, 1, PAUSE_MAX_S)
@@ -73,7 +70,7 @@ class Proposer:
             return await self._send_once(payload.kind, self._build_command(payload))
 
     async def propose_batch(self, payloads: Sequence[CommandPayload]) -> list[CommandResult]:
-        """Like `propose_once`, but without waiting for each answer, so that the commands share writes to the disk.
+        """Like `propose_once`, but without waiting for each result, so that the commands share writes to the disk.
 
         A command that is overtaken by a later one is refused. Use it only on the leader, where that is rare, and for
         decisions that the next pass repeats.

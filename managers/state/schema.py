@@ -1,7 +1,7 @@
 """Schema versions of the replicated state, and which version a field or a record needs.
 
     class Member(StateRecord):
-        zone: str = since(3, "")
+        zone: str = added_in(3, "")
 
 Nodes reject what they do not know, so a cluster uses a version only after its operator has finalized the upgrade
 (docs/design/state.md).

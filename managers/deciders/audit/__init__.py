@@ -1,5 +1,1 @@
-"""Decisions about machines that are not fully trusted: who may do which jobs, who audits whom, and what is
-implausible. Pure.
-
-Open first: trust.py.
-"""
+"""Pure decisions about untrusted machines: which jobs they may run, and who audits whom. Open first: trust.py."""

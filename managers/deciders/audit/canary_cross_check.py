@@ -4,9 +4,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 
 from managers.state.records.learners import Learner
 
-GetWithdrawn = Callable[
-    [], Mapping[str, float]
-]  # guests whose results are no longer used, and since when (unix seconds)
+GetWithdrawn = Callable[[], Mapping[str, float]]  # guests whose results are no longer used, and since when (unix time)
 
 
 def exclude_guest_games(learner: Learner, guests: Collection[str]) -> Learner:

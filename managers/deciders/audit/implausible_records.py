@@ -1,7 +1,4 @@
-"""Finds implausible values that members have written to the state.
-
-Versions that predate bounds.py accepted such values.
-"""
+"""Finds out-of-bounds values that members have written to the state; versions before bounds.py accepted them."""
 
 from collections.abc import Mapping
 
@@ -18,7 +15,7 @@ def find_implausible_records(state: ClusterState) -> Mapping[str, str]:
 
 
 def find_implausible_outcomes(state: ClusterState) -> Mapping[str, str]:
-    """The same for the outcomes of the jobs that members had; looks at thousands."""
+    """The same for the outcomes of the jobs that members ran; scans thousands of jobs."""
     ended = [it for it in state.jobs.finished.values() if it.outcome is not None and it.node in state.members]
     found = ((it.node or "", it.id, find_violation(it.outcome)) for it in ended if it.outcome is not None)
     return {node: f"outcome of {job}: {violation}" for node, job, violation in found if violation}

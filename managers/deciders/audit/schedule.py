@@ -90,8 +90,6 @@ class _OpenAlarm:
 
 @dataclass(slots=True)
 class _GuestAuditHistory:
-    """The audits of one guest."""
-
     due_at: float
     checked_at: float  # when games of it were last checked, or it last had no selfplay
     screened_until: float = 0.0
@@ -103,7 +101,7 @@ class _GuestAuditHistory:
 
 
 class AuditSchedule:
-    """The leader's audits. Every audit from `start_due_audits` must be passed to `finish`; times are unix seconds."""
+    """The leader's audits. Pass each one from `start_due_audits` to `record_result`; times are unix seconds."""
 
     def __init__(self, rng: np.random.Generator) -> None:
         self._rng = rng
@@ -130,9 +128,8 @@ class AuditSchedule:
 
         members = state.members
         peers = [it for it in sorted(audited) if not members[it].draining and self._guests[it].alarm is None]
-        own = sorted(
-            (it for it in members if it in alive and not members[it].is_guest), key=lambda it: -members[it].gpus
-        )
+        own = [it for it in members if it in alive and not members[it].is_guest]
+        own.sort(key=lambda it: -members[it].gpus)
         busy, started = {it.auditor for it in self._running.values()}, list[AuditAssignment]()
         self._rng.shuffle(peers)
         peers.sort(key=lambda it: not members[it].gpus)
@@ -142,9 +139,8 @@ class AuditSchedule:
                 games = playing.get(guest, set())  # a node that plays the same game has the net already
                 auditor = next((it for it in free if not games.isdisjoint(playing.get(it, ()))), free[0])
                 busy.add(auditor)
-                self._running[guest] = AuditAssignment(
-                    auditor, _build_request(guest, history, now), now, auditor in own
-                )
+                request = _build_request(guest, history, now)
+                self._running[guest] = AuditAssignment(auditor, request, now, auditor in own)
                 started.append(self._running[guest])
         return started
 
@@ -217,7 +213,6 @@ def _build_request(guest: str, history: _GuestAuditHistory, now: float) -> Audit
 
 
 def _selfplay_games_by_node(state: ClusterState) -> Mapping[str, set[str]]:
-    """The configurations that each node is playing."""
     playing = defaultdict[str, set[str]](set)
     for job in state.jobs.active.values():
         if job.kind == "selfplay" and job.status is JobStatus.RUNNING and job.node is not None:

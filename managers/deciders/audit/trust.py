@@ -1,10 +1,10 @@
 """Which machines are trusted with which kinds of jobs, and the quarantine of those that failed verification.
 
-In the meantime they get no training or testing jobs (trust.py), and `/advice` names them. A new leader starts without
-this list and rebuilds it through the same checks.
-
 Every machine runs selfplay. A trained net is used by all nodes, and matches decide who is champion, so these jobs go to
 machines that someone is accountable for: your own, and those that the cluster pays for. Settings can move this line.
+
+A quarantined member gets no training or testing jobs, and `/advice` names it. A new leader starts with an empty
+quarantine and rebuilds it through the same checks.
 """
 
 import logging
@@ -19,7 +19,7 @@ from ringrift_core.config.schema import Settings
 QUARANTINE_S = 6 * 3600.0  # after the latest fault; each further one in this time doubles it
 QUARANTINE_MAX_S = 32 * QUARANTINE_S
 ORIGINS = tuple(NodeOrigin)  # the most trusted first
-TRUST_SETTINGS = {  # job kinds that not every machine gets, and the setting that names the least trusted machines allowed
+TRUST_SETTINGS = {  # job kinds that not every machine gets, and the setting that names the least trusted origin
     "training": "trained_by", "gauntlet": "judged_by", "part": "judged_by", "canary": "judged_by",
     "helper": "trained_by", "rival": "trained_by", "trial": "judged_by",
 }  # fmt: skip
@@ -37,7 +37,7 @@ class QuarantineEntry:
 
 
 class Quarantine:
-    """Doubted members by name; times are monotonic seconds."""
+    """Quarantined members by name; times are monotonic seconds."""
 
     def __init__(self) -> None:
         self._known: dict[str, QuarantineEntry] = {}
@@ -46,28 +46,26 @@ class Quarantine:
         """Remember a fault of a member."""
         known = self.active_entries(now).get(node)
         count = 1 if known is None else known.count + 1
-        self._known = {
-            **self._known,
-            node: QuarantineEntry(reason, count, now + backoff_s(QUARANTINE_S, count - 1, QUARANTINE_MAX_S)),
-        }
+        until = now + backoff_s(QUARANTINE_S, count - 1, QUARANTINE_MAX_S)
+        self._known = {**self._known, node: QuarantineEntry(reason, count, until)}
         logger.error("%s is not trusted with training and gauntlets for now: %s", node, reason)
 
     def active_entries(self, now: float) -> Mapping[str, QuarantineEntry]:
-        """The members that are doubted now."""
+        """The members that are quarantined now."""
         return {node: it for node, it in self._known.items() if it.until > now}
 
 
 @dataclass(frozen=True, slots=True)
 class TrustPolicy:
-    """The least trusted machines that may train and judge nets, and members that have lost that right."""
+    """The least trusted machines that may train and evaluate nets, and members that have lost that right."""
 
     trained_by: NodeOrigin = NodeOrigin.RENTED
     judged_by: NodeOrigin = NodeOrigin.RENTED
-    doubted: Mapping[str, str] = field(default_factory=dict)  # why, by node
+    doubted: Mapping[str, str] = field(default_factory=dict)  # the reason, by quarantined node
 
     @staticmethod
     def from_settings(settings: Settings, doubted: Mapping[str, str] | None = None) -> "TrustPolicy":
-        """What the settings say."""
+        """The policy in the settings; `doubted` are the quarantined members."""
         return TrustPolicy(NodeOrigin(settings.jobs.trained_by), NodeOrigin(settings.jobs.judged_by), doubted or {})
 
     def refusal_reason(self, origin: NodeOrigin, kind: str) -> str:

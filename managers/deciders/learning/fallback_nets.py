@@ -1,9 +1,9 @@
 """Chooses the net to start from where a configuration's current net is lost, or it has none yet; pure.
 
-The leader decides as if they did not exist: selfplay and the next training continue from the last net that does.
+The leader decides as if lost nets did not exist: selfplay and the next run continue from the last available net.
 
-Nets work on every board of their shape and with any number of players, once they are adapted (ringrift_core/nn/
-weight_transfer.py). Such a net passes its gauntlet long before one that begins with games of the heuristic. Pure.
+Once adapted (ringrift_core/nn/weight_transfer.py), a net works on every board of its shape and with any number of
+players. Such a net passes its gauntlet long before one that begins with games of the heuristic.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -16,7 +16,7 @@ from ringrift_core.game.geometry import SHAPES
 
 
 def replace_lost_nets(state: ClusterState, lost: Collection[str]) -> ClusterState:
-    """The state as the leader decides by it: no current net is lost."""
+    """The state that the leader's deciders see: each lost current net is replaced by the last available one."""
     learners = {game: it for game, it in state.learners.items() if it.current in lost}
     if not learners:
         return state
@@ -37,11 +37,11 @@ def last_available_net(learner: Learner, lost: Collection[str]) -> str | None:
 
 
 def lost_net_conditions(state: ClusterState, lost: Mapping[str, str]) -> Iterator[Condition]:
-    """The same for people; `lost` has the current nets that are lost, by configuration."""
+    """A condition for each lost current net; `lost` has their digests by configuration."""
     for game, sha256 in lost.items():
-        then = last_available_net(state.learner(game), lost.values())
+        fallback = last_available_net(state.learner(game), lost.values())
         text = f"the newest net of {game}, {sha256[:16]}, is only on machines that are not responding"
-        detail = f"selfplay and training continue with {then[:16] if then else 'heuristic-v1'}"
+        detail = f"selfplay and training continue with {fallback[:16] if fallback else 'heuristic-v1'}"
         yield Condition(
             type=ConditionType.NET_UNAVAILABLE, message=text, game=game, detail=detail, remedy="restart those machines"
         )
@@ -60,12 +60,10 @@ def find_related_champion(state: ClusterState, game: str) -> tuple[str, str] | N
         champion = learner.nets.get(learner.champion or "")
         return abs(ConfigKey.parse(learner.game).players - key.players), -(champion.samples_total if champion else 0)
 
-    related = [
-        it for it in state.learners.values() if it.champion and _is_same_board_shape(ConfigKey.parse(it.game), key)
-    ]
+    related = [it for it in state.learners.values() if it.champion and _has_same_shape(ConfigKey.parse(it.game), key)]
     nearest = min(related, key=distance, default=None)
     return None if nearest is None or nearest.champion is None else (nearest.game, nearest.champion)
 
 
-def _is_same_board_shape(one: ConfigKey, other: ConfigKey) -> bool:
+def _has_same_shape(one: ConfigKey, other: ConfigKey) -> bool:
     return SHAPES[one.board_type].hexagonal == SHAPES[other.board_type].hexagonal

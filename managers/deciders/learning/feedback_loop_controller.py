@@ -12,7 +12,7 @@ from managers.deciders.learning.training_coordinator import gate_options
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, QueueGauntlet
 from managers.state.reason_text import net_status_reason
-from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.tasks import GauntletTask
 from managers.state.reducers.apply import derive_seed
@@ -41,7 +41,10 @@ class FeedbackLoopController:
     def _queue_due_gauntlet(self, state: ClusterState, learner: Learner, now: float) -> Decision:
         """A new gauntlet for the newest candidate, if it has no verdict against the current champion."""
         net = newest_candidate(learner)
-        if net is None or self._settings.promotion.skip_gauntlet or any(_active_gauntlets(state, learner, net)):
+        if net is None or self._settings.promotion.skip_gauntlet:
+            return Decision()
+        gauntlets = state.jobs.for_game(learner.game, "gauntlet")
+        if any(isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256 for job in gauntlets):
             return Decision()
         stale = net.status is NetStatus.PASSED and net.against != learner.champion
         refuted = net.status in {NetStatus.PASSED, NetStatus.NOT_PASSED} and self._is_refuted(learner, net)
@@ -50,7 +53,7 @@ class FeedbackLoopController:
         pause = failure_backoff(state, learner.game, "gauntlet", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
             return Decision(waits=(pause,))
-        if any(job.status is not JobStatus.QUEUED for job in state.jobs.for_game(learner.game, "gauntlet")):
+        if any(job.status is not JobStatus.QUEUED for job in gauntlets):
             return Decision()  # of an earlier net; the newest one follows
         share = gauntlet_time_share(state, learner.game, self._settings.evaluation.time_share)
         if (rest := gauntlet_cooldown_s(state, learner.game, share, now)) > 0:
@@ -58,16 +61,10 @@ class FeedbackLoopController:
             return Decision(waits=(build_wait(learner.game, "gauntlet", reason),))
         seed = derive_seed(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
         payload = QueueGauntlet(game=learner.game, candidate=net.sha256, seed=seed, form=gate_options(self._settings))
-        reason = (
-            "the champion has changed"
-            if stale
-            else "its gauntlet failed verification"
-            if refuted
-            else net_status_reason(net)
-        )
-        return Decision(
-            (payload,), (build_wait(learner.game, "gauntlet", f"tested again: {reason}"),) if reason else ()
-        )
+        reason = "its gauntlet failed verification" if refuted else net_status_reason(net)
+        reason = "the champion has changed" if stale else reason
+        waits = (build_wait(learner.game, "gauntlet", f"tested again: {reason}"),) if reason else ()
+        return Decision((payload,), waits)
 
     def _cancel_outdated(self, state: ClusterState, learner: Learner) -> Iterator[CommandPayload]:
         """Cancellations of gauntlets against a former champion, and of queued ones when there is a newer candidate."""
@@ -87,9 +84,3 @@ def newest_candidate(learner: Learner) -> NetRecord | None:
     """The latest net that a training job of this cluster made."""
     made = [net for net in learner.nets.values() if net.job is not None]
     return made[-1] if made else None
-
-
-def _active_gauntlets(state: ClusterState, learner: Learner, net: NetRecord) -> Iterator[Job]:
-    for job in state.jobs.for_game(learner.game, "gauntlet"):
-        if isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256:
-            yield job

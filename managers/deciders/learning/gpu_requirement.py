@@ -25,7 +25,7 @@ def has_usable_gpu(
 
 
 def nodes_without_gpu(job: Job, capacities: Mapping[str, FreeCapacity], now: float) -> tuple[str, ...]:
-    """The nodes that must not get a run because it would compute on their cores; `capacities` are those trusted with it.
+    """The nodes that must not get a run because it would run on their CPUs; `capacities` has the trusted ones.
 
     A run that is not sized for any device cannot be replaced by a smaller one, so it waits for GPU_WAIT_S at most.
     """

@@ -1,9 +1,9 @@
 """Decides when nets grow; pure.
 
 When training has stopped making new champions, a run trains the next larger net as well, and the one that plays better
-in the same time continues (ringrift_core/jobs/net_size_contest.py). The wait is counted in samples, so nets grow sooner on more
-machines. Where several machines may train, there is also such a contest each time the samples have doubled, and a
-larger net that has lost is trained beside the loop until the next one. Nets below the first size have these early
+in the same time continues (ringrift_core/jobs/net_size_contest.py). The wait is counted in samples, so nets grow sooner
+on more machines. Where several machines may train, there is also such a contest each time the samples have doubled, and
+a larger net that has lost is trained beside the loop until the next one. Nets below the first size have these early
 contests too, because they keep making champions while they gain little.
 """
 
@@ -26,9 +26,7 @@ from ringrift_core.nn.net_size import count_parameters, inference_cost
 FIRST_SIZE = "nano"
 STALLED_SAMPLES = 1 << 23  # without a gain before a contest; two cores need about two hours for this many
 SAMPLE_OVERHEAD = 0.5  # encoding, losses and optimiser, in costs of the first size; measured on a CPU
-COOLDOWN_FACTOR = (
-    2.0  # after a contest, ordinary runs get this many times its duration, or too many rows would stay unused
-)
+COOLDOWN_FACTOR = 2.0  # after a contest, ordinary runs get this multiple of its time, or too many samples stay unused
 RETRY_S = 3600.0  # after a contest without a result: the larger net may not fit in memory
 
 
@@ -110,7 +108,7 @@ def _has_stalled(learner: Learner, net: NetRecord) -> bool:
 
 
 def _contest_cooldown_end(state: ClusterState, game: str, games: int) -> float:
-    """When the rest after a configuration's latest contest ends; `games` configurations share the time for contests."""
+    """`games` configurations share the time for contests."""
     job = _latest_contest(state, game)
     if job is None or job.ended_at is None:
         return 0.0
@@ -120,9 +118,8 @@ def _contest_cooldown_end(state: ClusterState, game: str, games: int) -> float:
 
 
 def _latest_contest(state: ClusterState, game: str) -> Job | None:
-    return next(
-        (it for it in reversed(state.jobs.finished.values()) if is_size_contest(it.task) and it.game == game), None
-    )
+    finished = reversed(state.jobs.finished.values())
+    return next((job for job in finished if is_size_contest(job.task) and job.game == game), None)
 
 
 def validate_larger_size(game: str, net: NetRecord, wanted: str) -> str:

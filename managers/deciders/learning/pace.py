@@ -1,8 +1,8 @@
 """Chooses steps, batches, simulations and the pauses between gauntlets from the cluster's speed; pure.
 
-A loop learns best when each new row is sampled about PASSES times. So a run learns from all rows that are new since the
-last one, unless that would take longer than RUN_S. Where training cannot keep up with selfplay, selfplay searches more
-deeply: it then makes fewer rows at the same cost.
+A loop learns best when each new sample is drawn about PASSES times. So a run learns from all samples that are new since
+the last one, unless that would take longer than RUN_S. Where training cannot keep up with selfplay, selfplay searches
+more deeply: it then makes fewer samples at the same cost. Fields named `rows` count the samples that selfplay makes.
 
 All speeds come from the latest runs in the state. Values that a user has set are never changed.
 """
@@ -28,11 +28,11 @@ from ringrift_core.training.replay_window.window_size import replay_window_size
 FIRST_CHAMPION_SHARE = 0.5  # everybody waits for the first champion
 FULL_TIME_SHARE = 1.0  # the share with which every candidate has a gauntlet at once
 COOLDOWN_S_MAX = 1800.0  # a gauntlet may have taken hours because its node was lost
-PASSES = 2.0  # how often each new row is drawn
+PASSES = 2.0  # how often each new sample is drawn
 SLACK = 0.9  # of what `training.passes` allows, where that is less: a run that wants all of it would wait for ever
 RUN_OVERHEAD_S = 10.0  # about what a run takes to begin and to end
 NET_S = 60.0  # between the starts of two runs, at least
-COUNT_LAG_S = 60.0  # rows that are counted now may have been played this long ago
+COUNT_LAG_S = 60.0  # samples that are counted now may have been played this long ago
 CONTEST_S = 240.0  # for the runs of two competing nets; the matches of the largest take the rest of ten minutes
 BATCH_MIN, BATCH_MAX = 256, 4096  # larger only to use more GPUs
 STEPS_MAX = 4000  # of a run; batches are larger where it has more samples
@@ -46,31 +46,15 @@ LOAD_HIGH = 1.5  # searches get deeper when training would have to be this many 
 LOAD_LOW = 1.0  # and less deep when even then it would need less than this part of its speed
 
 
-def gauntlet_time_share(state: ClusterState, game: str, share: float) -> float:
-    """The share of the time that gauntlets may take: `share`, or at least FIRST_CHAMPION_SHARE without a champion."""
-    return max(share, FIRST_CHAMPION_SHARE) if state.learner(game).champion is None else share
-
-
-def gauntlet_cooldown_s(state: ClusterState, game: str, share: float, now: float) -> float:
-    """Seconds until the next gauntlet may begin, so that they take at most `share` of the time."""
-    if share >= FULL_TIME_SHARE:
-        return 0.0
-    last = next((it for it in reversed(state.jobs.finished.values()) if (it.kind, it.game) == ("gauntlet", game)), None)
-    if last is None or last.started_at is None or last.ended_at is None:
-        return 0.0
-    rest = min(COOLDOWN_S_MAX, (1 / share - 1) * (last.ended_at - last.started_at))
-    return max(0.0, last.ended_at + rest - now)
-
-
 @dataclass(frozen=True, slots=True)
 class LearningSpeed:
-    """How fast a configuration learns and makes new rows, by its latest runs."""
+    """How fast a configuration learns and makes new samples, by its latest runs."""
 
     samples_per_s: float  # without the time that a run takes to begin and to end
     batch: int  # with which it learned that fast
     gpu_headroom: float  # how many times as many GPUs of that machine a larger batch would get
     rows_per_s: float  # between the latest two runs; 0 after the first
-    cost_growth: float  # how many times as much the net costs now as the one that made those rows
+    cost_growth: float  # how many times as much the net costs now as the one that made those samples
     since: float  # when the earlier of them was queued
     latest_at: float  # when the latest was queued
     on_gpu: bool = False  # the runs were sized for a GPU
@@ -82,8 +66,15 @@ class LearningSpeed:
 class RunSize:
     """How much a run learns."""
 
-    steps: int  # 0: as many as the rows allow
+    steps: int  # 0: as many as the samples allow
     batch: int
+
+
+class SelfplaySearchDepth(NamedTuple):
+    """The search of a selfplay job."""
+
+    sims: int
+    until: float  # when the job ended, or now
 
 
 class LearningPace:
@@ -91,10 +82,7 @@ class LearningPace:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self._speeds: tuple[JobTable | None, Mapping[str, LearningSpeed]] = (
-            None,
-            {},
-        )  # of the jobs that were looked at last
+        self._speeds: tuple[JobTable | None, Mapping[str, LearningSpeed]] = (None, {})  # for the jobs seen last
         self._concurrent: tuple[object, int] = (None, 1)  # runs, for the members that were seen last
 
     def learning_speeds(self, state: ClusterState) -> Mapping[str, LearningSpeed]:
@@ -143,9 +131,8 @@ class LearningPace:
             steps_max = STEPS_MAX if speed is None else min(STEPS_MAX, most / speed.batch)
             is_long = speed is not None and cost * samples > DDP_SHARE_S * speed.samples_per_s
             grouped = DdpNetwork(state, self.settings).gpus_max(GROUP_BATCH_MAX) if is_long else 0
-            batch = _choose_batch_size(
-                samples, steps_max, max(_training_gpu_count(state, self.settings), _round_gpu_count(grouped))
-            )
+            trainers = max(_training_gpu_count(state, self.settings), _round_gpu_count(grouped))
+            batch = _choose_batch_size(samples, steps_max, trainers)
         return RunSize(max(1, round(samples / batch)), batch)
 
     def helper_speedup(self, state: ClusterState, game: str) -> float:
@@ -164,47 +151,38 @@ class LearningPace:
         speed = speeds.get(game)
         if speed is None or not speed.rows_per_s:
             return sims
-        lately = {
-            search.sims for search in takewhile(lambda it: it.until >= speed.since, _recent_searches(state, game))
-        }
+        recent = {it.sims for it in takewhile(lambda it: it.until >= speed.since, _recent_searches(state, game))}
         runs = self._concurrent_runs(state)
         competing = speeds if runs < len(speeds) else {game: speed}
         load = max(self._training_load(speed), sum(map(self._training_load, competing.values())) / runs)
-        if net_interval_s(state, game):  # paid rows should not leave the window before a run has seen them
-            new_rows = (
-                speed.rows_per_s
-                / speed.cost_growth
-                * min(speed.latest_at - speed.since, max(RUN_S, self._run_interval_s(state, game)))
-            )
-            load = max(
-                load,
-                LOAD_HIGH * new_rows / max(1, replay_window_size(state.learner(game).total_data.rows + int(new_rows))),
-            )
+        if net_interval_s(state, game):  # paid samples should not leave the window before a run has seen them
+            interval_s = min(speed.latest_at - speed.since, max(RUN_S, self._run_interval_s(state, game)))
+            new_samples = speed.rows_per_s / speed.cost_growth * interval_s
+            window = replay_window_size(state.learner(game).total_data.rows + int(new_samples))
+            load = max(load, LOAD_HIGH * new_samples / max(1, window))
         # With mixed searches or a net that has grown, this is a lower bound: enough to deepen, but not to go back.
-        load /= self._samples_per_sim(max(SIMS_MIN, min(lately, default=sims)))
+        load /= self._samples_per_sim(max(SIMS_MIN, min(recent, default=sims)))
         load = max(load, self._current_run_load(state, game, speed))
-        is_exact = lately <= {sims} and all(other.cost_growth == 1 for other in competing.values())
+        is_exact = recent <= {sims} and all(other.cost_growth == 1 for other in competing.values())
         while sims < SIMS_MAX and load * self._samples_per_sim(sims) > LOAD_HIGH:
             sims *= 2
-        # Rows are counted in bursts, so the minute between two short runs can show half of the true rate.
-        load = max(
-            load, self._training_load(replace(speed, rows_per_s=speed.mean_rows_per_s)) / self._samples_per_sim(sims)
-        )
+        # Samples are counted in bursts, so the minute between two short runs can show half of the true rate.
+        mean_load = self._training_load(replace(speed, rows_per_s=speed.mean_rows_per_s))
+        load = max(load, mean_load / self._samples_per_sim(sims))
         while is_exact and sims > SIMS_MIN and load * self._samples_per_sim(sims // 2) < LOAD_LOW:
             sims = max(SIMS_MIN, sims // 2)
         return sims
 
     def _current_run_load(self, state: ClusterState, game: str, speed: LearningSpeed) -> float:
-        """A lower bound on the load since the run in progress was queued, for searches with a row per simulation.
+        """A lower bound on the load since the run in progress was queued, for searches with a sample per simulation.
 
         Finished runs show new machines only ten minutes later, and a hundred GPUs fill many windows in that time.
         """
         run = next(iter(state.jobs.for_game(game, "training")), None) if speed.on_gpu else None
         if run is None or run.task.kind != "training":
             return 0.0
-        rows_per_s = (state.learner(game).total_data.rows - run.task.rows_made) / (
-            state.now - run.queued_at + COUNT_LAG_S
-        )
+        new_samples = state.learner(game).total_data.rows - run.task.rows_made
+        rows_per_s = new_samples / (state.now - run.queued_at + COUNT_LAG_S)
         searches = takewhile(lambda search: search.until >= run.queued_at, _recent_searches(state, game))
         sims = max(SIMS_MIN, min((search.sims for search in searches), default=0))
         return self._training_load(replace(speed, rows_per_s=rows_per_s)) / self._samples_per_sim(sims)
@@ -215,23 +193,38 @@ class LearningPace:
         return self._concurrent[1]
 
     def _training_load(self, speed: LearningSpeed) -> float:
-        """The share of the time that runs need to draw each new row PASSES times."""
+        """The share of the time that runs need to draw each new sample PASSES times."""
         is_auto = self.settings.training.steps == self.settings.training.batch_size == "auto"
-        return (
-            PASSES * speed.rows_per_s / speed.cost_growth / speed.samples_per_s / (speed.gpu_headroom if is_auto else 1)
-        )
+        headroom = speed.gpu_headroom if is_auto else 1
+        return PASSES * speed.rows_per_s / speed.cost_growth / speed.samples_per_s / headroom
 
     def _samples_per_sim(self, sims: int) -> float:
-        """Rows for each simulation; only full searches make rows."""
+        """Only full searches make samples."""
         selfplay = self.settings.selfplay
         cheap, full = resolve_playout_cap(sims, selfplay.cheap_sims, selfplay.full_share)
         return full / (full * sims + (1 - full) * cheap)
 
 
+def gauntlet_time_share(state: ClusterState, game: str, share: float) -> float:
+    """The share of the time that gauntlets may take: `share`, or at least FIRST_CHAMPION_SHARE without a champion."""
+    return max(share, FIRST_CHAMPION_SHARE) if state.learner(game).champion is None else share
+
+
+def gauntlet_cooldown_s(state: ClusterState, game: str, share: float, now: float) -> float:
+    """Seconds until the next gauntlet may begin, so that they take at most `share` of the time."""
+    if share >= FULL_TIME_SHARE:
+        return 0.0
+    last = next((it for it in reversed(state.jobs.finished.values()) if (it.kind, it.game) == ("gauntlet", game)), None)
+    if last is None or last.started_at is None or last.ended_at is None:
+        return 0.0
+    cooldown_s = min(COOLDOWN_S_MAX, (1 / share - 1) * (last.ended_at - last.started_at))
+    return max(0.0, last.ended_at + cooldown_s - now)
+
+
 def _training_gpu_count(state: ClusterState, settings: Settings) -> int:
     """How many GPUs of one machine should train.
 
-    Measured speeds cannot tell this: a run on one GPU has few samples, so a small batch, and so one GPU again.
+    Measured speeds cannot show this: a run on one GPU has few samples, so a small batch, and so one GPU again.
     """
     gpus = training_gpus(state, settings)
     return _round_gpu_count(min(max(gpus, default=0), sum(gpus) // GPUS_PER_TRAINER))
@@ -256,13 +249,6 @@ def _choose_batch_size(samples: float, steps_max: float, trainers: int) -> int:
     while 2 * batch <= max(BATCH_MAX, filling) and (samples / batch > steps_max or 2 * batch <= wanted):
         batch *= 2
     return batch
-
-
-class SelfplaySearchDepth(NamedTuple):
-    """The search of a selfplay job."""
-
-    sims: int
-    until: float  # when the job ended, or now
 
 
 def _recent_searches(state: ClusterState, game: str) -> Iterator[SelfplaySearchDepth]:
@@ -309,7 +295,7 @@ def _measure_speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[s
 
 
 def _mean_selfplay_rate(runs: Sequence[tuple[Job, TrainingTask]]) -> float:
-    """The rate of new rows over RUN_S, or two intervals if that is longer, up to the first of `runs`: the latest."""
+    """The rate of new samples over RUN_S, or two intervals if that is longer, up to the first of `runs`: the latest."""
     latest, task = runs[0]
     recent = sum(latest.queued_at - job.queued_at <= RUN_S for job, _ in runs)
     earliest, before = runs[: max(3, recent)][-1]
@@ -322,7 +308,6 @@ def _measure_speedup(job: Job, task: TrainingTask) -> float:
 
 
 def _trained_net_cost(job: Job) -> float:
-    """The cost of the net that a run has made."""
     assert isinstance(job.outcome, TrainingOutcome)
     return inference_cost(job.game, job.outcome.arch)
 

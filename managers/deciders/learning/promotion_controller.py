@@ -36,14 +36,14 @@ class PromotionBlocker:
     """Why a net is not promoted although the state says that it has passed."""
 
     reason: str
-    is_final: bool = False  # False: this is still being found out
+    is_final: bool = False  # False: verification is still running
 
 
 FindBlocker = Callable[[Learner, NetRecord], PromotionBlocker | None]  # must return at once
 
 
 def no_blocker(_learner: Learner, _net: NetRecord) -> PromotionBlocker | None:
-    """For clusters in which nothing comes from machines of others."""
+    """For clusters in which nothing comes from guests."""
     return None
 
 
@@ -66,9 +66,8 @@ class PromotionController:
     @property
     def _policy(self) -> PromotionPolicy:
         rates = self.settings.promotion
-        return PromotionPolicy(
-            GateThresholds(rates.random_win_rate, rates.heuristic_win_rate, rates.vs_previous_win_rate)
-        )
+        thresholds = GateThresholds(rates.random_win_rate, rates.heuristic_win_rate, rates.vs_previous_win_rate)
+        return PromotionPolicy(thresholds)
 
     def decide(self, state: ClusterState, now: float, *, only_requested: bool = False) -> Decision:
         """Promotions of nets that have passed; reads their gauntlets from disk, so not for the event loop's thread."""
@@ -96,9 +95,8 @@ class PromotionController:
         if not decision.commands and not requested:
             # Verification may take longer than a gauntlet, and then the newest net would always be waiting for it.
             verified = (older for older in reversed(passed[:-1]) if self._find_blocker(learner, older) is None)
-            if (older := next(verified, None)) is not None and (
-                earlier := self._decide_promotion(learner, older, now)
-            ).commands:
+            fallback = next(verified, None)
+            if fallback is not None and (earlier := self._decide_promotion(learner, fallback, now)).commands:
                 return earlier
         return decision
 
@@ -133,7 +131,6 @@ class PromotionController:
         return Decision((payload,))
 
     def _promote_untested(self, learner: Learner) -> Decision:
-        """The promotion of the newest candidate without a gauntlet, as `promotion.skip_gauntlet` asks for."""
         net = newest_candidate(learner)
         if net is None or net.status is not NetStatus.UNJUDGED or net.sha256 in learner.blocked:
             return Decision()

@@ -3,7 +3,7 @@
 `RollbackPolicy` gets the champion's canary games and the failed games of its jobs; its test is valid after any number
 of games. The state applies the rollback as a compare-and-set and blocks the digest of the replaced net.
 
-A guest can invent games, so where guests may judge, the test must also fail without the games of any one of them.
+A guest can invent games, so where guests may run canaries, the test must also fail without any one guest's games.
 """
 
 from collections.abc import Iterable, Mapping

@@ -33,11 +33,11 @@ class ShadowTournament:
     def _decide_game(self, state: ClusterState, game: str, now: float) -> Decision:
         learner = state.learner(game)
         reign, opponents = learner.reign, canary_opponents(learner)
-        under_way = state.jobs.for_game(game, "canary")
-        if reign is None or not opponents or under_way:
+        active = state.jobs.for_game(game, "canary")
+        if reign is None or not opponents or active:
             return Decision(tuple(
                 Cancel(job=job.id, reason="the tested net is no longer champion")
-                for job in under_way if isinstance(job.task, CanaryTask) and job.task.model != learner.champion
+                for job in active if isinstance(job.task, CanaryTask) and job.task.model != learner.champion
             ))  # fmt: skip
         pause = failure_backoff(state, game, "canary", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
@@ -45,9 +45,8 @@ class ShadowTournament:
         unproven = self._proving_games_left(learner, now)
         left_s = 0.0 if unproven else self._due_in_s(learner, now)
         if left_s > 0:
-            return Decision(
-                waits=(build_wait(game, "canary", f"the next check of the champion starts in {left_s:.0f} s"),)
-            )
+            reason = f"the next check of the champion starts in {left_s:.0f} s"
+            return Decision(waits=(build_wait(game, "canary", reason),))
         task = CanaryTask(
             game=game,
             model=reign.sha256,
@@ -68,7 +67,6 @@ class ShadowTournament:
         return max(0, self._settings.evaluation.proving_games - players * blocks)
 
     def _due_in_s(self, learner: Learner, now: float) -> float:
-        """Seconds until the next tournament is due."""
         if learner.canary_at is None:
             return 0.0
         return learner.canary_at + self._settings.evaluation.shadow_interval_seconds - now

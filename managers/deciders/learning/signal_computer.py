@@ -35,7 +35,7 @@ class TrainingSignals:
     freshness_h: float | None  # age of the newest games
     new_games: int
     games_wanted: int
-    rows_per_new_row: float  # samples drawn for each row ever made
+    rows_per_new_row: float  # draws for each sample ever made
     stuck: int  # candidates in a row that did not pass
     regression: bool
     urgency: TrainingUrgency
@@ -54,7 +54,7 @@ class UnifiedSignalComputer:
         """The signals of a configuration."""
         learner = state.learner(game)
         total = learner.total_data
-        least, since = self._training.games_needed_and_new(learner)
+        needed, new_games = self._training.games_needed_and_new(learner)
         wait = self._training.wait_reason(state, game, now)
         rating = elo_with_margin(learner, learner.champion)
         current = learner.nets.get(learner.current or "")
@@ -65,12 +65,12 @@ class UnifiedSignalComputer:
             elo_margin=None if rating is None else rating[1],
             elo_per_h=elo_velocity(learner),
             freshness_h=max(0.0, now - total.newest_at) / 3600 if total.newest_at else None,
-            new_games=since,
-            games_wanted=least,
+            new_games=new_games,
+            games_wanted=needed,
             rows_per_new_row=samples / total.rows if total.rows else 0.0,
             stuck=count_failed_candidates(learner),
             regression=_has_regressed(learner),
-            urgency=_training_urgency(learner, since / least, now),
+            urgency=_training_urgency(learner, new_games / needed, now),
             should_train=wait is None,
             reason="enough new games" if wait is None else wait.message,
         )
@@ -103,9 +103,8 @@ def count_failed_candidates(learner: Learner) -> int:
 
 
 def _has_regressed(learner: Learner) -> bool:
-    """Whether the champion is rated more than REGRESSION_ELO below the one before, beyond both margins."""
-    mine, before = elo_with_margin(learner, learner.champion), elo_with_margin(learner, learner.rollback_target)
-    return mine is not None and before is not None and mine[0] + mine[1] + REGRESSION_ELO < before[0] - before[1]
+    latest, before = elo_with_margin(learner, learner.champion), elo_with_margin(learner, learner.rollback_target)
+    return latest is not None and before is not None and latest[0] + latest[1] + REGRESSION_ELO < before[0] - before[1]
 
 
 def _training_urgency(learner: Learner, ready: float, now: float) -> TrainingUrgency:

@@ -1,7 +1,7 @@
 """TrainingCoordinator: decides when a candidate is trained, from which net, and for how many steps.
 
 A run is queued when enough new games have arrived since the previous run was queued, no run of the configuration is
-under way, and the rows allow it: each row may be used `training.passes` times, then new rows are needed. Where every
+active, and the samples allow it: each may be drawn `training.passes` times, then new ones are needed. Where every
 net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the last net's gauntlet.
 """
 
@@ -61,10 +61,7 @@ class TrainingCoordinator:
     def dispatch_training_job(
         self, state: ClusterState, config_key: str, size: str | None = None, *, has_gpu: bool = True
     ) -> Enqueue:
-        """The command that queues a training run now, due or not; RulesError when the rows do not allow it.
-
-        With a `size` the net grows to it, or RulesError says to which sizes it can.
-        """
+        """The command that queues a training run now, due or not; arguments and errors as for `training_task`."""
         return Enqueue(
             task=self.training_task(state, config_key, size, has_gpu=has_gpu),
             priority=TRAINING_PRIORITY,
@@ -75,7 +72,7 @@ class TrainingCoordinator:
     def _idle_cores(self, state: ClusterState, game: str) -> int:
         """The cores of a run when `training.threads` is not set: one, or all idle cores of a node for the first net.
 
-        When the heuristic has played its games, and only one configuration is learned, selfplay rests until there is a
+        When the heuristic has played its games, and only one configuration is learned, selfplay pauses until there is a
         net. So its first run takes the cores that are idle meanwhile, those of the node that has the most.
         """
         selfplay, learner = self._settings.selfplay, state.learner(game)
@@ -94,8 +91,8 @@ class TrainingCoordinator:
     ) -> TrainingTask:
         """The task of the next run, in which the net grows to a size if one is given.
 
-        RulesError when the rows do not allow a run, or the net cannot grow to that size. `has_gpu` is False
-        when none of the members' GPUs is usable.
+        PreconditionError when the samples do not allow a run; InvalidArgumentError, which lists the possible sizes,
+        when the net cannot grow to that size. `has_gpu` is False when none of the members' GPUs is usable.
         """
         has_gpu = has_gpu and bool(gpu_trainers(state, self._settings))
         training, learner = self._settings.training, state.learner(game)
@@ -108,9 +105,8 @@ class TrainingCoordinator:
                 sizes = self._choose_sizes(state, learner, parent)
             else:
                 sizes = net_growth.NetSizes(net_growth.validate_larger_size(game, parent, grown))
-            run = self._pace.choose_run_size(
-                state, game, net_growth.relative_step_cost(game, parent, *sizes), has_gpu=has_gpu
-            )
+            cost = net_growth.relative_step_cost(game, parent, *sizes)
+            run = self._pace.choose_run_size(state, game, cost, has_gpu=has_gpu)
         net_growth.require_known_size(state, sizes.size)
         seed = derive_seed(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gate_options(self._settings) if self._tests_every_net else None
@@ -132,19 +128,17 @@ class TrainingCoordinator:
         rival, learner = net_growth.find_rival(state, game, self._settings), state.learner(game)
         if rival is None or not isinstance(task, TrainingTask):
             return None
-        run = self._pace.choose_run_size(
-            state, game, net_growth.relative_step_cost(game, learner.nets[learner.player or ""], rival.size)
-        )
+        cost = net_growth.relative_step_cost(game, learner.nets[learner.player or ""], rival.size)
+        run = self._pace.choose_run_size(state, game, cost)
         steps = int(run.steps * run.batch / task.batch / self._pace.helper_speedup(state, game))
         changes = {"parent": None, "gate": None, "size": rival.size, "steps": min(task.steps, max(1, steps))}
         return RivalTask(run=job.id, training=task.model_copy(update=changes), node=rival.node)
 
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
-        """The training of a small net from nothing, on the newest games; RulesError when there are too few."""
+        """The training of a small net from scratch, on the newest games; PreconditionError when there are too few."""
         seed = derive_seed(f"{self._settings.seed}/distillation/{game}", state.seq)
-        return _downgrade_for_schema(
-            state, self.build_task(state.learner(game), None, size, self._first_run_size(0), seed)
-        )
+        task = self.build_task(state.learner(game), None, size, self._first_run_size(0), seed)
+        return _downgrade_for_schema(state, task)
 
     def _first_run_size(self, steps: int) -> RunSize:
         """How much a net learns that begins with random weights; 0 steps: as many as two passes need."""
@@ -192,7 +186,7 @@ class TrainingCoordinator:
         )
 
     def data_shortage(self, state: ClusterState, game: str, now: float) -> str | None:
-        """Why the rows do not allow the next run: too few, or too old; None when they do."""
+        """Why the samples do not allow the next run: too few, or too old; None when they do."""
         hours, newest = self._settings.training.max_age_hours, state.learner(game).total_data.newest_at
         if hours and newest and now - newest > 3600 * hours:
             return (
@@ -210,7 +204,8 @@ class TrainingCoordinator:
         if game in self._settings.paused_games:
             return build_wait(game, "training", f"{game} is paused")
         reason = self._busy_reason(state, game, others)
-        if reason is None and (pause := self._failure_backoff(state, game, now)) is not None:
+        failures_max = self._settings.safety.max_consecutive_failures
+        if reason is None and (pause := failure_backoff(state, game, "training", now, failures_max)) is not None:
             return pause
         reason = reason or self._not_due_reason(state, game, now)
         return None if reason is None else build_wait(game, "training", reason)
@@ -228,11 +223,11 @@ class TrainingCoordinator:
         learner = state.learner(game)
         if self._tests_every_net and any(net.status is NetStatus.CANDIDATE for net in learner.nets.values()):
             return "the latest candidate is being tested"
-        least, since = self.games_needed_and_new(learner)
-        if since < least:
-            return f"{since} of {least} new games"
-        if (rest_s := self._pace.next_run_at(state, game) - now) > 0:
-            return f"the next run can start in {rest_s:.0f} s"
+        needed, new_games = self.games_needed_and_new(learner)
+        if new_games < needed:
+            return f"{new_games} of {needed} new games"
+        if (left_s := self._pace.next_run_at(state, game) - now) > 0:
+            return f"the next run can start in {left_s:.0f} s"
         return self.data_shortage(state, game, now)
 
     @property
@@ -240,16 +235,13 @@ class TrainingCoordinator:
         """Whether each net has its gauntlet as soon as it is trained; else FeedbackLoopController decides which."""
         return self._settings.evaluation.time_share >= FULL_TIME_SHARE and not self._settings.promotion.skip_gauntlet
 
-    def _failure_backoff(self, state: ClusterState, game: str, now: float) -> Condition | None:
-        return failure_backoff(state, game, "training", now, self._settings.safety.max_consecutive_failures)
-
     def games_needed_and_new(self, learner: Learner) -> tuple[int, int]:
         """How many games the next run needs, and how many have come since the last one."""
         first = learner.current is None  # not by `nets`: a person may have added one
         bootstrap = self._settings.selfplay.bootstrap == "heuristic" and first
-        least = self._settings.selfplay.bootstrap_games if bootstrap else 0
-        least = max(least, self._settings.training.trigger_threshold_games if not bootstrap else 1)
-        return least, learner.untrained_data.games
+        needed = self._settings.selfplay.bootstrap_games if bootstrap else 0
+        needed = max(needed, self._settings.training.trigger_threshold_games if not bootstrap else 1)
+        return needed, learner.untrained_data.games
 
 
 def _downgrade_for_schema(state: ClusterState, task: TrainingTask) -> TrainingTask:

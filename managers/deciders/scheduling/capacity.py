@@ -53,14 +53,14 @@ class FreeCapacity:
     """
 
     member: Member
-    free_cores: int  # cores
+    free_cores: int
     other_cores: int  # cores of jobs other than selfplay and trials
     gauntlet_cores: int  # those of them that gauntlets have: a training run does not wait for these
     other_cores_max: int  # limit of `other_cores`: the rest is kept for selfplay
     slots: int  # of GPUs, taken or not
     on_gpu: dict[str, Job]  # the jobs that have a slot for each of their processes, by name
     memory_bytes: float  # for further jobs
-    selfplay: list[Job]  # may be cancelled to make room, the last one first
+    selfplay: list[Job]  # may be preempted, the last one first
     memory_max_bytes: float  # for jobs, when none runs
     is_training: bool  # it has a training, helper or rival job
     trials: int = 0  # of experiments
@@ -76,7 +76,7 @@ class FreeCapacity:
         slots: int,
         machine: ReportedCapacity | None,
     ) -> "FreeCapacity":
-        """The room of a node that has the `running` jobs and GPUs with this many `slots`.
+        """The free capacity of a node that has the `running` jobs and GPUs with this many `slots`.
 
         The smallest selfplay job is the first to be cancelled, and of equal ones the youngest; those on a GPU are last.
         """
@@ -101,7 +101,7 @@ class FreeCapacity:
         )
 
     def job_cores(self, job: Job) -> int:
-        """The cores that a job gets here; one that asks for more than the node has gets all of them."""
+        """The cores that a job gets here; one that requests more than the node has gets all of them."""
         return min(job.cores, self.member.cores)
 
     def needed_bytes(self, job: Job) -> int:
@@ -144,13 +144,12 @@ class FreeCapacity:
         """Why a job cannot begin here, as a message for people; "" when it can."""
         condition = self.unschedulable_reason(job)
         if condition is TOO_LITTLE_MEMORY:
-            giving_way = 0 if is_preemptible(job) else sum(self.needed_bytes(it) for it in self.selfplay)
-            left, needed = max(0.0, self.memory_bytes + giving_way) / GB, self.needed_bytes(job) / GB
+            preemptible = 0 if is_preemptible(job) else sum(self.needed_bytes(it) for it in self.selfplay)
+            left, needed = max(0.0, self.memory_bytes + preemptible) / GB, self.needed_bytes(job) / GB
             return f"has {left:.2f} GB of memory left for jobs; the job needs {needed:.2f} GB"
         if condition is TOO_FEW_CORES:
-            return (
-                f"{max(0, self.free_cores)} of {self.member.cores} cores are free; the job needs {self.job_cores(job)}"
-            )
+            free = max(0, self.free_cores)
+            return f"{free} of {self.member.cores} cores are free; the job needs {self.job_cores(job)}"
         return "" if condition is None else condition.message
 
     def is_gpu_match(self, job: Job) -> bool:
@@ -167,7 +166,7 @@ class FreeCapacity:
         return sum(usable_devices(job.task) for job in trainings) < self.member.gpus
 
     def assign_job(self, job: Job) -> list[CommandPayload]:
-        """Give a job its room; the commands for it: selfplay jobs to cancel, then the assignment."""
+        """Reserve capacity for a job, and return its commands: selfplay jobs to cancel, then the assignment."""
         cores, needed, commands = self.job_cores(job), self.needed_bytes(job), list[CommandPayload]()
         if job.kind == "selfplay" and job.pinned_node is not None and uses_gpu(job.task) and not self.is_gpu_match(job):
             holders = [other for other in self.selfplay if other.id in self.on_gpu]

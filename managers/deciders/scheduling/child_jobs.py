@@ -1,4 +1,4 @@
-"""Says where the child jobs of training runs may run, and queues rivals; pure.
+"""Decides where the child jobs of training runs may run, and queues rivals; pure.
 
 Helpers share a run's work (training_groups.py), and a rival trains the larger net that lost the latest contest. A run
 can do without either, so each is tried once. The state ends them with their run (managers/state/records/jobs.py).
@@ -42,9 +42,8 @@ def _queue_rival(coordinator: TrainingCoordinator, state: ClusterState, run: Job
             if job.ended_at is None or job.task.run == run.id:
                 return Decision()
             if job.status is JobStatus.FAILED and (left_s := job.ended_at + RETRY_S - now) > 0:
-                return Decision(
-                    waits=(build_wait(run.game, "rival", f"{job.id} failed; next attempt in {left_s:.0f} s"),)
-                )
+                reason = f"{job.id} failed; next attempt in {left_s:.0f} s"
+                return Decision(waits=(build_wait(run.game, "rival", reason),))
             break
     task = coordinator.rival_task(state, run)
     return Decision(() if task is None else (Enqueue(task=task, priority=CHILD_PRIORITY, attempts_max=1),))
@@ -78,9 +77,7 @@ def _helper_candidates(state: ClusterState, settings: Settings, job: Job, task: 
     network, host = DdpNetwork(state, settings), state.members[state.jobs.active[task.run].node or ""]
     reasons = network.ineligible_reasons(host, task.training.batch, job.cores)
     # The order is stable, so that helpers can reuse their shards
-    inside = sorted(
-        reasons,
-        key=lambda node: (state.members[node].gpu_model != host.gpu_model, derive_seed(f"{job.game}/{node}", 0)),
-    )
+    inside = sorted(reasons, key=lambda node: derive_seed(f"{job.game}/{node}", 0))
+    inside.sort(key=lambda node: state.members[node].gpu_model != host.gpu_model)
     outside = {node: network.exclusion_reason(member) or "is not available" for node, member in state.members.items()}
     return dict.fromkeys(inside, "") | outside | reasons

@@ -79,9 +79,8 @@ class DdpNetwork:
             return GroupSize(1, f"the run takes at most {DDP_SHARE_S:.0f} s")
         key = (host.gpus, host.gpu_model, min(cores, host.cores), batch)
         if key not in self._sizes:
-            self._sizes[key] = min(
-                self._size_limit_by_batch(host, batch), self._size_limit_by_peers(host, batch, cores)
-            )
+            by_batch = self._size_limit_by_batch(host, batch)
+            self._sizes[key] = min(by_batch, self._size_limit_by_peers(host, batch, cores))
         return min(self._sizes[key], GroupSize(most))
 
     def rank_count(self, host: Member, batch: int, cores: int = 1) -> int:

@@ -1,7 +1,7 @@
-"""Dispatcher: assigns queued jobs to nodes, and cancels selfplay jobs to make room for others.
+"""Dispatcher: assigns queued jobs to nodes, and preempts selfplay jobs for others.
 
-Jobs are placed by priority, which rises while they wait. NodeSelector ranks the nodes, and the best one with room gets
-the job. A job that computes with a net goes to a free GPU slot first; selfplay by the heuristic leaves a core free for
+Jobs are placed by priority, which rises while they wait. NodeSelector ranks the nodes, and a job goes to the best one
+that it fits. A job that uses a net goes to a free GPU slot first; selfplay by the heuristic leaves a core free for
 each free GPU slot while there are other cores. A job that ran out of memory on one node goes to another one that has
 enough, if there is one.
 
@@ -57,7 +57,7 @@ class Dispatcher:
     def __init__(
         self, settings: Settings, scheduler: SelfplayScheduler, quarantined: Callable[[], Mapping[str, str]] = dict
     ) -> None:
-        """`quarantined` gives members that may neither train nor judge for now, and why."""
+        """`quarantined` gives members that may neither train nor evaluate for now, and why."""
         self._settings = settings
         self._scheduler = scheduler
         self._quarantined = quarantined
@@ -69,7 +69,7 @@ class Dispatcher:
         unfit: Mapping[str, str] = NO_UNFIT,
         machines: Mapping[str, ReportedCapacity] = NO_HEARTBEATS,
     ) -> Decision:
-        """Assignments, and cancellations of selfplay jobs that make room for them.
+        """Assignments, and cancellations of the selfplay jobs that they preempt.
 
         `unfit` maps nodes that get no jobs to the reason. `machines` are the resources in each node's latest heartbeat;
         for a node without one its member record counts. A draining node finishes its jobs, but its selfplay is
@@ -94,7 +94,7 @@ class Dispatcher:
         unfit: Mapping[str, str] = NO_UNFIT,
         machines: Mapping[str, ReportedCapacity] = NO_HEARTBEATS,
     ) -> dict[str, str]:
-        """Why each node does not take a queued job after the jobs before it are placed; "" where it has room."""
+        """Why each node does not take a queued job after the jobs before it are placed; "" where it fits."""
         placer = self._build_placer(state, now, unfit, machines)
         for earlier in takewhile(lambda it: it.id != job.id, _ready_jobs(state, now)):
             placer.place(earlier, now)
@@ -133,34 +133,30 @@ class Dispatcher:
 
 @dataclass(slots=True)
 class SelfplayNodeQueue:
-    """Rooms in the order in which selfplay jobs with equal needs fill them: first those that suit them, then all."""
+    """Nodes in the order in which selfplay jobs with equal needs fill them: first those that suit them, then all."""
 
-    steps: deque[tuple[FreeCapacity, bool]]  # rooms, and whether they must suit the job
-    full: set[str] = field(default_factory=set)  # nodes that leave no other room when they are barred
+    steps: deque[tuple[FreeCapacity, bool]]  # nodes, and whether they must suit the job
+    full: set[str] = field(default_factory=set)  # nodes without which no other one has capacity
 
     def first_fit(self, job: Job, barred: str | None) -> FreeCapacity | None:
-        """The first room that a job fits into, except the `barred` node's; full rooms are dropped permanently."""
+        """The first node that a job fits, except the `barred` one; full nodes are dropped permanently."""
         while self.steps and not _can_accept(*self.steps[0], job):
             self.steps.popleft()
         if barred is None or not self.steps or self.steps[0][0].member.node != barred:
             return self.steps[0][0] if self.steps else None
         if barred in self.full:
             return None
-        capacities = (
-            capacity
-            for capacity, suited in self.steps
-            if capacity.member.node != barred and _can_accept(capacity, suited, job)
-        )
-        found = next(capacities, None)
+        others = (free for free, suited in self.steps if free.member.node != barred and _can_accept(free, suited, job))
+        found = next(others, None)
         if found is None:
             self.full.add(barred)
         return found
 
 
 class JobPlacer:
-    """The rooms of all nodes while one decision fills them.
+    """The free capacity of all nodes while one decision fills it.
 
-    Rooms only get fuller: a job that fits nowhere now fits nowhere later, and a room that is full for one selfplay job
+    Nodes only get fuller: a job that fits nowhere now fits nowhere later, and a node that is full for one selfplay job
     is full for the next. So the computing time grows with jobs plus nodes and not with their product.
     """
 
@@ -180,12 +176,12 @@ class JobPlacer:
         self._unplaceable: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
         self._ranked: dict[tuple[str, tuple[str, ...], bool], list[FreeCapacity]] = {}  # for selfplay, by what it plays
         self._queues: dict[tuple[str, tuple[str, ...], bool, int], SelfplayNodeQueue] = {}  # the same, and by cores
-        # by game and kind: the first job that found no room, and its obstacles
+        # by game and kind: the first job that fit nowhere, and its unschedulable reasons
         self._waiting: dict[tuple[str, str], tuple[Job, Mapping[str, str]]] = {}
         self._largest = sorted((capacity.memory_max_bytes, node) for node, capacity in capacities.items())[-2:]
 
     def place(self, job: Job, now: float) -> list[CommandPayload]:
-        """Commands that give a job to the best node with room for it.
+        """Commands that give a job to the best node that it fits.
 
         A job that finds none and has waited for more than AGEING_S reserves every node that may have it and has enough
         memory for it.
@@ -197,36 +193,31 @@ class JobPlacer:
             capacity = self._selfplay_queue(job).first_fit(job, exhausted)
         elif job.kind == "trial":
             capacity = self._place_trial(job, exhausted)
+        elif is_child_task(job.task):
+            capacity = self._place_child(job, now)
         else:
-            capacity = (
-                self._place_child(job, now) if is_child_task(job.task) else self._choose_node(job, exhausted, now)
-            )
+            capacity = self._choose_node(job, exhausted, now)
         if capacity is not None:
             return capacity.assign_job(job)
         if (job.game, job.kind) not in self._waiting:
             self._waiting[job.game, job.kind] = job, {} if job.kind in FILLERS else self.unschedulable_reasons(job, now)
         if job.kind not in {"selfplay", "part", "canary", "trial", *CHILD_KINDS} and now - job.queued_at > AGEING_S:
-            refused = {
-                *self._selector.refusals(job),
-                *(node for node in self._gpuless_nodes(job, now) if not self._free[node].slots),
-            }
+            refused = set(self._selector.refusals(job))
+            refused.update(node for node in self._gpuless_nodes(job, now) if not self._free[node].slots)
             for node, it in self._free.items():
                 it.reserved = it.reserved or (node not in refused and it.memory_max_bytes >= it.needed_bytes(job))
         return []
 
     def wait_conditions(self) -> Iterator[Condition]:
-        """Why jobs found no room: the reason of the first one of each game and kind."""
+        """Why jobs fit nowhere: the reason of the first one of each game and kind."""
         for (game, kind), (job, reasons) in self._waiting.items():
             if kind in CHILD_KINDS:  # optional, so a lack of memory needs nobody to act
                 yield build_wait(game, kind, f"{job.id} {describe_node_wait(reasons)}")
                 continue
             most, node = self._largest[-1] if self._largest else (math.inf, "")
             needed = self._free[node].needed_bytes(job) if node else 0
-            short = (
-                capacity
-                for capacity in self._free.values()
-                if capacity.free_cores > 0 and capacity.unschedulable_reason(job) is TOO_LITTLE_MEMORY
-            )
+            with_cores = (free for free in self._free.values() if free.free_cores > 0)
+            short = (free for free in with_cores if free.unschedulable_reason(job) is TOO_LITTLE_MEMORY)
             if most < needed:
                 reason = (
                     f"{node} has the most memory for jobs ({most / GB:.2f} GB): free some there, or start a node "
@@ -244,7 +235,7 @@ class JobPlacer:
             yield build_wait(game, kind, reason, is_stuck=True, lacks_memory=True)
 
     def unschedulable_reasons(self, job: Job, now: float) -> dict[str, str]:
-        """Why each node does not take a job; "" where it has room."""
+        """Why each node does not take a job; "" where it fits."""
         if job.pinned_node is not None:
             return {job.pinned_node: self._pinned_wait_reason(job, job.pinned_node, now)}
         found = {node: self._selector.why_unfit(member) for node, member in self._state.members.items()}
@@ -284,30 +275,21 @@ class JobPlacer:
         return NO_GPU.message if nodes_without_gpu(job, {node: capacity}, now) else capacity.explain_unschedulable(job)
 
     def _place_child(self, job: Job, now: float) -> FreeCapacity | None:
-        return next(
-            (self._free[node] for node, reason in self.unschedulable_reasons(job, now).items() if not reason), None
-        )
+        reasons = self.unschedulable_reasons(job, now)
+        return next((self._free[node] for node, reason in reasons.items() if not reason), None)
 
     def _place_trial(self, job: Job, exhausted: str | None) -> FreeCapacity | None:
         """The node on which a trial is least in the way; after each failure, the next one."""
         refused = {*self._selector.refusals(job), exhausted}
-        capacities = [
-            capacity for node, capacity in self._free.items() if node not in refused and capacity.can_fit(job)
-        ]
-        capacities.sort(
-            key=lambda capacity: (
-                (capacity.other_cores + capacity.trials) / trial_slots(capacity.member, needs_gpu=False)
-            )
-        )
-        return capacities[job.attempts % len(capacities)] if capacities else None
+        fitting = [free for node, free in self._free.items() if node not in refused and free.can_fit(job)]
+        fitting.sort(key=lambda free: (free.other_cores + free.trials) / trial_slots(free.member, needs_gpu=False))
+        return fitting[job.attempts % len(fitting)] if fitting else None
 
     def _gpuless_nodes(self, job: Job, now: float) -> tuple[str, ...]:
         if job.kind != "training":
             return ()
         refused = self._selector.refusals(job)
-        return nodes_without_gpu(
-            job, {node: capacity for node, capacity in self._free.items() if node not in refused}, now
-        )
+        return nodes_without_gpu(job, {node: free for node, free in self._free.items() if node not in refused}, now)
 
     def _out_of_memory_node(self, job: Job, now: float) -> str | None:
         """The node on which a job's last attempt ran out of memory, if another node has enough.
@@ -327,7 +309,7 @@ class JobPlacer:
     def _choose_node(self, job: Job, exhausted: str | None, now: float) -> FreeCapacity | None:
         barred = tuple(node for node in (gauntlet_node(job, self._state), exhausted) if node is not None)
         barred += self._gpuless_nodes(job, now)
-        made = job.task.candidate if isinstance(job.task, GauntletTask) else ""  # its maker does not judge it
+        made = job.task.candidate if isinstance(job.task, GauntletTask) else ""  # its trainer does not evaluate it
         size = (f"{job.kind} {made}", job.cores, process_memory_bytes(job.task), barred)
         if size in self._unplaceable:
             return None
@@ -363,11 +345,8 @@ class JobPlacer:
             return {}
         network, batch = DdpNetwork(self._state, self._settings), job.task.batch
         return {
-            node: (
-                network.rank_count(capacity.member, batch, job.cores),
-                max(1, local_gpu_count(capacity.member, batch)),
-            )
-            for node, capacity in self._free.items()
+            node: (network.rank_count(free.member, batch, job.cores), max(1, local_gpu_count(free.member, batch)))
+            for node, free in self._free.items()
         }
 
     def _other_game_nodes(self, job: Job) -> set[str]:
@@ -375,7 +354,7 @@ class JobPlacer:
         return {node for node, games in self._assigned.items() if job.game not in games}
 
     def _selfplay_queue(self, job: Job) -> SelfplayNodeQueue:
-        """The rooms for selfplay jobs like this one, ranked once at the start of the decision."""
+        """The nodes for selfplay jobs like this one, ranked once at the start of the decision."""
         work = (job.game, required_nets(job.task), is_open_ended(job))
         key = (*work, job.cores)
         if work not in self._ranked:
@@ -384,19 +363,18 @@ class JobPlacer:
             ranked = sorted(self._selector.rank_nodes(job, among=free), key=lambda it: it.node not in self._assigned)
             self._ranked[work] = [self._free[it.node] for it in ranked]
         if key not in self._queues:
-            self._queues[key] = SelfplayNodeQueue(
-                deque((capacity, suited) for suited in (True, False) for capacity in self._ranked[work])
-            )
+            steps = deque((capacity, suited) for suited in (True, False) for capacity in self._ranked[work])
+            self._queues[key] = SelfplayNodeQueue(steps)
         return self._queues[key]
 
 
-def _can_accept(capacity: FreeCapacity, suited: bool, job: Job) -> bool:  # noqa: FBT001 - an item of a SelfplayNodeQueue
+def _can_accept(capacity: FreeCapacity, suited: bool, job: Job) -> bool:  # noqa: FBT001 - a queue's item
     return capacity.can_fit(job) and (not suited or capacity.is_gpu_match(job))
 
 
-def describe_node_wait(obstacles: Mapping[str, str]) -> str:
-    """What a queued job is waiting for, as a message that lists the obstacles on each node."""
-    reasons = [f"{node}: {reason or HAS_CAPACITY}" for node, reason in islice(obstacles.items(), NODES_MAX)]
+def describe_node_wait(by_node: Mapping[str, str]) -> str:
+    """What a queued job is waiting for, as a message that lists each node's unschedulable reason."""
+    reasons = [f"{node}: {reason or HAS_CAPACITY}" for node, reason in islice(by_node.items(), NODES_MAX)]
     return f"waiting for a node ({'; '.join(reasons) or 'none has joined'})"
 
 
@@ -407,7 +385,6 @@ def _ready_jobs(state: ClusterState, now: float) -> list[Job]:
 
 
 def _retry_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
-    """Failed jobs that are tried again later."""
     for job in state.jobs.active.values():
         if job.status is JobStatus.QUEUED and (reason := describe_retry(job, now)):
             yield build_wait(job.game, job.kind, f"{job.id} is {reason}")

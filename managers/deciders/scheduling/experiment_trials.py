@@ -49,10 +49,8 @@ def decide_experiments(
         if is_due or (usage.busy, usage.slots) != (last.busy, last.slots):
             commands.append(ReportExperimentUsage(experiment=experiment.id, busy=usage.busy, slots=usage.slots))
         others = len(state.jobs.active_trials()) + sum(isinstance(payload, Enqueue) for payload in commands) - len(jobs)
-        wanted = min(
-            _concurrent_trials_max(experiment, usage, others) - len(jobs),
-            _affordable_trials(experiment, jobs, usage, now),
-        )
+        vacant = _concurrent_trials_max(experiment, usage, others) - len(jobs)
+        wanted = min(vacant, _affordable_trials(experiment, jobs, usage, now))
         commands += _queue_trials(state, experiment, jobs, max(0, wanted))
     return Decision(tuple(commands))
 
@@ -132,12 +130,8 @@ def _queue_trials(state: ClusterState, experiment: Experiment, jobs: Sequence[Jo
     design = experiment.plan.design
     taken = {*experiment.results, *(job.task.number for job in jobs if job.task.kind == "trial")}
     for number in [number for number in range(design.trials) if number not in taken][:count]:
-        total = state.learner(design.game).total_data
-        shared = {
-            "seed": derive_seed(f"trial/{design.seed}", number),
-            "rows_made": total.rows,
-            "games_made": total.games,
-        }
+        total, seed = state.learner(design.game).total_data, derive_seed(f"trial/{design.seed}", number)
+        shared = {"seed": seed, "rows_made": total.rows, "games_made": total.games}
         runs = tuple(run.model_copy(update=shared) for run in design.runs)
         task = TrialTask(**dict(design) | {"runs": runs}, experiment=experiment.id, number=number)
         yield Enqueue(task=task, priority=TRIAL_PRIORITY, attempts_max=TRIAL_ATTEMPTS)

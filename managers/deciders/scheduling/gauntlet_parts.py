@@ -1,6 +1,7 @@
-"""Parts of gauntlets: the chunks that a judge has yet to play, and those that other nodes play or have played."""
+"""Parts of gauntlets: the chunks that a gauntlet has yet to play, and those that other nodes play or have played."""
 
 from collections.abc import Mapping
+from itertools import takewhile
 from typing import Annotated
 
 from pydantic import Field, TypeAdapter, ValidationError
@@ -10,11 +11,11 @@ from managers.state.records.base import StateRecord
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import GauntletPartTask
 
-PENDING_MAX = 16  # chunks that a judge reports as yet to play
+PENDING_MAX = 16  # chunks that a gauntlet reports as yet to play
 
 
 class PendingChunk(StateRecord):
-    """The blocks from `first` to before `last` in a row of a gauntlet, which is its games against one opponent."""
+    """The blocks from `first` to before `last` in one matchup (`row`) of a gauntlet: its games against one opponent."""
 
     row: Annotated[int, Field(ge=0, le=100)]  # this and the next two as a `GauntletPartTask` allows
     first: Annotated[int, Field(ge=0, lt=1 << 31)]
@@ -27,29 +28,21 @@ _PENDING_CHUNKS: TypeAdapter[tuple[PendingChunk, ...]] = TypeAdapter(PendingChun
 
 def parse_pending_chunks(report: Mapping[str, object]) -> tuple[PendingChunk, ...]:
     """The chunks that a gauntlet has yet to play, by its latest report; none when the report is malformed."""
-    row, ahead = report.get("row"), report.get("ahead")
+    matchup, ahead = report.get("row"), report.get("ahead")
     if not isinstance(ahead, list):
         return ()
     try:
-        return _PENDING_CHUNKS.validate_python([{"row": row, "first": it[0], "last": it[1]} for it in ahead])
+        return _PENDING_CHUNKS.validate_python([{"row": matchup, "first": it[0], "last": it[1]} for it in ahead])
     except (ValidationError, TypeError, LookupError):
         return ()
 
 
 def find_parts(state: ClusterState, gauntlet: Job) -> tuple[Job, ...]:
     """The parts of a gauntlet that are in the state, ended ones too."""
-    found = []
-    for job in reversed(state.jobs.finished.values()):
-        if (job.ended_at or 0.0) < gauntlet.queued_at:
-            break  # the state keeps thousands; what ended before the gauntlet was queued is not part of it
-        if isinstance(job.task, GauntletPartTask) and job.task.gauntlet == gauntlet.id:
-            found.append(job)
-    found.reverse()
-    found += [
-        job for job in state.jobs.active.values()
-        if isinstance(job.task, GauntletPartTask) and job.task.gauntlet == gauntlet.id
-    ]  # fmt: skip
-    return tuple(found)
+    # The state keeps thousands of jobs; those that ended before the gauntlet was queued are not part of it.
+    ended = takewhile(lambda job: (job.ended_at or 0.0) >= gauntlet.queued_at, reversed(state.jobs.finished.values()))
+    jobs = (*reversed(list(ended)), *state.jobs.active.values())
+    return tuple(job for job in jobs if isinstance(job.task, GauntletPartTask) and job.task.gauntlet == gauntlet.id)
 
 
 def part_chunk(part: Job) -> PendingChunk:

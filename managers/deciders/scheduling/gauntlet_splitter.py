@@ -1,8 +1,7 @@
 """GauntletSplitter: lets other nodes play chunks of a running gauntlet in advance, as jobs of the kind "part".
 
-Parts are optional. The judge, which is the node that runs the gauntlet, goes through the chunks in their order, uses
-those that other nodes have played and plays the missing ones itself. So a part is tried only once, and it is cancelled
-when the judge no longer needs it.
+Parts are optional. The gauntlet's own node goes through the chunks in order, uses those that other nodes have played
+and plays the missing ones itself. So a part is tried only once, and is cancelled when the gauntlet no longer needs it.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -19,7 +18,7 @@ from managers.state.records.members import Member
 from managers.state.records.tasks import GauntletPartTask, GauntletTask
 from ringrift_core.config.schema import Settings
 
-ChunksByGauntlet = Mapping[str, tuple[PendingChunk, ...]]  # by gauntlet job: chunks that its judge has yet to play
+ChunksByGauntlet = Mapping[str, tuple[PendingChunk, ...]]  # by gauntlet job: chunks that it has yet to play
 
 
 class GauntletSplitter:
@@ -31,7 +30,7 @@ class GauntletSplitter:
         self._trust = TrustPolicy.from_settings(settings)
 
     def decide(self, state: ClusterState, now: float, ahead: ChunksByGauntlet, unfit: Mapping[str, str]) -> Decision:
-        """Parts to cancel and to queue; `ahead` are chunks that judges have yet to play, `unfit` nodes get no part."""
+        """Parts to cancel and to queue; `ahead` are chunks that gauntlets have yet to play, `unfit` nodes get none."""
         if state.halt is not None:
             return Decision()
         commands: list[CommandPayload] = list(_cancel_orphaned_parts(state))
@@ -68,7 +67,7 @@ class GauntletSplitter:
         return Decision((*useless, *(Enqueue(task=it, priority=job.priority, attempts_max=1) for it in tasks)))
 
     def _parts_max(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
-        """How many parts may be active: one per other node with room, at most `evaluation.split_max`."""
+        """How many parts may be active: one per other node with a spare core, at most `evaluation.split_max`."""
         running = state.jobs.by_node()
         helpers = (
             it
@@ -84,7 +83,7 @@ class GauntletSplitter:
     def _has_spare_core(self, member: Member, running: Iterable[Job]) -> bool:
         """Whether a node has a core for a part beside its other jobs and the cores that are reserved for selfplay.
 
-        Selfplay, trials and other parts do not count as jobs. A node without other jobs always has room.
+        Selfplay, trials and other parts do not count as jobs. A node without other jobs always has one.
         """
         if member.draining or not member.cores:
             return False
@@ -99,7 +98,6 @@ def _plays_other_games(member: Member, game: str, running: Iterable[Job]) -> boo
 
 
 def _cancel_orphaned_parts(state: ClusterState) -> Iterator[Cancel]:
-    """Cancellations of parts whose gauntlet is not running."""
     for job in state.jobs.active.values():
         if isinstance(job.task, GauntletPartTask):
             whole = state.jobs.active.get(job.task.gauntlet)
@@ -110,10 +108,7 @@ def _cancel_orphaned_parts(state: ClusterState) -> Iterator[Cancel]:
 def _cancel_unneeded_parts(
     job: Job, parts: tuple[Job, ...], ahead: tuple[PendingChunk, ...] | None
 ) -> Iterator[Cancel]:
-    """Cancellations of parts that were assigned to the judge itself, and of parts that it no longer needs.
-
-    `ahead` are the chunks that the judge has yet to play; None: it has not reported any.
-    """
+    """`ahead` are the chunks that the gauntlet has yet to play; None: it has not reported any."""
     for part in parts:
         if part.status in ASSIGNED and part.node == job.node:
             yield Cancel(job=part.id, reason=f"{job.node} is running this gauntlet itself")

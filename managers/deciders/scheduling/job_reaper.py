@@ -4,8 +4,8 @@ Leases belong to nodes, not to jobs, and are renewed outside the log: a node kee
 (managers/cluster/last_contact.py).
 
 A node starts a job once it has fetched what the job needs, and lists the job in its heartbeats in the meantime. A node
-that does not even list it loses the job after UNREPORTED_S. A node that lets several jobs lapse in a row waits longer and
-longer for the next ones.
+that does not even list it loses the job after UNREPORTED_S. A node that lets several jobs lapse in a row waits longer
+and longer for the next ones.
 """
 
 from collections.abc import Collection, Mapping
@@ -23,13 +23,6 @@ PAUSE_S = 60.0  # after the first lapse; four times as long after each further o
 PAUSE_MAX_S = 3600.0
 
 
-def expire_silent_leases(state: ClusterState, silent: Collection[str]) -> Decision:
-    """Expire the leases of nodes that have jobs and were silent for a full lease period."""
-    working = state.jobs.by_node() if silent else {}
-    gone = (it for it in state.members.values() if it.node in silent and it.node in working)
-    return Decision(tuple(ExpireLeases(node=it.node, session=it.session) for it in gone))
-
-
 @dataclass(frozen=True, slots=True)
 class NodePenalty:
     """The jobs that a node let lapse in a row, and until when it gets no other."""
@@ -38,8 +31,15 @@ class NodePenalty:
     until: float
 
 
+def expire_silent_leases(state: ClusterState, silent: Collection[str]) -> Decision:
+    """Expire the leases of nodes that have jobs and were silent for a full lease period."""
+    working = state.jobs.by_node() if silent else {}
+    gone = (it for it in state.members.values() if it.node in silent and it.node in working)
+    return Decision(tuple(ExpireLeases(node=it.node, session=it.session) for it in gone))
+
+
 def extend_penalty(known: NodePenalty | None, at: float) -> NodePenalty:
-    """A node's record after one more lapse; old ones are forgotten."""
+    """A node's penalty after one more lapse; old ones are forgotten."""
     count = 1 if known is None or at - known.until > PAUSE_MAX_S else known.count + 1
     return NodePenalty(count, at + min(PAUSE_S * 4 ** min(count - 1, 10), PAUSE_MAX_S))
 
@@ -53,7 +53,7 @@ class UnstartedJobReaper:
         self._penalties: dict[str, NodePenalty] = {}
 
     def decide(self, state: ClusterState, reported: Collection[str], at: float) -> Decision:
-        """Take back the jobs that did not start in time; `reported` are those that their nodes say they have."""
+        """Take back the jobs that did not start in time; `reported` are those that their nodes' heartbeats list."""
         if state.halt is not None:  # then nobody starts any
             self._since = {}
             return Decision()

@@ -29,9 +29,7 @@ PRIOR_JOBS = 4  # successes that every node is credited with, so that a single f
 MEASURED_MIN_S = 1.0  # a shorter job says nothing about speed
 MATCHES = frozenset({"gauntlet", "part", "canary"})
 BLAMED = frozenset({JobStatus.FAILED, JobStatus.LOST})
-OTHER_NODE_WAIT_S = (
-    600.0  # for another machine to take the gauntlet of a net; then its maker may, if others have no room for it
-)
+OTHER_NODE_WAIT_S = 600.0  # for another machine to take a net's gauntlet; then its trainer may, if others are full
 NO_UNFIT: Mapping[str, str] = MappingProxyType({})
 TRUST = TrustPolicy()
 
@@ -58,7 +56,7 @@ class NodeSelector:
     """Ranks the nodes of one state; the constructor evaluates their past jobs once."""
 
     def __init__(self, state: ClusterState, unfit: Mapping[str, str] = NO_UNFIT, trust: TrustPolicy = TRUST) -> None:
-        """`unfit` maps nodes that get no jobs to the reason; `trust` says who may train and judge."""
+        """`unfit` maps nodes that get no jobs to the reason; `trust` says who may train and evaluate."""
         self._state = state
         self._trust = trust
         self._unfit = unfit
@@ -78,9 +76,7 @@ class NodeSelector:
                 self._helped[whole] = self._helped.get(whole, 0) + job.outcome.games
         for job in latest:
             self._record_finished_job(job)
-        self._speeds = {
-            work: relative_rates(rates) for work, rates in self._rates.items()
-        }  # relative to the fastest node
+        self._speeds = {work: relative_rates(rates) for work, rates in self._rates.items()}  # 1: the fastest node
 
     def rank_nodes(
         self,
@@ -97,7 +93,7 @@ class NodeSelector:
         slow = self._cpu_only_nodes(job, with_gpu) if uses_gpu(job.task) else frozenset[str]()
         refusals, members, holder = self.refusals(job), self._state.members, rival_holder(self._state, job)
         ranked = [
-            self._score_node(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""), keeper=holder)
+            self._score_node(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""), holder=holder)
             for node in (members if among is None else among)
         ]
         return tuple(sorted(ranked, key=lambda it: (it.unfit != "", -it.score, it.node)))
@@ -143,13 +139,12 @@ class NodeSelector:
         return any(it.gpus or not needs_gpu for it in others)
 
     def _score_node(
-        self, member: Member, job: Job, taken: int, slow: Collection[str], refusal: str, *, keeper: str | None
+        self, member: Member, job: Job, taken: int, slow: Collection[str], refusal: str, *, holder: str | None
     ) -> RankedNode:
         unfit = self.why_unfit(member)
-        parts = {} if unfit else self._score_components(member, job, taken, slow, keeper)
-        return RankedNode(
-            member.node, sum(WEIGHTS[name] * part for name, part in parts.items()), parts, unfit or refusal
-        )
+        parts = {} if unfit else self._score_components(member, job, taken, slow, holder)
+        score = sum(WEIGHTS[name] * part for name, part in parts.items())
+        return RankedNode(member.node, score, parts, unfit or refusal)
 
     def why_unfit(self, member: Member) -> str:
         """Why a node gets no jobs; "" when it does."""
@@ -266,5 +261,5 @@ def _work_done(job: Job) -> int:
         case tasks.SelfplayOutcome() | tasks.GauntletPartOutcome() as found:
             return bounded_sum((found.games,), "games")
         case tasks.GauntletOutcome() as found:
-            return bounded_sum((row.games for row in found.rows), "games")
+            return bounded_sum((matchup.games for matchup in found.rows), "games")
     return job.task.games if isinstance(job.task, tasks.CanaryTask) else 0

@@ -4,8 +4,8 @@ Selfplay jobs run until they are cancelled: when their time is up and another co
 the first net is ready, when their settings change, or when another job needs the core. Their node gives them each new
 net while they run. Nodes of older versions do not, so a job also ends when its first net has long been outdated.
 
-In a large cluster a job has many cores (selfplay_job_size.py). Such a team is sized for a machine's current free capacity;
-if that capacity is gone before the team starts, it is cancelled. Rented machines have teams too, and play only the
+In a large cluster a job has many cores (selfplay_job_size.py). Such a team is sized for a machine's free capacity; if
+that capacity is gone before the team starts, it is cancelled. Rented machines have teams too, and play only the
 configurations that are assigned to them (selfplay_scheduler.py).
 """
 
@@ -42,7 +42,7 @@ OUTDATED_JOBS = 4  # times the length of a job, after which one ends that was qu
 SURPLUS_MAX = 64  # waiting jobs that stay although no core is free for them: nodes that are away come back
 PASS_MAX = 1000  # jobs that one pass queues, and surplus ones that it ends; the next pass follows at once
 ACTIVE_MAX = QUEUED_MAX - 1000  # the rest of the queue is kept for training runs, gauntlets and canaries
-TEAM_WAIT_S = 30.0  # for a team to find room
+TEAM_WAIT_S = 30.0  # for a team to find capacity
 SHALLOW = 4  # a job with this many times too few simulations ends early, because most of its games would go unused
 
 Team = tuple[int, str]  # its cores and its configuration; "": whichever has its turn
@@ -131,7 +131,7 @@ class QueuePopulator:
     def _cancel_obsolete(
         self, state: ClusterState, balance: ShareBalance, resting: Collection[str], assigned: GameAssignment, now: float
     ) -> Iterator[Cancel]:
-        games, scheduler = self._settings.active_games, self._scheduler
+        games, scheduler, fields = self._settings.active_games, self._scheduler, self._configured_fields
         tasks = {game: scheduler.build_task(state, game) for game in games}
         bootstrapped = {game for game in games if scheduler.is_bootstrapped(state, game, now)}
         reassigned = _find_reassigned(state, assigned, resting) if len(games) > 1 else ()
@@ -143,18 +143,15 @@ class QueuePopulator:
                 yield Cancel(job=job.id, reason="selfplay has switched to another net")
             elif self._has_outdated_sims(job, job.task, tasks[job.game].sims, now):
                 yield Cancel(job=job.id, reason=f"selfplay uses {tasks[job.game].sims} simulations now")
-            elif state.settings is not None and self._configured_fields(job.task) != self._configured_fields(
-                tasks[job.game]
-            ):
+            elif state.settings is not None and fields(job.task) != fields(tasks[job.game]):
                 yield Cancel(job=job.id, reason="the selfplay settings have changed")
             elif job.game in bootstrapped:
                 yield Cancel(job=job.id, reason=BOOTSTRAPPED)
             elif job.id in reassigned:
                 yield Cancel(job=job.id, reason=f"{job.node} has been assigned other configurations")
             elif job.node not in assigned and self._should_yield_turn(job, balance, resting, now):
-                yield Cancel(
-                    job=job.id, reason="stopped at the end of its time slice, to give another configuration a turn"
-                )
+                reason = "stopped at the end of its time slice, to give another configuration a turn"
+                yield Cancel(job=job.id, reason=reason)
             elif _is_unplaceable_team(job, now):
                 yield Cancel(job=job.id, reason=f"no node has room for {job.cores} selfplay processes")
 
@@ -173,7 +170,7 @@ class QueuePopulator:
     def _has_outdated_net(self, job: Job, model: str, now: float) -> bool:
         """Whether a job that was queued with another net than the current one should end.
 
-        The state does not tell whether its node has given it the current one.
+        The state does not show whether its node has given it the current one.
         """
         is_late = self._runtime_s(job, now) >= OUTDATED_JOBS * self._time_slice_s
         return model in NET_FREE_EVALUATORS or job.started_at is None or is_late
@@ -194,15 +191,11 @@ class QueuePopulator:
         return 0.0 if job.started_at is None else now - job.started_at
 
     def _should_yield_turn(self, job: Job, balance: ShareBalance, resting: Collection[str], now: float) -> bool:
-        if self._runtime_s(job, now) < self._time_slice_s:
+        if self._runtime_s(job, now) < self._time_slice_s or len(balance.shares) <= 1:
             return False
-        return len(balance.shares) > 1 and self._balance_without(balance, job, now).most_underserved(resting) not in {
-            None,
-            job.game,
-        }
+        return self._balance_without(balance, job, now).most_underserved(resting) not in {None, job.game}
 
     def _balance_without(self, balance: ShareBalance, job: Job, now: float) -> ShareBalance:
-        """The turns without the core-seconds of a job."""
         if job.game not in balance.received:
             return balance
         return balance.with_core_seconds(job.game, -self._scheduler.core_seconds(job, now))
@@ -218,12 +211,8 @@ class QueuePopulator:
                 break
             if game not in tasks:
                 tasks[game] = self._scheduler.build_task(state, game)
-            yield Enqueue(
-                task=tasks[game],
-                priority=SELFPLAY_PRIORITY,
-                cores=cores,
-                attempts_max=self._settings.jobs.attempts_max,
-            )
+            attempts_max = self._settings.jobs.attempts_max
+            yield Enqueue(task=tasks[game], priority=SELFPLAY_PRIORITY, cores=cores, attempts_max=attempts_max)
             balance = balance.with_core_seconds(game, cores * self._time_slice_s)
 
 

@@ -1,15 +1,15 @@
 """Chooses the configuration and the net that selfplay plays next, and on which rented machines; pure.
 
-The weights are computed from the state on each call and stored nowhere. Through an exponential moving average, each net
-moves the weight towards its largest value (promoted, passed) or its smallest one (not passed, rolled back).
-
-A machine downloads every new net of each configuration that it plays, and loses its unfinished games when it changes to
-another. A rented one pays for both, so it plays as few as possible and stays with them.
-
 A configuration's score is a weighted sum of five parts in [0, 1]: how stale its games are, how fast its Elo grows, its
 curriculum weight, how few of its champion's games failed, and how many games the next training lacks. Scores become
 shares with a floor each, and the next job goes to the configuration that is furthest behind its share. Nothing is
 random, so the same state gives the same choice and no configuration starves.
+
+Curriculum weights are computed from the state on each call and never stored. Through an exponential moving average,
+each net moves the weight towards its maximum (promoted, passed) or its minimum (not passed, rolled back).
+
+A machine downloads every new net of each configuration that it plays, and loses its unfinished games when it changes to
+another. A rented one pays for both, so it plays as few configurations as possible and stays with them.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -34,7 +34,6 @@ IMPROVING = frozenset({NetStatus.PASSED, NetStatus.PROMOTED})
 STAGNANT = frozenset({NetStatus.NOT_PASSED, NetStatus.ROLLED_BACK})
 IMBALANCE = 1.5  # machines by which two configurations may differ from their shares; above 1, so that none moves back
 ENDED_JOBS_MAX = 2000  # that are searched for what an idle machine played last
-GameAssignment = Mapping[str, tuple[str, ...]]  # configurations by machine
 STALE_H = 6.0  # age of the newest games at which staleness reaches 1
 VELOCITY_ELO_PER_H = 100.0  # gain at which the Elo part reaches 1
 USAGE_WINDOW_S = 3600.0  # the shortest time for which past selfplay counts as received
@@ -42,63 +41,7 @@ USAGE_WINDOW_ROUNDS = 2.0  # or for as long as one core needs to give every conf
 ASSIGNED_MIN = 8  # rented machines, from which they are assigned even to a single configuration, to have one job each
 BOOTSTRAPPED = "enough games have been played for the first training run"
 
-
-def curriculum_weights(state: ClusterState, settings: Settings, now: float) -> Mapping[str, float]:
-    """The weight of each configuration."""
-    return {game: curriculum_weight(state.learner(game), settings, now) for game in settings.games}
-
-
-def curriculum_weight(learner: Learner, settings: Settings, now: float) -> float:
-    """The weight of one configuration; a net counts from the first rebalancing after it was made."""
-    curriculum, weight = settings.curriculum, 1.0
-    if not curriculum.adaptive:
-        return weight
-    settled = now - now % curriculum.rebalance_seconds
-    for net in learner.nets.values():
-        if net.at > settled or net.status not in IMPROVING | STAGNANT:
-            continue
-        target = curriculum.weight_max if net.status in IMPROVING else curriculum.weight_min
-        weight += curriculum.ema_alpha * (target - weight)
-    return weight
-
-
-def assign_games(state: ClusterState, nodes: Sequence[str], shares: Mapping[str, float]) -> GameAssignment:
-    """Give each machine one configuration, in proportion to `shares` and at least one machine for each.
-
-    Too few machines divide the configurations evenly; one that would have more of them than cores is left out.
-    """
-    games = tuple(shares)
-    if len(games) <= 1:
-        return dict.fromkeys(nodes, games) if games else {}
-    if len(nodes) < len(games):
-        groups = {node: games[index :: len(nodes)] for index, node in enumerate(nodes)}
-        return {node: group for node, group in groups.items() if len(group) <= state.members[node].cores}
-    played, scale = _find_last_played(state, set(nodes)), len(nodes) / (sum(shares.values()) or 1.0)
-    players = {game: [node for node in nodes if played.get(node) == game] for game in games}
-
-    def surplus(game: str) -> float:
-        return len(players[game]) - scale * shares[game] if players[game] else -float("inf")
-
-    for node in nodes:
-        if played.get(node) not in players:
-            players[min(games, key=surplus)].append(node)
-    while donors := [game for game in games if len(players[game]) > 1]:
-        ahead, behind = max(donors, key=surplus), min(games, key=surplus)
-        if surplus(ahead) - surplus(behind) <= IMBALANCE:
-            break
-        players[behind].append(players[ahead].pop())
-    return {node: (game,) for game in games for node in players[game]}
-
-
-def _find_last_played(state: ClusterState, nodes: Collection[str]) -> dict[str, str]:
-    played: dict[str, str] = {}
-    ended = islice(reversed(state.jobs.finished.values()), ENDED_JOBS_MAX)
-    for job in chain(reversed(state.jobs.active.values()), ended):
-        if job.node is not None and job.node in nodes and job.kind == "selfplay":
-            played.setdefault(job.node, job.game)
-            if len(played) == len(nodes):
-                break
-    return played
+GameAssignment = Mapping[str, tuple[str, ...]]  # configurations by machine
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,9 +130,8 @@ class SelfplayScheduler:
                 yield pause
             elif self.is_bootstrapped(state, game, now):
                 training = failure_backoff(state, game, "training", now, failures_max)
-                yield build_wait(
-                    game, "selfplay", BOOTSTRAPPED if training is None else f"{BOOTSTRAPPED}: {training.message}"
-                )
+                reason = BOOTSTRAPPED if training is None else f"{BOOTSTRAPPED}: {training.message}"
+                yield build_wait(game, "selfplay", reason)
 
     def target_shares(self, state: ClusterState, now: float) -> Mapping[str, float]:
         """The share of selfplay that each configuration should have; they sum to 1."""
@@ -204,7 +146,7 @@ class SelfplayScheduler:
         """The weighted parts of a configuration's score, by name; they explain its share."""
         weights, learner = self._settings.scheduler.weights.normalised, state.learner(game)
         newest = learner.total_data.newest_at
-        least, since = self._training.games_needed_and_new(learner)
+        needed, new_games = self._training.games_needed_and_new(learner)
         curriculum = self._settings.curriculum
         weight = curriculum_weight(learner, self._settings, now)
         spread = curriculum.weight_max - curriculum.weight_min
@@ -213,7 +155,7 @@ class SelfplayScheduler:
             "elo_velocity": weights.elo_velocity * min(1.0, max(0.0, elo_velocity(learner)) / VELOCITY_ELO_PER_H),
             "curriculum": weights.curriculum * ((weight - curriculum.weight_min) / spread if spread else 0.5),
             "quality": weights.quality * _canary_success_rate(learner),
-            "data_deficit": weights.data_deficit * max(0.0, 1 - since / least),
+            "data_deficit": weights.data_deficit * max(0.0, 1 - new_games / needed),
         }
 
     @property
@@ -224,11 +166,11 @@ class SelfplayScheduler:
         return max(USAGE_WINDOW_S, USAGE_WINDOW_ROUNDS * job_s / floor) if floor else USAGE_WINDOW_S
 
     def recent_core_seconds(self, state: ClusterState, now: float) -> Mapping[str, float]:
-        """Core-seconds of selfplay per configuration within `window_s`, with those that active jobs will take."""
+        """Core-seconds of selfplay per configuration within `usage_window_s`, with those that active jobs will take."""
         found = dict.fromkeys(self._settings.active_games, 0.0)
         window_s = self.usage_window_s
-        lately = takewhile(lambda job: now - (job.ended_at or 0.0) <= window_s, reversed(state.jobs.finished.values()))
-        for job in (*state.jobs.active.values(), *lately):
+        recent = takewhile(lambda job: now - (job.ended_at or 0.0) <= window_s, reversed(state.jobs.finished.values()))
+        for job in (*state.jobs.active.values(), *recent):
             if job.kind == "selfplay" and job.game in found:
                 found[job.game] += self.core_seconds(job, now)
         return found
@@ -290,6 +232,64 @@ class SelfplayScheduler:
         if first or min(selfplay.search_version, state.search_version) == 1:
             return task
         return task.model_copy(update=selfplay.model_dump(include={"search_version", "target_weight"}))
+
+
+def curriculum_weights(state: ClusterState, settings: Settings, now: float) -> Mapping[str, float]:
+    """The weight of each configuration."""
+    return {game: curriculum_weight(state.learner(game), settings, now) for game in settings.games}
+
+
+def curriculum_weight(learner: Learner, settings: Settings, now: float) -> float:
+    """The weight of one configuration; a net counts from the first rebalancing after it was made."""
+    curriculum, weight = settings.curriculum, 1.0
+    if not curriculum.adaptive:
+        return weight
+    settled = now - now % curriculum.rebalance_seconds
+    for net in learner.nets.values():
+        if net.at > settled or net.status not in IMPROVING | STAGNANT:
+            continue
+        target = curriculum.weight_max if net.status in IMPROVING else curriculum.weight_min
+        weight += curriculum.ema_alpha * (target - weight)
+    return weight
+
+
+def assign_games(state: ClusterState, nodes: Sequence[str], shares: Mapping[str, float]) -> GameAssignment:
+    """Give each machine one configuration, in proportion to `shares` and at least one machine for each.
+
+    Too few machines divide the configurations evenly; one that would have more of them than cores is left out.
+    """
+    games = tuple(shares)
+    if len(games) <= 1:
+        return dict.fromkeys(nodes, games) if games else {}
+    if len(nodes) < len(games):
+        groups = {node: games[index :: len(nodes)] for index, node in enumerate(nodes)}
+        return {node: group for node, group in groups.items() if len(group) <= state.members[node].cores}
+    played, scale = _find_last_played(state, set(nodes)), len(nodes) / (sum(shares.values()) or 1.0)
+    players = {game: [node for node in nodes if played.get(node) == game] for game in games}
+
+    def surplus(game: str) -> float:
+        return len(players[game]) - scale * shares[game] if players[game] else -float("inf")
+
+    for node in nodes:
+        if played.get(node) not in players:
+            players[min(games, key=surplus)].append(node)
+    while donors := [game for game in games if len(players[game]) > 1]:
+        ahead, behind = max(donors, key=surplus), min(games, key=surplus)
+        if surplus(ahead) - surplus(behind) <= IMBALANCE:
+            break
+        players[behind].append(players[ahead].pop())
+    return {node: (game,) for game in games for node in players[game]}
+
+
+def _find_last_played(state: ClusterState, nodes: Collection[str]) -> dict[str, str]:
+    played: dict[str, str] = {}
+    ended = islice(reversed(state.jobs.finished.values()), ENDED_JOBS_MAX)
+    for job in chain(reversed(state.jobs.active.values()), ended):
+        if job.node is not None and job.node in nodes and job.kind == "selfplay":
+            played.setdefault(job.node, job.game)
+            if len(played) == len(nodes):
+                break
+    return played
 
 
 def _canary_success_rate(learner: Learner) -> float:

@@ -143,11 +143,8 @@ def group_conditions(state: ClusterState, settings: Settings, now: float) -> Ite
             is_shared = cidr or diloco_machines_max(state, settings) > 1
             effect = "train alone" if is_shared else "train no larger net beside the loop"
             text = f"until the upgrade is finalized, upgraded nodes {effect}"
-            yield Condition(
-                type=ConditionType.SHARED_TRAINING_DEGRADED,
-                message=text,
-                remedy=f"upgrade all nodes, then run `{FINALIZE_COMMAND}`",
-            )
+            remedy = f"upgrade all nodes, then run `{FINALIZE_COMMAND}`"
+            yield Condition(type=ConditionType.SHARED_TRAINING_DEGRADED, message=text, remedy=remedy)
         return
     if cidr is None:
         return
@@ -155,11 +152,8 @@ def group_conditions(state: ClusterState, settings: Settings, now: float) -> Ite
     own = (member for member in state.members.values() if not member.is_guest)
     if sum(not network.exclusion_reason(member) or now - member.joined_at < REPORT_S for member in own) < 2:
         text = f"torch.distributed is not in use: fewer than two of your own machines report an address in {cidr}"
-        yield Condition(
-            type=ConditionType.SHARED_TRAINING_DEGRADED,
-            message=text,
-            remedy="compare training.trusted_network with `ip address` on each machine",
-        )
+        remedy = "compare training.trusted_network with `ip address` on each machine"
+        yield Condition(type=ConditionType.SHARED_TRAINING_DEGRADED, message=text, remedy=remedy)
     elif network.slow_gpu_models:
         hardware = ", ".join(sorted(model or "CPUs" for model in network.slow_gpu_models))
         text = f"a training run with helpers on {hardware} was slower than on one machine"

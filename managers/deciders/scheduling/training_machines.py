@@ -13,7 +13,7 @@ from managers.state.reducers.apply import derive_seed
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import MACHINES_MAX
 
-GPUS_PER_SHARE = 5  # one in this many may train: enough to draw each row twice at 32 simulations
+GPUS_PER_SHARE = 5  # one in this many may train: enough to draw each sample twice at 32 simulations
 GPUS_PER_RUN = 2  # for each concurrent run, so that at least half of the GPUs only play
 GUEST_GPUS_MAX = 8  # that count, whatever a guest claims
 RUN_S = 300.0  # a run takes at most about this long, so that a new net comes every few minutes

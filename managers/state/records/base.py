@@ -36,7 +36,7 @@ def truncate(text: str) -> str:
 
 
 def append_bounded(table: dict[str, T], name: str, row: T, rows_max: int) -> dict[str, T]:
-    """A copy of a table with a row at its end, and without the oldest rows beyond `rows_max`."""
+    """A copy of a table with a row appended, and without the oldest rows beyond `rows_max`."""
     kept = table.copy()  # many times faster than a comprehension, and every node does this for every command
     kept.pop(name, None)
     kept[name] = row
@@ -48,9 +48,8 @@ def append_bounded(table: dict[str, T], name: str, row: T, rows_max: int) -> dic
 Game = Annotated[str, AfterValidator(validate_game)]  # config key
 Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
 ClusterId = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]  # 128 random bits
-PublicKey = Annotated[  # Ed25519: 32 bytes as base64url without padding; "": none is known
-    str, Field(pattern="^([A-Za-z0-9_-]{42}[AEIMQUYcgkosw048])?$")
-]
+# Ed25519: 32 bytes as base64url without padding; "": none is known
+PublicKey = Annotated[str, Field(pattern="^([A-Za-z0-9_-]{42}[AEIMQUYcgkosw048])?$")]
 Address = Annotated[str, Field(pattern=r"^(\[[0-9A-Fa-f:.]{2,45}\]|[A-Za-z0-9._-]{1,253}):[0-9]{1,5}$")]  # HOST:PORT
 IpAddress = Annotated[str, Field(pattern="^[0-9a-f:.]{0,45}$")]  # "": none
 Stem = Annotated[str, Field(pattern="^[0-9a-f]{16}$")]  # of a stored match or gauntlet

@@ -4,7 +4,7 @@ Each assignment gives the job a new fence (fencing token), the seq of the assign
 from an outdated assignment and are refused. A job returns to the queue in three ways: a failure costs an attempt, the
 loss of its node is counted as a loss, a release costs nothing.
 
-The command that takes away a child's purpose also cancels it, so no core is held for a run that is gone.
+Child jobs (helpers and rivals) are cancelled by the command that makes them useless, so they hold no core in vain.
 """
 
 from collections.abc import Iterator
@@ -82,7 +82,7 @@ class Job(StateRecord):
     started_at: Time | None = None
     ended_at: Time | None = None
     outcome: tasks.JobOutcome | None = None
-    reason: Text = ""  # the message of the command that requeued or ended it; show it with `wording.job_reason`
+    reason: Text = ""  # the message of the command that requeued or ended it; show it with `reason_text.job_reason`
     cause: JobEndCause | None = added_in(2, None)
     exhausted_node: Name | None = added_in(2, None)  # while it is queued: where its latest attempt ran out of memory
     pace: TrainingPace | None = added_in(2, None)  # of a training job, in its present assignment
@@ -151,7 +151,7 @@ class JobTable(StateRecord):
 
 
 def enqueue(jobs: JobTable, job: Job) -> JobTable:
-    """Add a new job; Refused when another job that has not ended does the same work."""
+    """Add a new job; CommandRefused when another job that has not ended does the same work."""
     if len(jobs.active) >= QUEUED_MAX:
         raise CommandRefused(RefusalCode.QUEUE_FULL, limit=QUEUED_MAX)
     others = () if isinstance(job.task, tasks.SelfplayTask) else jobs.for_game(job.game, job.kind)  # thousands play
@@ -249,9 +249,8 @@ def end_leases(
     gone = [job for job in jobs.on(node) if job.session < session]
     for job in gone:
         losses = job.losses + 1
-        if losses > LOSSES_MAX or isinstance(
-            job.task, tasks.GauntletPartTask | tasks.ChildTask
-        ):  # their parents do without them
+        is_optional = isinstance(job.task, tasks.GauntletPartTask | tasks.ChildTask)  # its parent does without it
+        if losses > LOSSES_MAX or is_optional:
             jobs = _finish_job(jobs, job, JobStatus.LOST, now, losses=losses, cause=cause)
         else:
             jobs = _requeue(jobs, job, cause, losses=losses)
@@ -259,13 +258,37 @@ def end_leases(
 
 
 def require_assigned(jobs: JobTable, job: str, fence: int) -> Job:
-    """Return an assigned job; Refused when the fence is not that of its latest assignment."""
+    """Return an assigned job; CommandRefused when the fence is not that of its latest assignment."""
     known = _require_active(jobs, job)
     if known.status not in ASSIGNED:
         raise CommandRefused(RefusalCode.JOB_NOT_ASSIGNED, job=job, status=known.status)
     if known.fence != fence:
         raise CommandRefused(RefusalCode.STALE_FENCE, job=job, current=known.fence, given=fence)
     return known
+
+
+def require_parent(jobs: JobTable, task: tasks.ChildTask) -> None:
+    """Refuse a new child job unless its run can use it."""
+    if _orphan_reason(jobs, task, is_assigned=False):
+        raise CommandRefused(RefusalCode.TRAINING_NOT_RUNNING, job=task.run)
+
+
+def assigned_helpers(jobs: JobTable, run: Job) -> list[Job]:
+    """The helpers of a run's present assignment that have a node, by rank."""
+    by_rank = {
+        job.task.rank: job
+        for job in jobs.active.values()
+        if job.task.kind == "helper" and job.task.run_fence == run.fence and job.status in ASSIGNED
+    }
+    return [by_rank[rank] for rank in sorted(by_rank)]
+
+
+def find_orphans(jobs: JobTable) -> Iterator[tuple[Job, str]]:
+    """The child jobs that must end, each with the reason."""
+    for job in jobs.active.values():
+        task = job.task
+        if tasks.is_child_task(task) and (reason := _orphan_reason(jobs, task, is_assigned=job.status in ASSIGNED)):
+            yield job, reason
 
 
 def _require_active(jobs: JobTable, job: str) -> Job:
@@ -293,31 +316,6 @@ def _finish_job(jobs: JobTable, job: Job, status: JobStatus, now: float, **chang
     del active[job.id]
     finished = append_bounded(jobs.finished, job.id, ended, FINISHED_MAX)
     return jobs.model_copy(update={"active": active, "finished": finished})
-
-
-def require_parent(jobs: JobTable, task: tasks.ChildTask) -> None:
-    """Refuse a new child job unless its run can use it."""
-    if _orphan_reason(jobs, task, is_assigned=False):
-        raise CommandRefused(RefusalCode.TRAINING_NOT_RUNNING, job=task.run)
-
-
-def assigned_helpers(jobs: JobTable, run: Job) -> list[Job]:
-    """The helpers of a run's present assignment that have a node, by rank."""
-    by_rank = {
-        job.task.rank: job
-        for job in jobs.active.values()
-        if job.task.kind == "helper" and job.task.run_fence == run.fence and job.status in ASSIGNED
-    }
-    return [by_rank[rank] for rank in sorted(by_rank)]
-
-
-def find_orphans(jobs: JobTable) -> Iterator[tuple[Job, str]]:
-    """The child jobs that must end, each with the reason."""
-    for job in jobs.active.values():
-        if tasks.is_child_task(job.task) and (
-            reason := _orphan_reason(jobs, job.task, is_assigned=job.status in ASSIGNED)
-        ):
-            yield job, reason
 
 
 def _orphan_reason(jobs: JobTable, task: tasks.ChildTask, *, is_assigned: bool) -> str:

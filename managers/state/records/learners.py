@@ -1,4 +1,4 @@
-"""The learning state of each configuration: candidates, current net, champion, ratings, evidence for a rollback.
+"""The learning state of each configuration: candidates, current net, champion, ratings and canary results.
 
 The current net plays selfplay, and the next training starts from it. The champion is the published net, and candidates
 play against it. Only `promote` and `roll_back` change the champion, each as a compare-and-set, and each begins a new
@@ -88,7 +88,7 @@ class NetRecord(StateRecord):
     status: NetStatus = NetStatus.CANDIDATE
     gauntlet: Stem | None = None  # the stored result
     against: Digest | None = None  # the champion it met there
-    reason: Text = ""  # the message of its gauntlet or rollback; show it with `wording.net_status_reason`
+    reason: Text = ""  # the message of its gauntlet or rollback; show it with `reason_text.net_status_reason`
     aborted: AbortedGauntlet | None = added_in(2, None)  # its latest gauntlet, until the next one or a rollback
     arch: NetSize = added_in(2, "nano")  # as its checkpoint names it
     user_baseline: UserBaseline | None = added_in(2, None)
@@ -171,7 +171,7 @@ class Learner(StateRecord):
     judged: Count = 0  # candidates whose gauntlet was queued in this reign
     blocked: dict[str, str] = Field(default_factory=dict)
     data: dict[str, DataCount] = Field(default_factory=dict)  # by node
-    trained_rows: Count = 0  # rows that existed when the latest completed training was queued
+    trained_rows: Count = 0  # samples that existed when the latest completed training was queued
     trained_games: Count = 0
     trained_at: Time | None = None
     lost_rows: Count = added_in(2, 0)  # counted since then, but deleted or lost with their machines
@@ -182,7 +182,7 @@ class Learner(StateRecord):
     canaries: Count = 0  # that were queued in this reign
     canary_at: Time | None = None  # when the latest was queued
     rollbacks: tuple[RollbackRecord, ...] = ()
-    held: Text = ""  # why automatic rollbacks are suspended until a person has looked; "": they are not
+    held: Text = ""  # why automatic rollbacks are suspended until a person reviews them; "": they are not
     ratings: tuple[tasks.AgentRating, ...] = ()
     rated_at: Time | None = None
     rated_search: SearchVersion = added_in(2, 1)  # of all nets in `ratings`
@@ -222,11 +222,11 @@ class Learner(StateRecord):
 
     @property
     def total_data(self) -> DataCount:
-        """The data of all nodes, without counts that no node reaches: an older version may have let them in."""
+        """The data of all nodes, without counts that are out of bounds: an older version may have accepted them."""
         return self.total_data_without(())
 
     def total_data_without(self, nodes: Collection[str]) -> DataCount:
-        """The same as `total`, without the data of some nodes."""
+        """The same as `total_data`, without the data of some nodes."""
         counts = [count for node, count in self.data.items() if node not in nodes]
         return DataCount(
             games=bounded_sum([it.games for it in counts], "games"),
@@ -237,9 +237,9 @@ class Learner(StateRecord):
 
     @property
     def untrained_data(self) -> DataCount:
-        """The games and rows that have come since the latest completed training was queued, and are not lost.
+        """The games and samples that have arrived since the latest completed run was queued, and are not lost.
 
-        All of them if more were there then than now: the training counted what `total` leaves out.
+        All of them if there were more then than now: the run counted what `total_data` leaves out.
         """
         total = self.total_data
         games, rows = total.games - self.trained_games, total.rows - self.trained_rows
@@ -337,7 +337,7 @@ def build_gauntlet_task(
 def qualify_candidate(learner: Learner, task: tasks.GauntletTask, *, games: int, wins: int) -> Learner:
     """Make a candidate the current net after the first games of its gauntlet.
 
-    Refused when they are a disaster (DISASTER_ELO), or when a newer net is the current one.
+    CommandRefused when they are a disaster (DISASTER_ELO), or when a newer net is the current one.
     """
     candidate = task.candidate
     if task.champion != learner.champion:
@@ -366,20 +366,13 @@ def record_verdict(learner: Learner, task: tasks.GauntletTask, outcome: tasks.Ga
     status = NetStatus.PASSED if outcome.verdict == "passed" else NetStatus.NOT_PASSED
     if net.status in {NetStatus.PROMOTED, NetStatus.ROLLED_BACK}:  # by a person, while the gauntlet ran
         status = net.status
-    updated = net.model_copy(
-        update={
-            "status": status,
-            "gauntlet": outcome.result,
-            "against": task.champion,
-            "reason": outcome.reason,
-            "aborted": None,
-        }
-    )
+    verdict = {"status": status, "gauntlet": outcome.result, "against": task.champion, "reason": outcome.reason}
+    updated = net.model_copy(update={**verdict, "aborted": None})
     return replace_ratings(with_net(learner, updated), outcome.ratings, task.search, at)
 
 
 def abort_gauntlet(learner: Learner, candidate: str, gauntlet: Job) -> Learner:
-    """Mark a candidate as unjudged because its gauntlet ended without a verdict."""
+    """Mark a candidate as UNJUDGED because its gauntlet ended without a verdict."""
     net = learner.nets.get(candidate)
     if net is None or net.status is not NetStatus.CANDIDATE:
         return learner
@@ -391,21 +384,17 @@ def abort_gauntlet(learner: Learner, candidate: str, gauntlet: Job) -> Learner:
 def promote(
     learner: Learner, reign: Reign, *, expected: str | None, baselines: tuple[ChampionBaseline, ...]
 ) -> Learner:
-    """Make a net champion. Refused unless the champion is `expected` and, for the gate, the net passed against it."""
-    if learner.champion != expected:
-        raise CommandRefused(RefusalCode.WRONG_CHAMPION, current=_short_id(learner.champion), given=_short_id(expected))
+    """Make a net champion. CommandRefused unless it replaces `expected` and, for the gate, passed against it."""
+    _require_champion(learner, expected)
+    name = _short_id(reign.sha256)
     if reign.sha256 == learner.champion:
-        raise CommandRefused(RefusalCode.ALREADY_CHAMPION, net=_short_id(reign.sha256))
+        raise CommandRefused(RefusalCode.ALREADY_CHAMPION, net=name)
     net = require_net(learner, reign.sha256)
     if reign.kind == "gate":
         if reign.sha256 in learner.blocked:
-            raise CommandRefused(
-                RefusalCode.NET_BLOCKED, net=_short_id(reign.sha256), reason=learner.blocked[reign.sha256]
-            )
+            raise CommandRefused(RefusalCode.NET_BLOCKED, net=name, reason=learner.blocked[reign.sha256])
         if net.status is not NetStatus.PASSED or net.gauntlet != reign.evidence or net.against != expected:
-            raise CommandRefused(
-                RefusalCode.GAUNTLET_NOT_PASSED, net=_short_id(reign.sha256), champion=_short_id(expected)
-            )
+            raise CommandRefused(RefusalCode.GAUNTLET_NOT_PASSED, net=name, champion=_short_id(expected))
     changes: dict[str, object] = {"blocked": _remove_blocked(learner.blocked, reign.sha256)}
     if learner.current is None:
         changes["current"] = reign.sha256
@@ -415,10 +404,7 @@ def promote(
 
 def roll_back(learner: Learner, rollback: RollbackRecord, search: int) -> Learner:
     """Make a former champion champion again; the net that it replaces is blocked and no longer plays selfplay."""
-    if learner.champion != rollback.from_sha256:
-        raise CommandRefused(
-            RefusalCode.WRONG_CHAMPION, current=_short_id(learner.champion), given=_short_id(rollback.from_sha256)
-        )
+    _require_champion(learner, rollback.from_sha256)
     if rollback.to_sha256 == rollback.from_sha256:
         raise CommandRefused(RefusalCode.ROLLBACK_TO_CHAMPION)
     if all(reign.sha256 != rollback.to_sha256 for reign in learner.reigns):
@@ -441,9 +427,8 @@ def roll_back(learner: Learner, rollback: RollbackRecord, search: int) -> Learne
     blocked = _add_blocked(_remove_blocked(learner.blocked, rollback.to_sha256), rollback.from_sha256, rollback.reason)
     current = rollback.to_sha256 if learner.current == rollback.from_sha256 else learner.current
     rollbacks = (*learner.rollbacks, rollback)[-ROLLBACKS_MAX:]
-    return _start_reign(learner, reign, ()).model_copy(
-        update={"blocked": blocked, "current": current, "rollbacks": rollbacks}
-    )
+    learner = _start_reign(learner, reign, ())
+    return learner.model_copy(update={"blocked": blocked, "current": current, "rollbacks": rollbacks})
 
 
 def add_canary_blocks(
@@ -485,7 +470,7 @@ def replace_ratings(learner: Learner, ratings: tuple[tasks.AgentRating, ...], se
 
 
 def require_net(learner: Learner, sha256: str) -> NetRecord:
-    """Return a net of the configuration; Refused when there is none with this digest."""
+    """Return a net of the configuration; CommandRefused when there is none with this digest."""
     net = learner.nets.get(sha256)
     if net is None:
         raise CommandRefused(RefusalCode.UNKNOWN_NET, game=learner.game, net=_short_id(sha256))
@@ -503,8 +488,12 @@ def with_net(learner: Learner, net: NetRecord) -> Learner:
     return learner.model_copy(update={"nets": nets})
 
 
+def _require_champion(learner: Learner, expected: str | None) -> None:
+    if learner.champion != expected:
+        raise CommandRefused(RefusalCode.WRONG_CHAMPION, current=_short_id(learner.champion), given=_short_id(expected))
+
+
 def _start_reign(learner: Learner, reign: Reign, baselines: tuple[ChampionBaseline, ...]) -> Learner:
-    """Begin a new reign, with no canary results yet and its candidates counted from one."""
     rating = learner.rating(reign.sha256) if reign.search == learner.rated_search else None
     begun = reign.model_copy(update={"elo": None if rating is None else rating.elo})
     return learner.model_copy(

@@ -22,7 +22,7 @@ EXTERNAL_SYNC_LEADER = "EXTERNAL_SYNC_LEADER"  # that of the node that writes a 
 
 
 class NodeOrigin(StrEnum):
-    """How a machine came into the cluster, which decides how far it is trusted; the most trusted first."""
+    """How a machine joined the cluster, which decides how far it is trusted; the most trusted first."""
 
     OWN = "own"  # with the cluster token
     RENTED = "rented"  # with a token that the node that rents made for it
@@ -61,7 +61,7 @@ class Member(StateRecord):
 
     @property
     def is_real(self) -> bool:
-        """Whether there are machines like this; a record that an older version let in may claim anything."""
+        """Whether its hardware is within bounds; a record that an older version accepted may claim anything."""
         return within_bounds(self, HARDWARE_FIELDS)
 
 
@@ -85,12 +85,12 @@ class Halt(StateRecord):
 
 
 def describe_implausible(member: Member) -> str:
-    """What is wrong with the record of a member that is not real, and what to do."""
+    """What is wrong with the record of a member that is out of bounds, and what to do."""
     return f"its record is not true, {find_violation(member)}: {removal_advice(member.node)}"
 
 
 def removal_advice(node: str) -> str:
-    """What a person should do about a member that writes what no real node writes."""
+    """What a person should do about a member that writes values that are out of bounds."""
     return f"remove it (ringrift-p2p nodes remove {node})"
 
 
@@ -129,7 +129,7 @@ def next_session(members: Mapping[str, Member], node: str, now: float) -> int:
 
 
 def require_member(members: dict[str, Member], node: str, session: int | None = None) -> Member:
-    """Return a member; Refused when there is none, or when it is not in the given session."""
+    """Return a member; CommandRefused when there is none, or when it is not in the given session."""
     member = members.get(node)
     if member is None:
         raise CommandRefused(RefusalCode.NOT_A_MEMBER, node=node)

@@ -44,7 +44,7 @@ def find_named_net(learners: Iterable[Learner], name: str) -> NetRecord | None:
 
 
 def normalize_name(text: str) -> str:
-    """A typed name as it is stored; RulesError if it is invalid. Not for reducers: Unicode versions differ."""
+    """A typed name as it is stored; InvalidArgumentError if invalid. Not for reducers: Unicode versions differ."""
     name = " ".join(unicodedata.normalize("NFC", text).split())
     if len(name) > NAME_CHARS_MAX:
         raise InvalidArgumentError(f"a name can have at most {NAME_CHARS_MAX} characters; use a note for more")

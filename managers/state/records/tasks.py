@@ -31,9 +31,7 @@ TRIALS_MAX = 64
 CHILD_KINDS = frozenset({"helper", "rival"})
 Model = Annotated[str, Field(pattern="^(heuristic|random|[0-9a-f]{64})$")]
 Share = Annotated[float, Field(ge=0, le=1)]
-TrainingEngine = Literal[
-    "ddp", "diloco"
-]  # gradients through torch.distributed in each step, or weight averaging in rounds
+TrainingEngine = Literal["ddp", "diloco"]  # gradients through torch.distributed in each step, or averaging in rounds
 Seed = Annotated[int, Field(ge=0, lt=1 << 62)]
 
 
@@ -62,7 +60,7 @@ class SelfplayTask(StateRecord):
 
 
 class GateOptions(StateRecord):
-    """How a candidate's gauntlet is played. After a training run with a form the state itself queues the gauntlet."""
+    """How a candidate's gauntlet is played. The state itself queues it after a training run that has these options."""
 
     games: Annotated[int, Field(ge=1)] | None = None  # minimum per opponent
     games_max: Annotated[int, Field(ge=1)] | None = None
@@ -86,7 +84,7 @@ class TrainingTaskBase(StateRecord):
     size: Name | None = None  # of a new net, or to which the parent grows
     seed: Seed
     steps: Annotated[int, Field(ge=1, lt=1 << 31)]
-    rows_made: Count  # total when the job was queued; the next training counts its new rows from here
+    rows_made: Count  # total when the job was queued; the next training counts its new samples from here
     games_made: Count
     batch: Annotated[int, Field(ge=2, le=1 << 16)] = 256
     learning_rate: float = 2e-3  # defined in Hyperparameters, like the next one; named here to keep their place
@@ -95,7 +93,7 @@ class TrainingTaskBase(StateRecord):
 
 
 class TrainingTask(Hyperparameters, TrainingTaskBase):
-    """Train a candidate; without a gate it is not judged (RINGRIFT_SKIP_GAUNTLET)."""
+    """Train a candidate; without a gate it gets no gauntlet (RINGRIFT_SKIP_GAUNTLET)."""
 
     root_share: Share = 0.2  # released versions read a command without it this way
     save_every: Annotated[int, Field(ge=1)] = 200
@@ -107,7 +105,7 @@ class TrainingTask(Hyperparameters, TrainingTaskBase):
 
     @property
     def recent_window(self) -> bool:
-        """Whether the run draws only from the newest rows: always, since a cluster's selfplay keeps adding games."""
+        """Whether the run draws only from the newest samples: always, since selfplay keeps adding games."""
         return True
 
 
@@ -259,7 +257,7 @@ class AgentRating(StateRecord):
 
 
 class SelfplayOutcome(StateRecord):
-    """How many games and rows were written to disk."""
+    """How many games and samples were written to disk."""
 
     kind: Literal["selfplay"] = "selfplay"
     games: Count

@@ -1,6 +1,6 @@
 """`apply(state, command)`: the only function that changes the replicated state. Pure and total.
 
-A command that the state does not allow is refused with a reason and changes nothing but its client's last answer; one
+A command that the state does not allow is refused with a reason and changes nothing but its client's last result; one
 of an unknown version changes nothing at all. This file holds the effects that cross subjects: a completed training adds
 a candidate and queues its gauntlet, a completed gauntlet makes a promotion possible.
 """
@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from managers.state import commands as asked
+from managers.state import commands
 from managers.state.cluster_state import (
     ClusterState,
     CommandResult,
@@ -22,8 +22,7 @@ from managers.state.cluster_state import (
 )
 from managers.state.records import jobs as queue
 from managers.state.records import learners as learn
-from managers.state.records import members as people
-from managers.state.records import tasks
+from managers.state.records import members, tasks
 from managers.state.records.base import append_bounded
 from managers.state.records.experiments import require_open_trial
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, find_orphans, require_parent
@@ -36,7 +35,7 @@ from managers.state.reducers.lifetime_counts import count_transitions
 from managers.state.refusal import CommandRefusal, CommandRefused, RefusalCode
 from ringrift_core.game.config_key import ConfigKey
 
-CLIENTS_MAX = 4096  # whose last answers are remembered
+CLIENTS_MAX = 4096  # whose last results are remembered
 SEED_BITS = 62
 
 _log = logging.getLogger(__name__)
@@ -86,7 +85,7 @@ class WorkingState:
         self.record(TransitionKind.JOB_QUEUED, job=name, game=task.game)
 
 
-def apply(state: ClusterState, command: asked.Command) -> tuple[ClusterState, CommandResult]:
+def apply(state: ClusterState, command: commands.Command) -> tuple[ClusterState, CommandResult]:
     """Apply a command; return the new state and the result."""
     if not 1 <= command.version <= state.schema_version and not _is_schema_upgrade(state, command):
         return state, refusal_result(state, RefusalCode.UNKNOWN_VERSION, version=command.version)
@@ -115,10 +114,10 @@ def apply(state: ClusterState, command: asked.Command) -> tuple[ClusterState, Co
     return change.state.model_copy(update={"answered": answered}), result
 
 
-def _is_schema_upgrade(state: ClusterState, command: asked.Command) -> bool:
+def _is_schema_upgrade(state: ClusterState, command: commands.Command) -> bool:
     """Whether a command of a newer version finalizes it; a refusal may leave no trace, as on older nodes."""
     return (
-        isinstance(command.body, asked.FinalizeUpgrade)
+        isinstance(command.body, commands.FinalizeUpgrade)
         and command.version == command.body.schema_version
         and command.epoch in {None, state.epoch}
     )
@@ -137,7 +136,7 @@ def refusal_result(state: ClusterState, code: RefusalCode, **params: str | int) 
 # ---- jobs ----
 
 
-def _enqueue_job(change: WorkingState, payload: asked.Enqueue) -> None:
+def _enqueue_job(change: WorkingState, payload: commands.Enqueue) -> None:
     learner = change.state.learner(payload.task.game)
     if isinstance(payload.task, tasks.GauntletTask):
         raise CommandRefused(RefusalCode.GAUNTLET_NEEDS_JUDGE)
@@ -154,26 +153,25 @@ def _enqueue_job(change: WorkingState, payload: asked.Enqueue) -> None:
     change.queue_job(payload.task, payload.priority, payload.cores, payload.attempts_max, payload.pinned_node)
 
 
-def _assign_job(change: WorkingState, payload: asked.Assign) -> None:
+def _assign_job(change: WorkingState, payload: commands.Assign) -> None:
     state = change.state
     if state.halt is not None:
         raise CommandRefused(RefusalCode.HALTED, by=state.halt.by)
-    member = people.require_member(state.members, payload.node, payload.session)
+    member = members.require_member(state.members, payload.node, payload.session)
     if member.draining:
         raise CommandRefused(RefusalCode.NODE_DRAINING, node=payload.node)
-    jobs = queue.assign(
-        state.jobs, payload.job, node=payload.node, session=payload.session, fence=change.seq, now=change.now
-    )
+    node, session = payload.node, payload.session
+    jobs = queue.assign(state.jobs, payload.job, node=node, session=session, fence=change.seq, now=change.now)
     change.update(jobs=jobs)
     _record_job(change, TransitionKind.JOB_LEASED, payload.job)
 
 
-def _start_job(change: WorkingState, payload: asked.Start) -> None:
+def _start_job(change: WorkingState, payload: commands.Start) -> None:
     change.update(jobs=queue.start(change.state.jobs, payload.job, payload.fence, change.now))
     _record_job(change, TransitionKind.JOB_STARTED, payload.job)
 
 
-def _report_pace(change: WorkingState, payload: asked.ReportTrainingPace) -> None:
+def _report_pace(change: WorkingState, payload: commands.ReportTrainingPace) -> None:
     change.update(jobs=queue.record_pace(change.state.jobs, payload.job, payload.fence, payload.pace))
     _record_job(change, TransitionKind.JOB_MEASURED, payload.job)
 
@@ -185,10 +183,10 @@ def _has_changed_training(change: WorkingState) -> bool:
 
 def _cancel_orphans(change: WorkingState) -> None:
     for job, reason in find_orphans(change.state.jobs):
-        _cancel_job(change, asked.Cancel(job=job.id, reason=reason))
+        _cancel_job(change, commands.Cancel(job=job.id, reason=reason))
 
 
-def _complete_job(change: WorkingState, payload: asked.Complete) -> None:
+def _complete_job(change: WorkingState, payload: commands.Complete) -> None:
     change.update(jobs=queue.complete(change.state.jobs, payload.job, payload.fence, payload.outcome, change.now))
     _record_job(change, TransitionKind.JOB_SUCCEEDED, payload.job)
     job = change.state.jobs.finished[payload.job]
@@ -204,7 +202,7 @@ def _complete_job(change: WorkingState, payload: asked.Complete) -> None:
         case tasks.TrialTask() as task, tasks.TrialOutcome() as outcome:
             change.state = experiment_commands.complete_trial(change.state, job, task, outcome, change.now)
         case _:
-            pass  # selfplay: its games are counted by `count_data`; a part: they count in its gauntlet
+            pass  # selfplay: its games are counted by ReportDataCount; a part: they count in its gauntlet
 
 
 def _record_run(state: ClusterState, job: Job, curve: LossCurve) -> Learner:
@@ -223,15 +221,8 @@ def _accept_candidate(
     if outcome.candidate in learner.nets:
         raise CommandRefused(RefusalCode.DUPLICATE_NET, net=outcome.candidate[:16])
     learner = learn.add_candidate(learner, outcome, parent=task.parent, job=job.id, at=change.now)
-    learner = learner.model_copy(
-        update={
-            "trained_rows": task.rows_made,
-            "trained_games": task.games_made,
-            "trained_at": change.now,
-            "lost_rows": 0,
-            "lost_games": 0,
-        }
-    )
+    trained = {"trained_rows": task.rows_made, "trained_games": task.games_made, "trained_at": change.now}
+    learner = learner.model_copy(update={**trained, "lost_rows": 0, "lost_games": 0})
     if task.gate is None:  # no gauntlet will make it the current net, from which the next training starts
         learner = learner.model_copy(update={"current": outcome.candidate})
     change.set_learner(learner)
@@ -241,23 +232,20 @@ def _accept_candidate(
 
 
 def _queue_next_gauntlet(change: WorkingState, game: str, candidate: str, gate: tasks.GateOptions, seed: int) -> None:
-    learner, task = learn.build_gauntlet_task(
-        change.state.learner(game), candidate, gate, seed, change.state.search_version
-    )
+    state = change.state
+    learner, task = learn.build_gauntlet_task(state.learner(game), candidate, gate, seed, state.search_version)
     change.set_learner(learner)
     change.queue_job(task, gate.priority, 1, gate.attempts_max)
 
 
-def _fail_job(change: WorkingState, payload: asked.Fail) -> None:
+def _fail_job(change: WorkingState, payload: commands.Fail) -> None:
     retry_at = None if payload.retry_after_s is None else change.now + payload.retry_after_s
     job = queue.require_assigned(change.state.jobs, payload.job, payload.fence)
     if isinstance(job.task, tasks.CanaryTask):
         learner = change.state.learner(job.game)
         change.set_learner(learn.add_canary_games(learner, job.task, job.node, failed=True, at=change.now))
     cause = JobEndCause.GAMES_LOST if payload.available is not None and job.kind == "training" else payload.cause
-    jobs = queue.fail(
-        change.state.jobs, payload.job, payload.fence, payload.reason, change.now, cause=cause, retry_at=retry_at
-    )
+    jobs = queue.fail(change.state.jobs, job.id, job.fence, payload.reason, change.now, cause=cause, retry_at=retry_at)
     # Only after the last attempt: the nodes that hold the games may just be restarting.
     if payload.available is not None and isinstance(job.task, tasks.TrainingTask) and job.id not in jobs.active:
         change.set_learner(learn.record_lost_games(change.state.learner(job.game), job.task, payload.available))
@@ -265,19 +253,19 @@ def _fail_job(change: WorkingState, payload: asked.Fail) -> None:
     _record_job_end(change, payload.job, TransitionKind.JOB_RETRIED, job.node)
 
 
-def _release_job(change: WorkingState, payload: asked.Release) -> None:
+def _release_job(change: WorkingState, payload: commands.Release) -> None:
     node = queue.require_assigned(change.state.jobs, payload.job, payload.fence).node
     change.update(jobs=queue.release(change.state.jobs, payload.job, payload.fence, payload.reason, payload.cause))
     _record_job(change, TransitionKind.JOB_RELEASED, payload.job, node)
 
 
-def _cancel_job(change: WorkingState, payload: asked.Cancel) -> None:
+def _cancel_job(change: WorkingState, payload: commands.Cancel) -> None:
     change.update(jobs=queue.cancel(change.state.jobs, payload.job, payload.reason, change.now))
     _record_job_end(change, payload.job, TransitionKind.JOB_CANCELLED)
 
 
-def _expire_leases(change: WorkingState, payload: asked.ExpireLeases) -> None:
-    people.require_member(change.state.members, payload.node, payload.session)
+def _expire_leases(change: WorkingState, payload: commands.ExpireLeases) -> None:
+    members.require_member(change.state.members, payload.node, payload.session)
     _revoke_leases(change, payload.node, payload.session + 1, JobEndCause.LEASE_EXPIRED)
 
 
@@ -289,10 +277,7 @@ def _revoke_leases(change: WorkingState, node: str, session: int, cause: JobEndC
 
 
 def _record_job_end(change: WorkingState, name: str, what: TransitionKind, node: str | None = None) -> None:
-    """Note that a job, taken from `node`, went back to the queue (`what`) or ended without success.
-
-    When a gauntlet ends like this, its candidate stays without a verdict.
-    """
+    """Record that a job, taken from `node`, was requeued (`what`) or ended without success, so without a verdict."""
     job = change.state.jobs.get(name)
     assert job is not None, "it was there a moment ago"
     _record_job(change, TransitionKind.JOB_FAILED if job.status is JobStatus.FAILED else what, name, node)
@@ -311,13 +296,13 @@ def _record_job(change: WorkingState, what: TransitionKind, name: str, node: str
 # ---- learners ----
 
 
-def _count_data(change: WorkingState, payload: asked.ReportDataCount) -> None:
-    people.require_member(change.state.members, payload.node)
+def _count_data(change: WorkingState, payload: commands.ReportDataCount) -> None:
+    members.require_member(change.state.members, payload.node)
     change.set_learner(learn.update_data_count(change.state.learner(payload.game), payload.node, payload.count))
     change.record(TransitionKind.DATA_COUNTED, game=payload.game, node=payload.node)
 
 
-def _qualify_candidate(change: WorkingState, payload: asked.QualifyCandidate) -> None:
+def _qualify_candidate(change: WorkingState, payload: commands.QualifyCandidate) -> None:
     job = queue.require_assigned(change.state.jobs, payload.job, payload.fence)
     if not isinstance(job.task, tasks.GauntletTask) or job.task.champion is None:
         raise CommandRefused(RefusalCode.NO_CHAMPION_TO_PLAY, job=payload.job)
@@ -325,26 +310,25 @@ def _qualify_candidate(change: WorkingState, payload: asked.QualifyCandidate) ->
     change.set_learner(learn.qualify_candidate(learner, job.task, games=payload.games, wins=payload.wins))
 
 
-def _queue_gauntlet(change: WorkingState, payload: asked.QueueGauntlet) -> None:
+def _queue_gauntlet(change: WorkingState, payload: commands.QueueGauntlet) -> None:
     _queue_next_gauntlet(change, payload.game, payload.candidate, payload.form, payload.seed)
 
 
-def _add_net(change: WorkingState, payload: asked.AddNet) -> None:
+def _add_net(change: WorkingState, payload: commands.AddNet) -> None:
     learner = change.state.learner(payload.game)
     if payload.sha256 in learner.nets:
         raise CommandRefused(RefusalCode.DUPLICATE_NET, net=payload.sha256[:16])
-    net = learn.NetRecord(
-        **payload.model_dump(exclude={"kind", "game"}), at=change.now, job=None, status=learn.NetStatus.UNJUDGED
-    )
+    fields = payload.model_dump(exclude={"kind", "game"})
+    net = learn.NetRecord(**fields, at=change.now, job=None, status=learn.NetStatus.UNJUDGED)
     change.set_learner(learn.with_net(learner, net))
     change.record(TransitionKind.CANDIDATE_ADDED, game=payload.game)
 
 
-def _label_net(change: WorkingState, payload: asked.LabelNet) -> None:
+def _label_net(change: WorkingState, payload: commands.LabelNet) -> None:
     change.set_learner(label_net(change.state.learners, payload.game, payload.sha256, payload.name, payload.note))
 
 
-def _promote(change: WorkingState, payload: asked.Promote) -> None:
+def _promote(change: WorkingState, payload: commands.Promote) -> None:
     learner = change.state.learner(payload.game)
     gauntlet = change.state.jobs.find_gauntlet(payload.candidate, payload.evidence)
     task = None if gauntlet is None else gauntlet.task
@@ -366,10 +350,7 @@ def _promote(change: WorkingState, payload: asked.Promote) -> None:
 def find_baselines(
     state: ClusterState, game: str, candidate: str, evidence: str | None
 ) -> tuple[learn.ChampionBaseline, ...]:
-    """A net's results against the heuristic player in the gauntlet that it is promoted by.
-
-    Later canary games of the champion are compared with them.
-    """
+    """A net's results against the heuristic in the gauntlet that promotes it; canary games are compared with them."""
     players = ConfigKey.parse(game).players
     for job in reversed(state.jobs.finished.values()):
         if (
@@ -385,7 +366,7 @@ def find_baselines(
     return ()
 
 
-def _roll_back(change: WorkingState, payload: asked.RollBack) -> None:
+def _roll_back(change: WorkingState, payload: commands.RollBack) -> None:
     rollback = learn.RollbackRecord(
         from_sha256=payload.expected,
         to_sha256=payload.to,
@@ -399,18 +380,18 @@ def _roll_back(change: WorkingState, payload: asked.RollBack) -> None:
     change.record(TransitionKind.CHAMPION_ROLLED_BACK, game=payload.game)
 
 
-def _set_sync_strategy(change: WorkingState, payload: asked.SetSyncStrategy) -> None:
+def _set_sync_strategy(change: WorkingState, payload: commands.SetSyncStrategy) -> None:
     override = learn.SyncOverride(sha256=payload.sha256, strategy=payload.strategy)
     change.set_learner(change.state.learner(payload.game).model_copy(update={"sync_override": override}))
 
 
-def _set_baseline(change: WorkingState, payload: asked.SetBaseline) -> None:
+def _set_baseline(change: WorkingState, payload: commands.SetBaseline) -> None:
     learner = change.state.learner(payload.game)
     net = learn.require_net(learner, payload.sha256).model_copy(update={"user_baseline": payload.baseline})
     change.set_learner(learn.with_net(learner, net))
 
 
-def _hold_rollbacks(change: WorkingState, payload: asked.HoldRollbacks) -> None:
+def _hold_rollbacks(change: WorkingState, payload: commands.HoldRollbacks) -> None:
     learner = change.state.learner(payload.game)
     if learner.held == payload.reason:
         raise CommandRefused(RefusalCode.NO_CHANGE)
@@ -421,39 +402,39 @@ def _hold_rollbacks(change: WorkingState, payload: asked.HoldRollbacks) -> None:
 # ---- members, roles, halt ----
 
 
-def _found_cluster(change: WorkingState, payload: asked.FoundCluster) -> None:
+def _found_cluster(change: WorkingState, payload: commands.FoundCluster) -> None:
     if change.state.cluster_id:
         raise CommandRefused(RefusalCode.ALREADY_FOUNDED, cluster_id=change.state.cluster_id)
     change.update(cluster_id=payload.cluster_id)
 
 
-def _finalize_upgrade(change: WorkingState, payload: asked.FinalizeUpgrade) -> None:
+def _finalize_upgrade(change: WorkingState, payload: commands.FinalizeUpgrade) -> None:
     if payload.schema_version <= change.state.schema_version:
         raise CommandRefused(RefusalCode.NO_CHANGE)
     change.update(form=snapshot_format(payload.schema_version))
     change.record(TransitionKind.UPGRADE_FINALIZED)
 
 
-def _join_member(change: WorkingState, payload: asked.Join) -> None:
-    member = people.Member(**payload.model_dump(exclude={"kind"}), joined_at=change.now)
+def _join_member(change: WorkingState, payload: commands.Join) -> None:
+    member = members.Member(**payload.model_dump(exclude={"kind"}), joined_at=change.now)
     change.state = membership.join(change.state, member)
     change.record(TransitionKind.MEMBER_JOINED, node=payload.node)
     _revoke_leases(change, payload.node, payload.session, JobEndCause.NODE_RESTARTED)
 
 
-def _report_network(change: WorkingState, payload: asked.ReportNetwork) -> None:
-    member = people.require_member(change.state.members, payload.node, payload.session)
+def _report_network(change: WorkingState, payload: commands.ReportNetwork) -> None:
+    member = members.require_member(change.state.members, payload.node, payload.session)
     member = member.model_copy(update={"trusted_address": payload.address, "gpu_model": payload.gpu_model})
     change.update(members={**change.state.members, payload.node: member})
     change.record(TransitionKind.MEMBER_CHANGED, node=payload.node)
 
 
-def _drain_node(change: WorkingState, payload: asked.Drain) -> None:
+def _drain_node(change: WorkingState, payload: commands.Drain) -> None:
     change.state = membership.drain(change.state, payload.node, draining=payload.draining)
     change.record(TransitionKind.MEMBER_CHANGED, node=payload.node)
 
 
-def _remove_member(change: WorkingState, payload: asked.Leave) -> None:
+def _remove_member(change: WorkingState, payload: commands.Leave) -> None:
     member = change.state.members.get(payload.node)
     change.state = membership.leave(change.state, payload.node)
     if member is None:
@@ -467,16 +448,16 @@ def _remove_member(change: WorkingState, payload: asked.Leave) -> None:
 def _without_transitions(
     reducer: Callable[[ClusterState, Any, float], ClusterState],
 ) -> Callable[[WorkingState, Any], None]:
-    def reduce(change: WorkingState, payload: asked.CommandPayload) -> None:
+    def reduce(change: WorkingState, payload: commands.CommandPayload) -> None:
         change.state = reducer(change.state, payload, change.now)
 
     return reduce
 
 
-def _take_role(change: WorkingState, payload: asked.TakeRole) -> None:
-    people.require_member(change.state.members, payload.node, payload.session)
+def _take_role(change: WorkingState, payload: commands.TakeRole) -> None:
+    members.require_member(change.state.members, payload.node, payload.session)
     before = change.state.roles.get(payload.role)
-    role = people.RoleLease(
+    role = members.RoleLease(
         name=payload.role,
         node=payload.node,
         session=payload.session,
@@ -484,51 +465,50 @@ def _take_role(change: WorkingState, payload: asked.TakeRole) -> None:
         until=change.now + payload.lease_s,
         term=payload.term,
     )
-    change.update(roles=people.take_role(change.state.roles, role, change.now))
+    change.update(roles=members.take_role(change.state.roles, role, change.now))
     if before is None or change.state.roles[payload.role].seq != before.seq:
         change.record(TransitionKind.ROLE_CHANGED, node=payload.node)
 
 
-def _yield_role(change: WorkingState, payload: asked.YieldRole) -> None:
-    change.update(roles=people.yield_role(change.state.roles, payload.role, payload.node, payload.session))
+def _yield_role(change: WorkingState, payload: commands.YieldRole) -> None:
+    change.update(roles=members.yield_role(change.state.roles, payload.role, payload.node, payload.session))
     change.record(TransitionKind.ROLE_CHANGED, node=payload.node)
 
 
-def _set_voters(change: WorkingState, payload: asked.SetVoters) -> None:
-    change.update(voters=people.set_voters(change.state.members, change.state.voters, payload.voters))
+def _set_voters(change: WorkingState, payload: commands.SetVoters) -> None:
+    change.update(voters=members.set_voters(change.state.members, change.state.voters, payload.voters))
     change.record(TransitionKind.VOTERS_CHANGED)
 
 
-def _halt(change: WorkingState, payload: asked.HaltAll) -> None:
+def _halt(change: WorkingState, payload: commands.HaltAll) -> None:
     if change.state.halt is not None:
         raise CommandRefused(RefusalCode.ALREADY_HALTED, by=change.state.halt.by)
-    change.update(halt=people.Halt(by=payload.by, reason=payload.reason, at=change.now))
+    change.update(halt=members.Halt(by=payload.by, reason=payload.reason, at=change.now))
     change.record(TransitionKind.HALTED)
 
 
-def _resume(change: WorkingState, _body: asked.ResumeAll) -> None:
+def _resume(change: WorkingState, _payload: commands.ResumeAll) -> None:
     if change.state.halt is None:
         raise CommandRefused(RefusalCode.NOT_HALTED)
     change.update(halt=None)
     change.record(TransitionKind.RESUMED)
 
 
-def _change_settings(change: WorkingState, payload: asked.ChangeSettings) -> None:
+def _change_settings(change: WorkingState, payload: commands.ChangeSettings) -> None:
     settings = change.state.settings or ClusterSettings()
     origin = Provenance(revision=payload.expected + 1, by=payload.by, source=payload.source)
-    change.update(
-        settings=add_revision(settings, origin, payload.values, payload.unset, at=change.now, reason=payload.reason)
-    )
+    settings = add_revision(settings, origin, payload.values, payload.unset, at=change.now, reason=payload.reason)
+    change.update(settings=settings)
     change.record(TransitionKind.SETTINGS_CHANGED)
 
 
-def _end_experiment(change: WorkingState, payload: asked.EndExperiment) -> None:
+def _end_experiment(change: WorkingState, payload: commands.EndExperiment) -> None:
     change.state = experiment_commands.end_experiment(change.state, payload, change.now)
     for job in change.state.jobs.active_trials(payload.experiment):
-        _cancel_job(change, asked.Cancel(job=job.id, reason=f"experiment {payload.experiment} has ended"))
+        _cancel_job(change, commands.Cancel(job=job.id, reason=f"experiment {payload.experiment} has ended"))
 
 
-def _adopt_variant(change: WorkingState, payload: asked.AdoptVariant) -> None:
+def _adopt_variant(change: WorkingState, payload: commands.AdoptVariant) -> None:
     change.state = experiment_commands.record_adoption(change.state, payload)
     _change_settings(change, payload.change)
 
@@ -539,45 +519,45 @@ def derive_seed(name: str, seq: int) -> int:
 
 
 _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
-    asked.Enqueue: _enqueue_job,
-    asked.Assign: _assign_job,
-    asked.Start: _start_job,
-    asked.ReportTrainingPace: _report_pace,
-    asked.Complete: _complete_job,
-    asked.Fail: _fail_job,
-    asked.Release: _release_job,
-    asked.Cancel: _cancel_job,
-    asked.FoundCluster: _found_cluster,
-    asked.FinalizeUpgrade: _finalize_upgrade,
-    asked.Join: _join_member,
-    asked.ReportNetwork: _report_network,
-    asked.Invite: _without_transitions(membership.add_invitation),
-    asked.ConfirmRentals: _without_transitions(membership.confirm_rentals),
-    asked.AddViewToken: _without_transitions(membership.add_view_token),
-    asked.SetAdminToken: _without_transitions(membership.set_admin_token),
-    asked.RevokeAdminToken: _without_transitions(membership.revoke_admin_token),
-    asked.ExpireLeases: _expire_leases,
-    asked.Drain: _drain_node,
-    asked.Leave: _remove_member,
-    asked.TakeRole: _take_role,
-    asked.YieldRole: _yield_role,
-    asked.SetVoters: _set_voters,
-    asked.ReportDataCount: _count_data,
-    asked.QualifyCandidate: _qualify_candidate,
-    asked.QueueGauntlet: _queue_gauntlet,
-    asked.SetSyncStrategy: _set_sync_strategy,
-    asked.AddNet: _add_net,
-    asked.LabelNet: _label_net,
-    asked.Promote: _promote,
-    asked.RollBack: _roll_back,
-    asked.SetBaseline: _set_baseline,
-    asked.HoldRollbacks: _hold_rollbacks,
-    asked.HaltAll: _halt,
-    asked.ResumeAll: _resume,
-    asked.ChangeSettings: _change_settings,
-    asked.StartExperiment: _without_transitions(experiment_commands.start_experiment),
-    asked.ReportExperimentUsage: _without_transitions(experiment_commands.record_usage),
-    asked.DiscardTrials: _without_transitions(experiment_commands.discard_trials),
-    asked.EndExperiment: _end_experiment,
-    asked.AdoptVariant: _adopt_variant,
+    commands.Enqueue: _enqueue_job,
+    commands.Assign: _assign_job,
+    commands.Start: _start_job,
+    commands.ReportTrainingPace: _report_pace,
+    commands.Complete: _complete_job,
+    commands.Fail: _fail_job,
+    commands.Release: _release_job,
+    commands.Cancel: _cancel_job,
+    commands.FoundCluster: _found_cluster,
+    commands.FinalizeUpgrade: _finalize_upgrade,
+    commands.Join: _join_member,
+    commands.ReportNetwork: _report_network,
+    commands.Invite: _without_transitions(membership.add_invitation),
+    commands.ConfirmRentals: _without_transitions(membership.confirm_rentals),
+    commands.AddViewToken: _without_transitions(membership.add_view_token),
+    commands.SetAdminToken: _without_transitions(membership.set_admin_token),
+    commands.RevokeAdminToken: _without_transitions(membership.revoke_admin_token),
+    commands.ExpireLeases: _expire_leases,
+    commands.Drain: _drain_node,
+    commands.Leave: _remove_member,
+    commands.TakeRole: _take_role,
+    commands.YieldRole: _yield_role,
+    commands.SetVoters: _set_voters,
+    commands.ReportDataCount: _count_data,
+    commands.QualifyCandidate: _qualify_candidate,
+    commands.QueueGauntlet: _queue_gauntlet,
+    commands.SetSyncStrategy: _set_sync_strategy,
+    commands.AddNet: _add_net,
+    commands.LabelNet: _label_net,
+    commands.Promote: _promote,
+    commands.RollBack: _roll_back,
+    commands.SetBaseline: _set_baseline,
+    commands.HoldRollbacks: _hold_rollbacks,
+    commands.HaltAll: _halt,
+    commands.ResumeAll: _resume,
+    commands.ChangeSettings: _change_settings,
+    commands.StartExperiment: _without_transitions(experiment_commands.start_experiment),
+    commands.ReportExperimentUsage: _without_transitions(experiment_commands.record_usage),
+    commands.DiscardTrials: _without_transitions(experiment_commands.discard_trials),
+    commands.EndExperiment: _end_experiment,
+    commands.AdoptVariant: _adopt_variant,
 }

@@ -45,11 +45,8 @@ def record_adoption(state: ClusterState, payload: AdoptVariant) -> ClusterState:
     experiment = state.experiments.get(payload.experiment)
     if experiment is None or not 0 < payload.variant < len(experiment.plan.arms):
         raise CommandRefused(RefusalCode.UNKNOWN_VARIANT, experiment=payload.experiment, variant=payload.variant)
-    return _store_experiment(
-        state,
-        experiment,
-        adopted=experiments.AdoptedVariant(variant=payload.variant, revision=payload.change.expected + 1),
-    )
+    adopted = experiments.AdoptedVariant(variant=payload.variant, revision=payload.change.expected + 1)
+    return _store_experiment(state, experiment, adopted=adopted)
 
 
 def _store_experiment(state: ClusterState, experiment: experiments.Experiment, **changes: object) -> ClusterState:

@@ -10,15 +10,15 @@ from managers.state.records.tasks import GauntletOutcome, is_dry_run
 
 
 def count_transitions(state: ClusterState, transitions: tuple[StateTransition, ...]) -> ClusterState:
-    """Add a command's transitions to the tallies of their configurations."""
+    """Add a command's transitions to the counters of their configurations."""
     for transition in transitions:
         if transition.game is None:
             continue
         learner = state.learner(transition.game)
         name = _counter_name(state, learner, transition)
         if name is not None:
-            learners = {**state.learners, learner.game: _increment_counter(learner, name)}
-            state = state.model_copy(update={"learners": learners})
+            learner = learner.model_copy(update={"tally": {**learner.tally, name: learner.tally.get(name, 0) + 1}})
+            state = state.model_copy(update={"learners": {**state.learners, learner.game: learner}})
     return state
 
 
@@ -28,7 +28,6 @@ def count_promotions(learner: Learner) -> int:
 
 
 def _counter_name(state: ClusterState, learner: Learner, transition: StateTransition) -> str | None:
-    """The tally's name for a transition; None: it is not counted."""
     if transition.what is TransitionKind.CHAMPION_PROMOTED and learner.reign is not None:
         return f"promotion.{learner.reign.kind}"
     if transition.what is TransitionKind.CHAMPION_ROLLED_BACK and learner.rollbacks:
@@ -39,7 +38,3 @@ def _counter_name(state: ClusterState, learner: Learner, transition: StateTransi
     if job.kind == "training":
         return f"training.{job.status}"
     return f"verdict.{job.outcome.verdict}" if isinstance(job.outcome, GauntletOutcome) else None
-
-
-def _increment_counter(learner: Learner, name: str) -> Learner:
-    return learner.model_copy(update={"tally": {**learner.tally, name: learner.tally.get(name, 0) + 1}})

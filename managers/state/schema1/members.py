@@ -70,9 +70,8 @@ def upgrade_command(payload: CommandPayload) -> CommandPayload:
             typed = AddViewToken(name=payload.node, digest=payload.public_key, expires_at=payload.session)
     elif isinstance(payload, TakeRole | YieldRole) and payload.role.startswith(ADMIN_ROLE_PREFIX):
         command_type = SetAdminToken if isinstance(payload, TakeRole) else RevokeAdminToken
-        typed = command_type(
-            digest=payload.role.removeprefix(ADMIN_ROLE_PREFIX), node=payload.node, session=payload.session
-        )
+        digest = payload.role.removeprefix(ADMIN_ROLE_PREFIX)
+        typed = command_type(digest=digest, node=payload.node, session=payload.session)
     if typed is not payload and downgrade_command(typed) == payload:
         return typed
     if isinstance(payload, Join) and is_guest_name(payload.node):

@@ -40,12 +40,9 @@ def upgrade_command(payload: CommandPayload, state: ClusterState) -> CommandPayl
     """Name the architecture of a net that a command adds."""
     if isinstance(payload, AddNet):
         return _add_arch(payload, payload.game)
-    if (
-        isinstance(payload, Complete)
-        and isinstance(payload.outcome, TrainingOutcome)
-        and (job := state.jobs.get(payload.job))
-    ):
-        return payload.model_copy(update={"outcome": _add_arch(payload.outcome, job.game)})
+    if isinstance(payload, Complete) and isinstance(payload.outcome, TrainingOutcome):
+        job = state.jobs.get(payload.job)
+        return payload.model_copy(update={"outcome": _add_arch(payload.outcome, job.game)}) if job else payload
     return payload
 
 

@@ -82,9 +82,8 @@ def upgrade_result(result: CommandResult) -> CommandResult:
         return result
     for code in SENTENCES:
         if match := _sentence_pattern(code).fullmatch(result.reason):
-            return result.model_copy(
-                update={"reason": "", "refusal": CommandRefusal.from_code(code, **match.groupdict())}
-            )
+            refusal = CommandRefusal.from_code(code, **match.groupdict())
+            return result.model_copy(update={"reason": "", "refusal": refusal})
     return result
 
 
