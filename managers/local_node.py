@@ -1,6 +1,6 @@
-"""LocalNode: this node in one session: who it is, the replicated state, its machine and jobs, and the other members.
+"""LocalNode: this node in one session: its identity, machine and jobs, the replicated state, and the other members.
 
-It is built first, and starts nothing. The exchange of files, the pipeline and the services of p2p are built on it.
+It is built first, and starts nothing. The file exchange, the pipeline and the services of p2p are built on it.
 """
 
 import logging
@@ -44,14 +44,14 @@ from managers.state.records.jobs import Job
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 
-WRITE_TIMEOUT_S = 2.5  # for an order; the user gets an answer within 3 s even if there is no majority
+WRITE_TIMEOUT_S = 2.5  # for an admin request; the user gets a response within 3 s even without a quorum
 
 logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
 class LocalObservations:
-    """What the services of this node have found out and the replicated state does not hold."""
+    """What the services of this node have observed and the replicated state does not hold."""
 
     waits: dict[str, tuple[Condition, ...]] = field(default_factory=dict)  # by controller
     champion_files: tuple[Condition, ...] = ()  # canonical files that are not the champions
@@ -60,7 +60,7 @@ class LocalObservations:
     state_risks: tuple[Condition, ...] = ()  # what endangers the state of the cluster
     settings_conflicts: tuple[Condition, ...] = ()  # local settings that differ from those in force
     better_leader: str | None = None  # set while leading: the voter that should lead in this node's place
-    probe_results: Mapping[str, str] = field(default_factory=dict)  # set while leading: what silent nodes do when asked
+    probe_results: Mapping[str, str] = field(default_factory=dict)  # set while leading: probe outcomes by silent node
     gpu_efficiency: GpuEfficiency | None = None  # set while leading
 
 
@@ -149,7 +149,7 @@ class LocalNode:
         return self._proposers[name]
 
     async def write(self, body: CommandPayload) -> CommandResult:
-        """Write a user's order to the replicated state; StorageError if that is impossible now."""
+        """Write a user's command to the replicated state; StorageError if that is impossible now."""
         work = self.proposer("ADMIN").propose(body)
         try:
             return await wait_while_possible(work, lambda: self.consensus.write_problem, WRITE_TIMEOUT_S)
@@ -161,12 +161,11 @@ class LocalNode:
 
     def role(self, name: str) -> ExclusiveRole:
         """An exclusive role of the cluster, for work of this node."""
-        return ExclusiveRole(
-            name, self.name, self.session, self.consensus, self.proposer(name).propose_once, self.clock
-        )
+        propose = self.proposer(name).propose_once
+        return ExclusiveRole(name, self.name, self.session, self.consensus, propose, self.clock)
 
     def observe_peer_time(self, peer_time: float) -> None:
-        """Take the date of another node's command; it may confirm that this node's clock has missed a pause."""
+        """Record the timestamp of another node's command; it may confirm that this node's clock has missed a pause."""
         if isinstance(self.clock, SteadyClock) and (step_s := self.clock.catch_up(peer_time)):
             logger.warning("this machine was suspended or its clock was corrected: skipping ahead %.0f s", step_s)
 
@@ -197,16 +196,14 @@ class LocalNode:
     def unfit_nodes(self) -> Mapping[str, str]:
         """Nodes that get no jobs now, and why."""
         at = self.membership.observation_time(time.monotonic())
-        found, own = self.membership.unfit_nodes(self.state, at), self.machine.unfit_message
-        return found | {self.name: own} if own else found
+        unfit, own = self.membership.unfit_nodes(self.state, at), self.machine.unfit_message
+        return unfit | {self.name: own} if own else unfit
 
     @property
     def report(self) -> NodeReport:
         """This node's machine, jobs and installed champions now."""
-        progress = self.membership.own_progress()
-        return build_node_report(
-            self.session, self.machine, self.jobs, progress, self.installer.installed, self._breaker
-        )
+        progress, installed = self.membership.own_progress(), self.installer.installed
+        return build_node_report(self.session, self.machine, self.jobs, progress, installed, self._breaker)
 
     @property
     def reports(self) -> Mapping[str, NodeReport]:

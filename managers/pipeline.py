@@ -68,7 +68,7 @@ CHECK_S = 30.0  # between two checks of the canonical files against the champion
 MONITOR_S = 5.0  # between two updates of the learning duties; each visits all jobs
 CLEAN_S = 300.0  # between two clean-ups of job folders, and of unfinished files
 
-# A node's duty: the services that it runs without being asked
+# A node's duty: the services that it runs on its own initiative
 REQUESTED_PROMOTIONS = frozenset({"AUTO_PROMOTION"})  # only of nets that people submit
 EVALUATION = frozenset({"FEEDBACK_LOOP", "SHADOW_TOURNAMENT", "AUTO_PROMOTION", "ROLLBACK"})
 EXPERIMENTS = frozenset({"EXPERIMENTS"})
@@ -87,7 +87,7 @@ Tick = Callable[[], Awaitable[None]]
 
 
 class FileExchange(Protocol):
-    """What the pipeline needs of the exchange of files with other nodes (p2p/file_services/file_exchange.py)."""
+    """What the pipeline needs of the file exchange with other nodes (p2p/file_services/file_exchange.py)."""
 
     @property
     def inputs(self) -> JobInputs:
@@ -99,7 +99,7 @@ class FileExchange(Protocol):
 
     @property
     def accused(self) -> Mapping[str, str]:
-        """Guests that have not played as they say, as this node has found out, and what is wrong."""
+        """Guests whose games failed this node's audit, each with the reason."""
 
     @property
     def champions(self) -> Mapping[str, Mapping[str, str]]:
@@ -126,7 +126,7 @@ class FileExchange(Protocol):
 
 
 class Pipeline:
-    """The learning loop of one node; `async with` runs it, leaving it stops all jobs and gives them back."""
+    """The learning loop of one node; `async with` runs it, leaving it stops and requeues all jobs."""
 
     def __init__(self, node: LocalNode, files: FileExchange, duty: frozenset[str] = EVERYTHING) -> None:
         settings, consensus, clock = node.live_settings, node.consensus, node.clock
@@ -148,14 +148,14 @@ class Pipeline:
         self._own_training = BackgroundTraining(node.jobs, files.inputs, node, node.machine)
 
         # deciders
-        doubts = node.membership.reliability.quarantine
-        self.evidence = GauntletVerifier(node.folder, node.launcher, node, doubts, withdrawn=files.withdrawn_since)
+        quarantine = node.membership.reliability.quarantine
+        self.evidence = GauntletVerifier(node.folder, node.launcher, node, quarantine, withdrawn=files.withdrawn_since)
         self.promotions = PromotionController(settings, self.evidence.read_result, self.evidence.find_blocker)
 
         # nets that people promote or roll back
         self.intake = NetImporter(node.folder, clock, inputs=files.inputs)
-        desk = node.leader_proposer("PROMOTION_DESK")
-        self.promotion = ManualPromotion(consensus, desk, self.intake, node.installer, self.promotions, clock)
+        proposer = node.leader_proposer("PROMOTION_DESK")
+        self.promotion = ManualPromotion(consensus, proposer, self.intake, node.installer, self.promotions, clock)
         self.rollback = ManualRollback(settings, consensus, node.proposer("requests"), node.installer, clock)
 
         # monitoring of outcomes
@@ -225,8 +225,8 @@ class Pipeline:
     @property
     def lost(self) -> Mapping[str, str]:
         """The current nets that no node can send, by configuration; only the leader knows them."""
-        found, learners = self.files.lost, self.node.state.learners.values()
-        return {it.game: it.current for it in learners if it.current is not None and it.current in found}
+        lost, learners = self.files.lost, self.node.state.learners.values()
+        return {it.game: it.current for it in learners if it.current is not None and it.current in lost}
 
     @property
     def conditions(self) -> Iterator[Condition]:
@@ -268,6 +268,7 @@ class Pipeline:
                 state, now, self._remaining_chunks(state), self.node.unfit_nodes
             ),
         }
+        ticks = {name: partial(self._run_controller, name, decide) for name, decide in controllers.items()}
         decide_promotions = partial(self.promotions.decide, only_requested=self.duty == REQUESTED_PROMOTIONS)
         promote = partial(self._run_controller, "AUTO_PROMOTION", decide_promotions, in_thread=True)
         decide_rollbacks = self._bind_decider(lambda deciders: deciders.rollbacks.decide)
@@ -276,10 +277,7 @@ class Pipeline:
         services = [
             self._periodic_service("JOB_MANAGER", self._reconcile_jobs, critical=True),
             self._periodic_service("MEMBERSHIP", self._ensure_membership, critical=True),
-            *(
-                self._periodic_service(name, partial(self._run_controller, name, decide))
-                for name, decide in controllers.items()
-            ),
+            *(self._periodic_service(name, tick) for name, tick in ticks.items()),
             self._periodic_service("AUTO_PROMOTION", promote, wake=False),
             self._periodic_service("ROLLBACK", roll_back, wake=False, interval_s=ROLLBACK_S),
             self._periodic_service("VOTER_POLICY", choose_voters, wake=False),
@@ -297,7 +295,7 @@ class Pipeline:
         return [service for service in services if service.name not in EVERYTHING - self.duty]
 
     def _distillation_services(self) -> tuple[Service, ...]:
-        """What trains small nets; a guest may hold no role for it."""
+        """The service that trains small nets; none on a guest, which may not hold its role."""
         if self.node.own_record.is_guest:
             return ()
         role = self.node.role(DISTILLATION_LEADER)
@@ -327,7 +325,7 @@ class Pipeline:
             event.set()
 
     def _is_due(self, task: str, interval_s: float) -> bool:
-        """Whether a task is due that is done at longer intervals than its service looks; begins the next interval."""
+        """Whether a task that runs less often than its service is due; if so, its next interval starts."""
         now = time.monotonic()
         if now - self._done_at.get(task, -interval_s) < interval_s:
             return False
@@ -349,8 +347,8 @@ class Pipeline:
         return has_usable_gpu(node.state, node.settings, {*node.unfit_nodes, *quarantined}, node.machines)
 
     def _build_deciders(self, settings: Settings) -> DeciderSet:
-        reliance = self.node.membership.reliability
-        return DeciderSet(settings, self.evidence.is_refuted, self.files.withdrawn_since, lambda: reliance.quarantined)
+        reliability, is_refuted = self.node.membership.reliability, self.evidence.is_refuted
+        return DeciderSet(settings, is_refuted, self.files.withdrawn_since, lambda: reliability.quarantined)
 
     def _bind_decider(self, select: Callable[[DeciderSet], Decide]) -> Decide:
         def decide(state: ClusterState, now: float) -> Decision:
@@ -375,14 +373,14 @@ class Pipeline:
         self.node.status.waits[name] = decision.waits
         step = PROPOSALS_MAX if self.node.is_leader else 1
         for first in range(0, len(decision.commands), step):
-            bodies = decision.commands[first : first + step]
+            payloads = decision.commands[first : first + step]
             try:
-                results = await proposer.propose_batch(bodies)
+                results = await proposer.propose_batch(payloads)
             except StorageError as error:
                 self._record_write_problem(str(error))
                 return str(error)
             self._record_write_problem("")
-            for payload, result in zip(bodies, results, strict=True):
+            for payload, result in zip(payloads, results, strict=True):
                 if not result.accepted:
                     logger.info("%s: %s was refused: %s", name, payload.kind, result.reason)
                     problem = result.reason
@@ -397,9 +395,8 @@ class Pipeline:
         dispatcher, unfit = self.deciders.dispatcher, self.node.unfit_nodes
         reason = unfit.get(self.node.name)
         waits = tuple(build_wait(game, "jobs", reason) for game in self.node.settings.active_games if reason)
-        return dispatcher.decide(self._filter_dispatchable(state), now, unfit, self.node.machines) + Decision(
-            waits=waits
-        )
+        decision = dispatcher.decide(self._filter_dispatchable(state), now, unfit, self.node.machines)
+        return decision + Decision(waits=waits)
 
     def _filter_dispatchable(self, state: ClusterState) -> ClusterState:
         """The state without the queued jobs that this node does not dispatch."""
@@ -409,17 +406,13 @@ class Pipeline:
             name: job for name, job in state.jobs.active.items()
             if job.status is not JobStatus.QUEUED or job.kind not in disabled
         }  # fmt: skip
-        return (
-            state.model_copy(update={"jobs": state.jobs.model_copy(update={"active": active})}) if disabled else state
-        )
+        jobs = state.jobs.model_copy(update={"active": active})
+        return state.model_copy(update={"jobs": jobs}) if disabled else state
 
     def _remaining_chunks(self, state: ClusterState) -> Mapping[str, PendingChunks]:
         """The chunks that each running gauntlet has yet to play, by job, as its node last reported them."""
-        own = {
-            name: parse_pending_chunks(it.progress)
-            for name, it in self.node.jobs.running.items()
-            if it.job.kind == "gauntlet"
-        }
+        running = self.node.jobs.running
+        own = {name: parse_pending_chunks(it.progress) for name, it in running.items() if it.job.kind == "gauntlet"}
         return {**self.node.membership.pending_chunks(state), **own}
 
     def _choose_voters(self, policy: VoterPolicy, state: ClusterState, now: float) -> Decision:
@@ -510,12 +503,12 @@ class Pipeline:
         champions = [(it.game, it.reign, it.blocked, it.rollbacks) for it in state.learners.values()]
         if champions == self._installed_champions and not self._is_due("champions", IDLE_S - PASS_S / 2):
             return
-        found = await asyncio.to_thread(self.node.installer.install_champions, state, now)
+        conditions = await asyncio.to_thread(self.node.installer.install_champions, state, now)
         if self._is_due("canonical files", CHECK_S):
             self._damaged = await asyncio.to_thread(self.node.installer.verify_installed, state, now)
-        for condition in (*found, *self._damaged):
+        for condition in (*conditions, *self._damaged):
             self._report_file_condition(condition)
-        self.node.status.champion_files = (*(it for it in found if it.reason != "Installed"), *self._damaged)
+        self.node.status.champion_files = (*(it for it in conditions if it.reason != "Installed"), *self._damaged)
         self._installed_champions = None if self.node.status.champion_files else champions
 
     def _report_file_condition(self, condition: Condition) -> None:
@@ -532,7 +525,7 @@ class Pipeline:
     # ---- the state ----
 
     async def _ensure_membership(self) -> None:
-        """Take part, unless this node was removed while it ran: then it does not rejoin automatically."""
+        """Join the cluster, unless this node was removed while it ran: then it does not rejoin automatically."""
         is_member = self.node.name in self.node.state.members
         if is_member or not self._was_member:
             await self._join_and_lead()
@@ -540,14 +533,12 @@ class Pipeline:
 
     async def _join_and_lead(self) -> None:
         """Join with this session, which ends the node's earlier leases; claim leadership after a won election."""
-        proposer = self.node.proposer("MEMBERSHIP")
-        member = self.node.state.members.get(self.node.name)
-        if member is None or member.session < self.node.session:
-            await self._propose_required(
-                proposer,
-                await asyncio.to_thread(build_join_command, self.node.settings, self._resources, self.node.own_record),
-            )
-        if (claim := self.node.leadership.next_claim(self.node.clock())) is not None:
+        node, proposer = self.node, self.node.proposer("MEMBERSHIP")
+        member = node.state.members.get(node.name)
+        if member is None or member.session < node.session:
+            join = await asyncio.to_thread(build_join_command, node.settings, self._resources, node.own_record)
+            await self._propose_required(proposer, join)
+        if (claim := node.leadership.next_claim(node.clock())) is not None:
             await self._propose_required(proposer, claim)
 
     async def _propose_required(self, proposer: Proposer, payload: CommandPayload) -> None:

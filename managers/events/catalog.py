@@ -32,7 +32,7 @@ from ringrift_core.evaluation.result_file import Digest, GameName, Label
 
 
 class WorkEvent(Event):
-    """A fact about one job."""
+    """An event about one job."""
 
     work_id: Label
     work_type: Label
@@ -117,7 +117,7 @@ class TrainingThresholdReached(GameEvent):
 
 
 class TrainingEvent(GameEvent):
-    """A fact about one training run."""
+    """An event about one training run."""
 
     job_id: Label | None = None
     node_id: Label | None = None
@@ -165,7 +165,7 @@ class TrainingFailed(TrainingEvent):
 
 
 class ModelEvent(GameEvent):
-    """A fact about one net."""
+    """An event about one net."""
 
     model_sha256: Digest | None = None
     model_path: Label | None = None
@@ -227,7 +227,7 @@ class ModelPromoted(GameEvent):
 
 
 class ModelPromotionFailed(ModelEvent):
-    """A candidate was judged and did not become champion."""
+    """A candidate was evaluated and did not become champion."""
 
     type = DataEventType.MODEL_PROMOTION_FAILED
     reason: Reason
@@ -289,7 +289,7 @@ class SettingsChanged(Event):
 
 
 class LoopHalted(Event):
-    """No new work is begun until the loop is resumed."""
+    """No new work starts until the loop is resumed."""
 
     type = DataEventType.LOOP_HALTED
     reason: Reason
@@ -297,7 +297,7 @@ class LoopHalted(Event):
 
 
 class LoopResumed(Event):
-    """Work is begun again."""
+    """The loop was resumed: new work starts again."""
 
     type = DataEventType.LOOP_RESUMED
     by: Label | None = None
@@ -311,14 +311,14 @@ class UpgradeFinalized(Event):
 
 
 class DaemonEvent(Event):
-    """A fact about one service of a node."""
+    """An event about one service of a node."""
 
     daemon: Label
     node_id: Label | None = None
 
 
 class DaemonStarted(DaemonEvent):
-    """A service runs and is ready."""
+    """A service is running and ready."""
 
     type = DataEventType.DAEMON_STARTED
     restarts: Count = 0
@@ -341,7 +341,7 @@ class DaemonStatusChanged(DaemonEvent):
 
 
 class DiskSpaceLow(Event):
-    """A node's disk has less free space than it keeps free."""
+    """A node's free disk space is below its minimum."""
 
     type = DataEventType.DISK_SPACE_LOW
     node_id: Label
@@ -351,7 +351,7 @@ class DiskSpaceLow(Event):
 
 
 class MemoryPressure(Event):
-    """A node has less memory left than it keeps free."""
+    """A node's free memory is below its minimum."""
 
     type = DataEventType.MEMORY_PRESSURE
     node_id: Label
@@ -387,7 +387,7 @@ class EventsMissed(Event):
 
 
 class StateReplaced(Event):
-    """A voter had lost a part of the replicated state or had another one, and got that of the cluster."""
+    """A voter's copy of the replicated state was incomplete or had diverged, and was replaced by the cluster's."""
 
     type = DataEventType.STATE_REPLACED
     node_id: Label
@@ -481,9 +481,9 @@ def make_event(name: str, payload: Mapping[str, object], source: str, at: float)
         payload = {"type_name": event_type.value, "payload_json": encode_payload(event_type, payload)}
     else:
         kind = EVENTS[event_type]
-    if own := set(payload) & set(Event.model_fields):
+    if reserved := set(payload) & set(Event.model_fields):
         raise InvalidArgumentError(
-            f"{kind.type}: {min(own)}: this name is reserved for a field of the event itself; remove it from the "
+            f"{kind.type}: {min(reserved)}: this name is reserved for a field of the event itself; remove it from the "
             "payload"
         )
     try:

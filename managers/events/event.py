@@ -8,15 +8,7 @@ from enum import EnumType, StrEnum
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
-from pydantic import (
-    AfterValidator,
-    BaseModel,
-    ConfigDict,
-    Field,
-    PlainSerializer,
-    ValidationError,
-    model_validator,
-)
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainSerializer, ValidationError, model_validator
 
 from managers.state.records.base import Time
 from ringrift_core.errors import InvalidArgumentError, RulesError
@@ -125,7 +117,7 @@ class DataEventType(StrEnum, metaclass=_OpenEnumType):
 
     @classmethod
     def of(cls, name: str) -> "DataEventType":
-        """Look up a public name, alias or dotted topic (training.completed); RulesError suggests the nearest names."""
+        """Look up a name, alias or dotted topic (training.completed); InvalidArgumentError suggests similar names."""
         key = name[:50].replace(".", "_").upper()
         if key in cls.__members__:
             return cls.__members__[key]
@@ -135,18 +127,6 @@ class DataEventType(StrEnum, metaclass=_OpenEnumType):
 
 
 EventType = DataEventType | CustomEventType
-
-
-def parse_event_type(name: str) -> EventType:
-    """Look up a built-in or custom event type; RulesError for any other name."""
-    if not name.lower().startswith(CUSTOM):
-        return DataEventType.of(name)
-    own_name = name[len(CUSTOM) :].replace(".", "_").upper()
-    if not CUSTOM_NAME.fullmatch(own_name):
-        raise InvalidArgumentError(
-            f"invalid event name {name[:100]!r}; use a letter, then up to 63 letters, digits or underscores"
-        )
-    return CustomEventType(CUSTOM + own_name)
 
 
 class Event(BaseModel):
@@ -203,12 +183,11 @@ class _GamePayload(dict[str, Any]):
         return self["config_key"]
 
     def get(self, name: str, default: Any = None) -> Any:  # noqa: ANN401
-        """The value of a field, or `default`."""
         return super().get("config_key" if name == "config" else name, default)
 
 
 class GameEvent(Event):
-    """A fact about one configuration; its board type and number of players follow from `config_key` (or `config`)."""
+    """An event about one configuration; its board type and number of players follow from `config_key` (or `config`)."""
 
     config_key: GameName
     board_type: str = ""
@@ -242,15 +221,6 @@ class GameEvent(Event):
         return data
 
 
-def invalid_event_error(name: str, error: ValidationError) -> RulesError:
-    """Make a RulesError that names the first invalid field of an event."""
-    found = error.errors(include_url=False, include_input=False)[0]
-    field_path = ".".join(map(str, found["loc"]))
-    return InvalidArgumentError(
-        f"{name}: {f'{field_path}: ' if field_path else ''}{found['msg'].removeprefix('Value error, ')}"[:500]
-    )
-
-
 class CustomEvent(Event):
     """An event that only users' programs publish and interpret."""
 
@@ -266,6 +236,25 @@ class CustomEvent(Event):
     def payload(self) -> dict[str, Any]:
         """The payload as it was published."""
         return dict(json.loads(self.payload_json))
+
+
+def parse_event_type(name: str) -> EventType:
+    """Look up a built-in or custom event type; InvalidArgumentError for any other name."""
+    if not name.lower().startswith(CUSTOM):
+        return DataEventType.of(name)
+    own_name = name[len(CUSTOM) :].replace(".", "_").upper()
+    if not CUSTOM_NAME.fullmatch(own_name):
+        raise InvalidArgumentError(
+            f"invalid event name {name[:100]!r}; use a letter, then up to 63 letters, digits or underscores"
+        )
+    return CustomEventType(CUSTOM + own_name)
+
+
+def invalid_event_error(name: str, error: ValidationError) -> RulesError:
+    """Make an InvalidArgumentError that names the first invalid field of an event."""
+    first = error.errors(include_url=False, include_input=False)[0]
+    field_path, message = ".".join(map(str, first["loc"])), first["msg"].removeprefix("Value error, ")
+    return InvalidArgumentError(f"{name}: {f'{field_path}: ' if field_path else ''}{message}"[:500])
 
 
 def encode_payload(name: str, payload: Mapping[str, object]) -> str:

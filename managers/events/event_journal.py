@@ -33,8 +33,8 @@ from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
 from ringrift_core.errors import InvalidArgumentError, RulesError
 
-EVENTS_KEPT_MAX = 4000  # events
-RETAINED_MAX = 3000  # incidents; room for 1,000 nodes that go down and come back
+EVENTS_KEPT_MAX = 4000
+RETAINED_MAX = 3000  # incidents; enough for 1,000 nodes that go down and come back
 HOLES_MAX = 64  # remembered gaps between events; the latest are kept
 LAST = 10**8  # number of a cursor after all events of its seq; after a snapshot, later events of the node follow it
 CURSOR = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,9}))?")
@@ -60,7 +60,7 @@ class EventRow(StateRecord):
 
 @dataclass(frozen=True, slots=True)
 class EventFilter:
-    """The events that a reader wants; a part that is left out wants all."""
+    """The events that a reader wants; a criterion that is left out matches all."""
 
     types: Collection[EventType] = ()
     weights: Collection[Importance] = ()
@@ -147,11 +147,11 @@ class EventJournal:
         self.advance(seq)
 
     def advance(self, seq: int) -> None:
-        """Note the present seq of the state, even when its latest command caused no event."""
+        """Record the present seq of the state, even when its latest command caused no event."""
         self._seq = max(self._seq, seq)
 
     def note_gap(self, before: int, after: int) -> None:
-        """Note a gap: a snapshot was installed, so no events are known for the seqs after `before`, up to `after`."""
+        """Record a gap: a snapshot was installed, so no events are known for the seqs after `before`, up to `after`."""
         if after > before:
             self._holes = (*self._holes, (before, after))[-HOLES_MAX:]
             self.advance(after)
@@ -176,9 +176,7 @@ class EventJournal:
         if len(self.retained) > RETAINED_MAX:
             ((kind, count),) = Counter(map(_incident_kind, self.retained)).most_common(1)
             cutoff = [entry.cursor for entry in self.retained if _incident_kind(entry) == kind][count // 2]
-            self.retained = tuple(
-                entry for entry in self.retained if entry.cursor > cutoff or _incident_kind(entry) != kind
-            )
+            self.retained = tuple(it for it in self.retained if it.cursor > cutoff or _incident_kind(it) != kind)
 
     def restore(self, saved: Iterable[JournalEntry]) -> None:
         """Retain the entries of an earlier run, in their order; each keeps its cursor if that is possible."""
@@ -207,7 +205,7 @@ class EventJournal:
         """The first `limit` wanted events after a cursor (None: from the earliest).
 
         `gap` is also set for a cursor ahead of this node, such as one from another data folder, and for one inside a
-        jump. Readers before a jump get its EVENTS_MISSED event, whatever they want.
+        snapshot's gap. Readers before such a gap get its EVENTS_MISSED event, whatever they want.
         """
         entries, retained, forgotten = tuple(self._entries), self.retained, self._forgotten
         is_complete = cursor is None or (bool(wanted.types) and INCIDENT_TYPES.issuperset(wanted.types))
@@ -218,10 +216,10 @@ class EventJournal:
         entries = retained[:older] + entries
         later = entries[bisect_right(entries, cursor, key=attrgetter("cursor")) :]
         always = DataEventType.EVENTS_MISSED
-        found = tuple(islice((it for it in later if wanted.accepts(it.event) or it.event.type is always), limit))
-        reached = found[-1].cursor if len(found) == limit else max(later[-1].cursor if later else cursor, forgotten)
+        page = tuple(islice((it for it in later if wanted.accepts(it.event) or it.event.type is always), limit))
+        reached = page[-1].cursor if len(page) == limit else max(later[-1].cursor if later else cursor, forgotten)
         missed = any(before < cursor[0] < after for before, after in self._holes)
-        return JournalPage(found, reached, gap=not is_complete and (cursor < forgotten or missed))
+        return JournalPage(page, reached, gap=not is_complete and (cursor < forgotten or missed))
 
     def latest(self, count: int) -> tuple[JournalEntry, ...]:
         """The last events, oldest first."""
@@ -249,14 +247,14 @@ def format_cursor(cursor: Cursor) -> str:
 
 
 def parse_cursor(text: str) -> Cursor:
-    """Parse a cursor; RulesError when the text is none."""
-    found = CURSOR.fullmatch(text)
-    if found is None:
+    """Parse a cursor; InvalidArgumentError when the text is not one."""
+    match = CURSOR.fullmatch(text)
+    if match is None:
         raise InvalidArgumentError(
             f"{text[:40]!r} is not a cursor for events; use a sequence number such as 120, or `next` from an "
             "earlier response"
         )
-    seq = int(found[1])
-    if found[2] is not None:
-        return seq, int(found[2])
+    seq = int(match[1])
+    if match[2] is not None:
+        return seq, int(match[2])
     return (seq, LAST) if seq else BEGINNING

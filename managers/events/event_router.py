@@ -1,7 +1,7 @@
 """EventRouter: delivers typed events to subscribers that are isolated from each other (docs/design/runtime.md).
 
-Events that programs publish are passed on to the other nodes (p2p/membership/liveness/event_broadcast.py). Events inform people and
-subscribers; nothing that must happen depends on them.
+Events that programs publish are passed on to the other nodes (p2p/membership/liveness/event_broadcast.py). Events
+inform people and subscribers; nothing that must happen depends on them.
 """
 
 import asyncio
@@ -47,7 +47,7 @@ class CoordinatorStats:
     dropped: int  # events lost because a queue was full
     dead_letters: int  # kept now
     subscribers: int
-    failing: tuple[str, ...]  # subscribers that a person should look at
+    failing: tuple[str, ...]  # subscribers that need attention
     by_type: Mapping[str, int]
 
 
@@ -86,7 +86,7 @@ class BaseRouter:
         self._wall = wall
 
     def _build_event(self, event: Event | EventName, payload: Mapping[str, object] | None, source: str | None) -> Event:
-        """The event that the arguments of `publish` describe; RulesError for an invalid one."""
+        """The event that the arguments of `publish` describe; InvalidArgumentError for an invalid one."""
         if not isinstance(event, Event):
             name = event if isinstance(event, str) else event.type
             return make_event(name, payload or {}, source or self._source, self._wall())
@@ -106,8 +106,8 @@ class BaseRouter:
         """Call `handler(event)` for each event of a kind; without a handler, return a decorator.
 
         A handler may subscribe to several kinds. Coroutine functions run on the router's loop, plain functions in their
-        own thread. RulesError for unknown kinds and too many subscribers; outside a node, NodeUnreachable when no node
-        answers.
+        own thread. InvalidArgumentError for unknown kinds, PreconditionError for too many subscribers; outside a node,
+        NodeUnreachable when no node responds.
         """
         topic = _canonical_topic(kind)
         if handler is not None:
@@ -194,8 +194,8 @@ class EventRouter(BaseRouter):
     ) -> PublishResult:
         """Publish an event, or one made from a name, a payload and a source (default: the node), on all nodes.
 
-        May be called from any thread, and never waits for a handler. RulesError for an invalid event, and when a
-        handler publishes too many.
+        May be called from any thread, and never waits for a handler. InvalidArgumentError for an invalid event,
+        PreconditionError when a handler publishes too many.
         """
         published = self.publish_here(event, payload, source)
         self.spread(published.event)
@@ -229,7 +229,7 @@ class EventRouter(BaseRouter):
     def since(self, seq: int, limit: int = 100) -> list[Event]:
         """The first `limit` events of transitions after `seq`, oldest first, and the rest of the last transition.
 
-        So a reader can continue from the last event's seq. RulesError when some of the events are no longer kept.
+        So a reader can continue from the last event's seq. PreconditionError when some are no longer kept.
         """
         page = self.journal.after((seq, LAST), EVENTS_KEPT_MAX)
         if page.gap:
@@ -283,7 +283,6 @@ class EventRouter(BaseRouter):
                     self._dropped += not subscriber.put(event)
 
     def _enqueue_from_thread(self, event: Event) -> None:
-        """Queue an event for the loop's thread."""
         with self._inbox_lock:
             self._inbox_dropped += len(self._inbox) == INBOX_MAX
             self._inbox.append(event)
@@ -299,7 +298,6 @@ class EventRouter(BaseRouter):
             self._deliver(event)
 
     def _add_subscriber(self, handler: Handler, name: str | None) -> Subscriber:
-        """Add a subscriber; RulesError on another thread or when there are too many."""
         if threading.get_ident() != self._thread:
             raise PreconditionError("subscribe must be called on the thread that runs the router")
         if len(self._subscribers) >= SUBSCRIBERS_MAX:
@@ -330,7 +328,6 @@ class EventRouter(BaseRouter):
                 subscriber.close()
 
     def _record_delivery(self, event: Event, name: str, error: str | None) -> None:
-        """Count an event that a subscriber has handled, and keep it if that failed."""
         if error is None:
             self._delivered += 1
         else:
@@ -338,7 +335,6 @@ class EventRouter(BaseRouter):
             self._dead_letters.append(DeadLetter(event, name, error, self._wall()))
 
     async def _drain_subscribers(self) -> None:
-        """Let the handlers finish queued events, for up to DRAIN_S."""
         with suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_S):
                 while busy := [it for it in self._subscribers.values() if not it.idle.is_set()]:

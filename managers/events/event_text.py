@@ -13,14 +13,9 @@ from managers.runtime.condition import Severity
 
 OUTCOMES = frozenset(
     {
-        Type.MODEL_PROMOTED,
-        Type.MODEL_PROMOTION_FAILED,
-        Type.LOOP_HALTED,
-        Type.SETTINGS_CHANGED,
-        Type.LOOP_RESUMED,
-        Type.UPGRADE_FINALIZED,
-        Type.LEADER_CHANGED,
-        Type.CONDITION_CLEARED,
+        *(Type.MODEL_PROMOTED, Type.MODEL_PROMOTION_FAILED),
+        *(Type.LOOP_HALTED, Type.LOOP_RESUMED, Type.SETTINGS_CHANGED, Type.UPGRADE_FINALIZED),
+        *(Type.LEADER_CHANGED, Type.CONDITION_CLEARED),
     }
 )
 PROBLEM_TYPES = frozenset(
@@ -37,7 +32,7 @@ NODE_EVENT_TYPES = frozenset(
         *(Type.CANONICAL_DAMAGED, Type.DISK_SPACE_LOW, Type.MEMORY_PRESSURE, Type.STATE_REPLACED),
         Type.NODE_RESTARTED,
     }
-)  # what a node says of itself; all others are facts of the replicated state, unless a program has published them
+)  # what a node reports about itself; all others are facts of the replicated state, unless a program has published them
 GB = 1e9
 
 
@@ -46,7 +41,7 @@ def event_importance(event: Event) -> Importance:
     if isinstance(event, catalog.ConditionEvent) and event.severity == Severity.INFO:
         return "outcome"
     if event.type in OUTCOMES or (isinstance(event, catalog.EvaluationCompleted) and event.passed):
-        return "outcome"  # of a gauntlet that was lost MODEL_PROMOTION_FAILED is the outcome
+        return "outcome"  # for a lost gauntlet, MODEL_PROMOTION_FAILED is the outcome
     if event.type in PROBLEM_TYPES or (isinstance(event, catalog.DaemonStatusChanged) and _is_service_down(event)):
         return "trouble"
     return "step"
@@ -57,9 +52,8 @@ def describe_event(event: Event) -> str:
     text = f"{event.type} was published." if isinstance(event, CustomEvent) else _TEXTS[event.type](event)
     publisher = event.event_id.rpartition("/")[0].partition("/")[0]
     of_itself = event.type in NODE_EVENT_TYPES and getattr(event, "node_id", None) in {None, publisher}
-    of_itself |= isinstance(event, catalog.ConditionEvent) and text.removeprefix("Resolved: ").startswith(
-        f"{publisher}: "
-    )
+    if isinstance(event, catalog.ConditionEvent):
+        of_itself |= text.removeprefix("Resolved: ").startswith(f"{publisher}: ")
     return text if event.seq is not None or not publisher or of_itself else f"{publisher} reports: {text}"
 
 
@@ -76,11 +70,9 @@ def _retry_note(event: catalog.WorkFailed | catalog.WorkLost) -> str:
 
 
 def _describe_gauntlet(event: catalog.EvaluationCompleted) -> str:
-    share = (
-        "" if event.win_rate is None else f": it won {_format_percent(event.win_rate)} of {event.games_played} games"
-    )
+    won = "" if event.win_rate is None else f": it won {_format_percent(event.win_rate)} of {event.games_played} games"
     passed = "passed" if event.passed else "did not pass"
-    return f"{event.config_key}: candidate {short_digest(event.model_sha256)} {passed} its gauntlet{share}."
+    return f"{event.config_key}: candidate {short_digest(event.model_sha256)} {passed} its gauntlet{won}."
 
 
 def _describe_promotion(event: catalog.ModelPromoted) -> str:

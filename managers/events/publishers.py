@@ -1,7 +1,6 @@
 """Publishes the events of one node: state changes, job progress, its services, its machine and its files.
 
-An event that cannot be built is logged and skipped, since nothing that must happen depends on events. publishers.py
-publishes those of services.
+An event that cannot be built is logged and skipped, since nothing that must happen depends on events.
 """
 
 import logging
@@ -50,21 +49,17 @@ class NodeEventPublisher:
         now = self._monotonic()
         if report.get("event") != "progress" or now - self._progress_at.get(job.id, -PROGRESS_S) < PROGRESS_S:
             return
-        self._progress_at = {name: at for name, at in self._progress_at.items() if now - at < PROGRESS_S} | {
-            job.id: now
-        }
+        self._progress_at = {name: at for name, at in self._progress_at.items() if now - at < PROGRESS_S}
+        self._progress_at[job.id] = now
+        job_fields = {"config_key": job.game, "job_id": job.id}
         match job.task:
             case TrainingTask():
-                loss = report.get("total")
-                payload = {"step": report.get("step"), "steps": report.get("steps"), "loss": loss}
-                self._publish(
-                    DataEventType.TRAINING_PROGRESS, {**self._job_fields(job), "node_id": self._node, **payload}
-                )
-            case GauntletTask() as task:
+                payload = {"step": report.get("step"), "steps": report.get("steps"), "loss": report.get("total")}
+                self._publish(DataEventType.TRAINING_PROGRESS, {**job_fields, "node_id": self._node, **payload})
+            case GauntletTask(candidate=candidate):
                 games, share = report.get("games"), _win_rate(report)
                 payload = {"opponent": report.get("opponent"), "games_played": games, "win_rate": share}
-                who = {**self._job_fields(job), "model_sha256": task.candidate}
-                self._publish(DataEventType.EVALUATION_PROGRESS, {**who, **payload})
+                self._publish(DataEventType.EVALUATION_PROGRESS, {**job_fields, "model_sha256": candidate, **payload})
             case _:
                 pass
 
@@ -80,11 +75,8 @@ class NodeEventPublisher:
     def publish_damaged_champion(self, condition: Condition, expected: str) -> None:
         """Publish that a canonical file does not contain the `expected` net."""
         payload = {"expected_sha256": expected, "found_sha256": condition.subject or None}
-        path = f"models/canonical_{condition.game}.pth"
-        self._publish(
-            DataEventType.CANONICAL_DAMAGED,
-            {"config_key": condition.game, "node_id": self._node, "path": path, **payload},
-        )
+        file = {"config_key": condition.game, "node_id": self._node, "path": f"models/canonical_{condition.game}.pth"}
+        self._publish(DataEventType.CANONICAL_DAMAGED, {**file, **payload})
 
     def publish_games_copied(self, game: str, games: int) -> None:
         """Publish that this node has copied games from other nodes."""
@@ -104,21 +96,12 @@ class NodeEventPublisher:
         """Publish new curriculum weights of the configurations."""
         self._publish(DataEventType.CURRICULUM_REBALANCED, {"weights": weights, "previous_weights": before or None})
 
-    def _job_fields(self, job: Job) -> dict[str, object]:
-        return {"config_key": job.game, "job_id": job.id}
-
     def _publish(self, name: DataEventType, payload: Mapping[str, object]) -> None:
         known = {key: value for key, value in payload.items() if value is not None}
         try:
             self._router.publish_here(name.value, known, self._node)
         except RulesError:
             logger.exception("%s cannot be published", name)
-
-
-def _win_rate(report: JobMessage) -> float | None:
-    """The share of games won, if a report contains both numbers."""
-    games, wins = report.get("games"), report.get("wins")
-    return wins / games if isinstance(games, int) and isinstance(wins, int) and 0 <= wins <= games > 0 else None
 
 
 class ServiceEventPublisher:
@@ -143,3 +126,8 @@ class ServiceEventPublisher:
             reason = None if status.state is ServiceState.RUNNING else status.last_error
             more = {"status": status.state.value, "stalled": status.stalled, "reason": reason}
             self._router.publish_here(DaemonStatusChanged, {**payload, **more})
+
+
+def _win_rate(report: JobMessage) -> float | None:
+    games, wins = report.get("games"), report.get("wins")
+    return wins / games if isinstance(games, int) and isinstance(wins, int) and 0 <= wins <= games > 0 else None

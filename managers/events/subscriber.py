@@ -29,9 +29,7 @@ ERROR_CHARS_MAX = 500
 Handler = Callable[[Any], object]  # takes an event; a coroutine function, or a plain one that runs in a thread
 
 logger = logging.getLogger(__name__)
-current_subscriber: ContextVar["Subscriber | None"] = ContextVar(
-    "handling", default=None
-)  # the one whose handler is running
+current_subscriber: ContextVar["Subscriber | None"] = ContextVar("handling", default=None)  # whose handler is running
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +56,7 @@ class SubscriberStatus:
 
     @property
     def failing(self) -> bool:
-        """Whether it is disabled or failed so often in a row that a person should look; it stays subscribed."""
+        """Whether it is disabled or failed so often in a row that it needs attention; it stays subscribed."""
         return self.disabled is not None or self.failures_in_a_row >= FAILURES_LOGGED_MAX
 
 
@@ -192,14 +190,12 @@ class Subscriber:
             self._handled(event, self.name, None)
             return
         self._failures += 1
-        self._in_a_row += 1
-        if self._in_a_row <= FAILURES_LOGGED_MAX:
+        self._in_a_row = failures = self._in_a_row + 1
+        if failures <= FAILURES_LOGGED_MAX:
             logger.error("%s failed at %s", self.name, event.type, exc_info=error)
-        if self._in_a_row == FAILURES_LOGGED_MAX:
+        if failures == FAILURES_LOGGED_MAX:
             logger.error(
-                "%s failed %d times in a row; further failures are not logged until it recovers",
-                self.name,
-                self._in_a_row,
+                "%s failed %d times in a row; further failures are not logged until it recovers", self.name, failures
             )
         self._handled(event, self.name, f"{type(error).__name__}: {error}"[:ERROR_CHARS_MAX])
 
@@ -215,7 +211,6 @@ class _HandlerThread:
         threading.Thread(target=self._run, name=name, daemon=True).start()
 
     async def call(self, handler: Handler, event: Event) -> HandlerResult:
-        """Run the handler in the thread."""
         done: Future[HandlerResult] = Future()
         done.set_running_or_notify_cancel()  # so that nobody cancels it before the thread sets its result
         context = copy_context()

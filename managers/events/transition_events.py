@@ -25,23 +25,13 @@ TypedPayloads = Iterator[tuple[DataEventType, Payload]]
 
 def derive_events(before: ClusterState, after: ClusterState, result: CommandResult) -> tuple[Event, ...]:
     """The events of an accepted command, in order; a refused command has none."""
-    payloads = [
-        (name, payload)
-        for transition in result.transitions
-        for name, payload in _transition_payloads(transition, before, after)
-    ]
-    return tuple(
-        EVENTS[name].model_validate(
-            {
-                **{key: value for key, value in payload.items() if value is not None},
-                "at": after.now,
-                "source": SOURCE,
-                "seq": result.seq,
-                "index": index,
-            }
-        )
-        for index, (name, payload) in enumerate(payloads)
-    )
+    events: list[Event] = []
+    for transition in result.transitions:
+        for name, payload in _transition_payloads(transition, before, after):
+            known = {key: value for key, value in payload.items() if value is not None}
+            metadata = {"at": after.now, "source": SOURCE, "seq": result.seq, "index": len(events)}
+            events.append(EVENTS[name].model_validate({**known, **metadata}))
+    return tuple(events)
 
 
 def _transition_payloads(transition: StateTransition, before: ClusterState, after: ClusterState) -> TypedPayloads:
@@ -75,6 +65,10 @@ def _job_payload(job: Job) -> Payload:
     return {"work_id": job.id, "work_type": job.kind, "config_key": job.game}
 
 
+def _training_payload(job: Job) -> Payload:
+    return {"config_key": job.game, "job_id": job.id, "node_id": job.node}
+
+
 def _job_queued_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
     yield DataEventType.WORK_QUEUED, _job_payload(job)
     if isinstance(job.task, tasks.TrainingTask) and not job.attempts:
@@ -90,55 +84,39 @@ def _job_leased_events(job: Job, _before: ClusterState, _after: ClusterState) ->
 def _job_started_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
     yield DataEventType.WORK_STARTED, {**_job_payload(job), "node_id": job.node, "fence": job.fence}
     if isinstance(job.task, tasks.TrainingTask):
-        yield (
-            DataEventType.TRAINING_STARTED,
-            {
-                "config_key": job.game,
-                "job_id": job.id,
-                "node_id": job.node,
-                "steps": job.task.steps,
-                "samples": job.task.rows_made,
-                "parent_sha256": job.task.parent,
-            },
-        )
+        run: Payload = {"steps": job.task.steps, "samples": job.task.rows_made, "parent_sha256": job.task.parent}
+        yield DataEventType.TRAINING_STARTED, {**_training_payload(job), **run}
     elif isinstance(job.task, tasks.GauntletTask) and not job.task.form.dry_run:
-        yield (
-            DataEventType.EVALUATION_STARTED,
-            {"config_key": job.game, "job_id": job.id, "model_sha256": job.task.candidate},
-        )
+        payload: Payload = {"config_key": job.game, "job_id": job.id, "model_sha256": job.task.candidate}
+        yield DataEventType.EVALUATION_STARTED, payload
 
 
 def _job_succeeded_events(job: Job, before: ClusterState, _after: ClusterState) -> TypedPayloads:
     took_s = None if job.started_at is None or job.ended_at is None else job.ended_at - job.started_at
     yield DataEventType.WORK_COMPLETED, {**_job_payload(job), "node_id": job.node, "duration_seconds": took_s}
     match job.outcome:
-        case tasks.TrainingOutcome() as made:
-            yield (
-                DataEventType.TRAINING_COMPLETED,
-                {
-                    "config_key": job.game,
-                    "job_id": job.id,
-                    "node_id": job.node,
-                    "trained_by": job.node,
-                    "model_sha256": made.candidate,
-                    "steps": made.steps,
-                    "samples_trained": made.samples_total,
-                    "final_loss": made.losses.get("total"),
-                    "duration_seconds": took_s,
-                },
-            )
-        case tasks.GauntletOutcome() as found:
-            yield from _gauntlet_events(job, found)
-            yield from _elo_events(job, before, found)
-        case tasks.CanaryOutcome() as seen:
-            yield from _elo_events(job, before, seen)
+        case tasks.TrainingOutcome() as run:
+            payload: Payload = {
+                "trained_by": job.node,
+                "model_sha256": run.candidate,
+                "steps": run.steps,
+                "samples_trained": run.samples_total,
+                "final_loss": run.losses.get("total"),
+                "duration_seconds": took_s,
+            }
+            yield DataEventType.TRAINING_COMPLETED, {**_training_payload(job), **payload}
+        case tasks.GauntletOutcome() as gauntlet:
+            yield from _gauntlet_events(job, gauntlet)
+            yield from _elo_events(job, before, gauntlet)
+        case tasks.CanaryOutcome() as canary:
+            yield from _elo_events(job, before, canary)
 
 
-def _gauntlet_events(job: Job, found: tasks.GauntletOutcome) -> TypedPayloads:
+def _gauntlet_events(job: Job, outcome: tasks.GauntletOutcome) -> TypedPayloads:
     assert isinstance(job.task, tasks.GauntletTask)
     if job.task.form.dry_run:  # a subscriber might promote the net
         return
-    rates = {matchup.opponent: matchup.share for matchup in found.rows}
+    rates = {matchup.opponent: matchup.share for matchup in outcome.rows}
     shared: Payload = {
         "config_key": job.game,
         "model_sha256": job.task.candidate,
@@ -146,42 +124,32 @@ def _gauntlet_events(job: Job, found: tasks.GauntletOutcome) -> TypedPayloads:
         "vs_heuristic_rate": rates.get("heuristic"),
         "vs_previous_rate": rates.get("champion"),
     }
-    passed = found.verdict == "passed"
-    mine = next((it.elo for it in found.ratings if it.sha256 == job.task.candidate), None)
-    yield (
-        DataEventType.EVALUATION_COMPLETED,
-        {
-            **shared,
-            "job_id": job.id,
-            "games_played": sum(matchup.games for matchup in found.rows),
-            "win_rate": sum(matchup.wins for matchup in found.rows) / sum(matchup.games for matchup in found.rows),
-            "opponent_results": {f"{matchup.opponent} {matchup.sha256[:8]}": matchup.share for matchup in found.rows},
-            "passed": passed,
-            "elo": mine,
-        },
-    )
+    passed = outcome.verdict == "passed"
+    games = sum(matchup.games for matchup in outcome.rows)
+    results: Payload = {
+        "job_id": job.id,
+        "games_played": games,
+        "win_rate": sum(matchup.wins for matchup in outcome.rows) / games,
+        "opponent_results": {f"{matchup.opponent} {matchup.sha256[:8]}": matchup.share for matchup in outcome.rows},
+        "passed": passed,
+        "elo": next((it.elo for it in outcome.ratings if it.sha256 == job.task.candidate), None),
+    }
+    yield DataEventType.EVALUATION_COMPLETED, {**shared, **results}
     if not passed:
-        thresholds = {"random": job.task.form.random, "heuristic": job.task.form.heuristic}
-        yield (
-            DataEventType.MODEL_PROMOTION_FAILED,
-            {
-                **shared,
-                "reason": found.reason or NO_REASON,
-                "thresholds": {**thresholds, "previous": job.task.form.champion},
-            },
-        )
+        gate, reason = job.task.form, outcome.reason or NO_REASON
+        thresholds = {"random": gate.random, "heuristic": gate.heuristic, "previous": gate.champion}
+        yield DataEventType.MODEL_PROMOTION_FAILED, {**shared, "reason": reason, "thresholds": thresholds}
 
 
-def _elo_events(job: Job, before: ClusterState, found: tasks.GauntletOutcome | tasks.CanaryOutcome) -> TypedPayloads:
+def _elo_events(job: Job, before: ClusterState, outcome: tasks.GauntletOutcome | tasks.CanaryOutcome) -> TypedPayloads:
     """An ELO_UPDATED event for each known net whose rating has changed."""
     assert isinstance(job.task, tasks.GauntletTask | tasks.CanaryTask)
     learner = before.learner(job.game)
     if job.task.search < learner.rated_search:
         return
-    known = (
-        {(it.sha256, it.sims): it.elo for it in learner.ratings} if learner.is_elo_comparable(job.task.search) else {}
-    )
-    for rating in found.ratings:
+    is_comparable = learner.is_elo_comparable(job.task.search)
+    known = {(it.sha256, it.sims): it.elo for it in learner.ratings} if is_comparable else {}
+    for rating in outcome.ratings:
         earlier = known.get((rating.sha256, rating.sims))
         if rating.sha256 in learner.nets and rating.elo != earlier:
             payload: Payload = {"model_id": rating.sha256, "new_elo": rating.elo, "previous_elo": earlier}
@@ -189,10 +157,7 @@ def _elo_events(job: Job, before: ClusterState, found: tasks.GauntletOutcome | t
 
 
 def _attempt_failed_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
-    yield (
-        DataEventType.WORK_FAILED,
-        {**_job_payload(job), "reason": job_reason(job) or NO_REASON, "attempts_left": _attempts_left(job)},
-    )
+    yield DataEventType.WORK_FAILED, _failure_payload(job)
 
 
 def _job_failed_events(job: Job, before: ClusterState, after: ClusterState) -> TypedPayloads:
@@ -202,13 +167,12 @@ def _job_failed_events(job: Job, before: ClusterState, after: ClusterState) -> T
 
 def _training_failed_events(job: Job) -> TypedPayloads:
     if isinstance(job.task, tasks.TrainingTask):
-        payload: Payload = {"config_key": job.game, "job_id": job.id, "node_id": job.node}
-        yield DataEventType.TRAINING_FAILED, {**payload, "reason": job_reason(job) or NO_REASON}
+        yield DataEventType.TRAINING_FAILED, {**_training_payload(job), "reason": job_reason(job) or NO_REASON}
 
 
-def _attempts_left(job: Job) -> int:
-    """How many attempts a job has left; 0 when it has ended."""
-    return job.attempts_max - job.attempts if job.ended_at is None else 0
+def _failure_payload(job: Job) -> Payload:
+    attempts_left = job.attempts_max - job.attempts if job.ended_at is None else 0
+    return {**_job_payload(job), "reason": job_reason(job) or NO_REASON, "attempts_left": attempts_left}
 
 
 def _job_released_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
@@ -220,8 +184,7 @@ def _job_cancelled_events(job: Job, _before: ClusterState, _after: ClusterState)
 
 
 def _job_lost_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
-    payload: Payload = {"reason": job_reason(job) or NO_REASON, "attempts_left": _attempts_left(job)}
-    yield DataEventType.WORK_LOST, {**_job_payload(job), **payload}
+    yield DataEventType.WORK_LOST, _failure_payload(job)
     if job.ended_at is not None:
         yield from _training_failed_events(job)
 
@@ -246,38 +209,34 @@ def _promotion_events(game: str, _before: ClusterState, after: ClusterState) -> 
     learner = after.learner(game)
     reign = learner.reign
     assert reign is not None, "a promotion begins one"
-    mine, earlier = elo_with_margin(learner, reign.sha256), elo_with_margin(learner, reign.replaced)
-    yield (
-        DataEventType.MODEL_PROMOTED,
-        {
-            "config_key": game,
-            "model_sha256": reign.sha256,
-            "model_path": f"models/canonical_{game}.pth",
-            "version": learner.nets[reign.sha256].version or None,
-            "new_elo": None if mine is None else mine[0],
-            "previous_elo": None if earlier is None else earlier[0],
-            "elo_delta": None if mine is None or earlier is None else mine[0] - earlier[0],
-            "promoted_at": reign.at,
-            "supersedes": reign.replaced,
-            "forced": reign.kind == "manual",
-        },
-    )
+    new, old = elo_with_margin(learner, reign.sha256), elo_with_margin(learner, reign.replaced)
+    payload: Payload = {
+        "config_key": game,
+        "model_sha256": reign.sha256,
+        "model_path": f"models/canonical_{game}.pth",
+        "version": learner.nets[reign.sha256].version or None,
+        "new_elo": None if new is None else new[0],
+        "previous_elo": None if old is None else old[0],
+        "elo_delta": None if new is None or old is None else new[0] - old[0],
+        "promoted_at": reign.at,
+        "supersedes": reign.replaced,
+        "forced": reign.kind == "manual",
+    }
+    yield DataEventType.MODEL_PROMOTED, payload
 
 
 def _rollback_events(game: str, _before: ClusterState, after: ClusterState) -> TypedPayloads:
     rollback = after.learner(game).rollbacks[-1]
     if rollback.trigger == "auto_elo":  # failing games say nothing about strength
         yield from _regression_events(game, rollback.metrics)
-    yield (
-        DataEventType.MODEL_ROLLED_BACK,
-        {
-            "config_key": game,
-            "from_sha256": rollback.from_sha256,
-            "to_sha256": rollback.to_sha256,
-            "reason": rollback.reason or NO_REASON,
-            "trigger": rollback.trigger,
-        },
-    )
+    payload: Payload = {
+        "config_key": game,
+        "from_sha256": rollback.from_sha256,
+        "to_sha256": rollback.to_sha256,
+        "reason": rollback.reason or NO_REASON,
+        "trigger": rollback.trigger,
+    }
+    yield DataEventType.MODEL_ROLLED_BACK, payload
 
 
 def _regression_events(game: str, metrics: Mapping[str, float | None]) -> TypedPayloads:

@@ -1,4 +1,4 @@
-"""Outcomes: one-line descriptions of the state's transitions, for people, logs and scripts.
+"""One-line descriptions of the state's transitions, for people, logs and scripts.
 
 Nothing in the pipeline depends on them.
 """
@@ -18,8 +18,8 @@ from managers.state.records.tasks import GauntletOutcome, GauntletTask, Training
 
 DIGEST_CHARS = 10  # of a net's digest, in texts for people
 
-
 Importance = Literal["outcome", "step", "trouble"]  # a result of the loop; a step towards one; a problem
+WeightedText = tuple[Importance, str]
 
 
 class ActivityLine(StateRecord):
@@ -60,9 +60,6 @@ def format_net_name(learner: Learner, sha256: str | None) -> str:
     return f"v{version} ({short_digest(sha256)})" if version else short_digest(sha256)
 
 
-WeightedText = tuple[Importance, str]
-
-
 def _describe_transition(state: ClusterState, transition: StateTransition) -> WeightedText:
     job = state.jobs.get(transition.job or "")
     if transition.what.startswith("job_") and job is not None:
@@ -92,7 +89,7 @@ def _describe_job(state: ClusterState, what: TransitionKind, job: Job, node: str
     if what in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
         again = "; it was queued again" if job.status is JobStatus.QUEUED else ""
         where = "" if node is None else f" on {node}"
-        # Routine when a whole cluster stops, and has no majority left to record its last jobs. Crashes have an event.
+        # Routine when a whole cluster stops, and has no quorum left to record its last jobs. Crashes have an event.
         weight: Importance = "step" if again and job.cause is JobEndCause.NODE_RESTARTED else "trouble"
         return weight, f"{job.id} {what.removeprefix('job_')}{where}: {job_reason(job)}{again}"
     match job.task, job.outcome:
@@ -103,10 +100,8 @@ def _describe_job(state: ClusterState, what: TransitionKind, job: Job, node: str
             return "outcome", _describe_size_contest(smaller, larger, outcome.arch)
         case _, TrainingOutcome() as outcome:
             losses = ", ".join(f"{name} {value:.3f}" for name, value in sorted(outcome.losses.items()))
-            return (
-                "step",
-                f"trained {short_digest(outcome.candidate)}: {outcome.steps} steps, {losses or 'no validation'}",
-            )
+            candidate = short_digest(outcome.candidate)
+            return "step", f"trained {candidate}: {outcome.steps} steps, {losses or 'no validation'}"
         case GauntletTask() as task, _ if what is TransitionKind.JOB_STARTED:
             return "outcome", f"{gauntlet} of {name(task.candidate)} started"
         case TrainingTask() as task, _ if what is TransitionKind.JOB_STARTED:

@@ -101,9 +101,9 @@ class DurableLog:
     def append(self, bodies: Sequence[bytes]) -> int:
         """Make records durable, all or none, by one write and one fsync; return the number of the last.
 
-        RulesError when they are too large. StorageError when the write failed: they are not in the log and never will
-        be. StorageError when the fsync failed: they may be in the log or not, and the log accepts nothing more until it
-        is opened again.
+        InvalidArgumentError when they are too large. StorageError when the write failed: they are not in the log and
+        never will be. StorageError when the fsync failed: they may be in the log or not, and the log accepts nothing
+        more until it is opened again.
         """
         segment = self._current_segment()
         frame = encode_frame(segment.salt, segment.end, self._last + 1, bodies)
@@ -147,8 +147,8 @@ class DurableLog:
     def compaction(self, number: int, dump: Callable[[], bytes]) -> Generator[None, None, None]:
         """Write a snapshot of the state after record `number`, step by step; records may be appended between steps.
 
-        The previous snapshot and the records after it are kept. StorageError when the disk fails, RulesError when the
-        state is too large; the log stays usable after either, unless an fsync failed.
+        The previous snapshot and the records after it are kept. StorageError when the disk fails, PreconditionError
+        when the state is too large; the log stays usable after either, unless an fsync failed.
         """
         segment = self._current_segment()
         assert self._snapshot < number <= self._last
@@ -179,35 +179,35 @@ class DurableLog:
         self._close_and_unlock()
 
     def _recover(self) -> RecoveredLog:
-        found = read_log_folder(self._files)
+        stored = read_log_folder(self._files)
         for name in self._files.names():
             if name.startswith(TEMP_PREFIX):
                 self._files.remove(name)
-        if found is None:
+        if stored is None:
             self._last, self._snapshot, self._firsts, self._bytes, self._damaged = 0, 0, [], 0, False
             self._unusable_reason = ""
             self._start_segment()
             return RecoveredLog(0, None, (), ())
-        self._last, self._snapshot, self._firsts = found.tail.content.last_number, found.number, list(found.firsts)
-        self._bytes = sum(map(len, found.records))
-        self._damaged = bool(found.damaged)
-        self._schema = found.tail.content.version
-        self._reopen_last_segment(found)
-        return RecoveredLog(found.number, found.snapshot, found.records, found.damaged)
+        self._last, self._snapshot, self._firsts = stored.tail.content.last_number, stored.number, list(stored.firsts)
+        self._bytes = sum(map(len, stored.records))
+        self._damaged = bool(stored.damaged)
+        self._schema = stored.tail.content.version
+        self._reopen_last_segment(stored)
+        return RecoveredLog(stored.number, stored.snapshot, stored.records, stored.damaged)
 
-    def _reopen_last_segment(self, found: LogFolderContent) -> None:
+    def _reopen_last_segment(self, stored: LogFolderContent) -> None:
         """Make the records that were read durable: without a successful fsync they may only be in the kernel's memory.
 
         This can only concern the last frame. It is written again in place, because the kernel marks pages as clean even
         when their fsync failed, so another fsync alone would not write them. A crash in between changes nothing.
         """
-        content = found.tail.content
+        content = stored.tail.content
         name = file_name(LOG, content.first)
         self._segment = segment = LogSegment(name, self._files.open(name), content.salt, content.valid_bytes)
         self._unusable_reason = ""
-        if found.tail.size > content.valid_bytes:
+        if stored.tail.size > content.valid_bytes:
             segment.file.truncate(content.valid_bytes)
-        segment.file.write(content.valid_bytes - len(found.tail.last_frame), found.tail.last_frame)
+        segment.file.write(content.valid_bytes - len(stored.tail.last_frame), stored.tail.last_frame)
         self._sync(segment.file.sync)
         self._sync(self._files.sync_folder)
         if content.frames:
@@ -255,7 +255,7 @@ class DurableLog:
     def _delete_old_files(self, previous: int) -> None:
         """Delete files that neither the newest snapshot nor the previous one needs."""
         logs = self._firsts
-        gone = {first for first, following in pairwise(logs) if following <= previous + 1}
+        gone = {first for first, successor in pairwise(logs) if successor <= previous + 1}
         self._firsts = [first for first in logs if first not in gone]
         with suppress(OSError):  # leftover files do no harm; the next compaction tries again
             names = self._files.names()

@@ -25,7 +25,7 @@ from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 S = TypeVar("S")
 R = TypeVar("R")
 T = TypeVar("T")
-SLOW_S = 30.0  # a write that takes longer is reported as `trouble`
+SLOW_S = 30.0  # a write that takes longer is reported as `write_problem`
 READ_BACK_MAX = 2000  # how many of the last records are passed to `read_back` at the start
 LOGGER = logging.getLogger(__name__)
 
@@ -168,9 +168,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         try:
             if self._log is not None:
                 self._writing_since = asyncio.get_running_loop().time()
-                await self._run_in_writer(
-                    partial(_append_commands, self._log, [proposal.command for proposal in batch])
-                )
+                await self._run_in_writer(partial(_append_commands, self._log, [it.command for it in batch]))
             self._write_error = ""
         except StorageError as error:
             self._write_error = str(error)
@@ -213,17 +211,17 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
 
     def _restore(self, log: DurableLog) -> tuple[S, int]:
         """Read the log back; return the state that it leads to and its version."""
-        found = log.recover()
-        for text in found.damaged:
+        recovered = log.recover()
+        for text in recovered.damaged:
             LOGGER.error("%s; the previous snapshot and its records were read instead", text)
-        state = self._machine.initial() if found.snapshot is None else self._machine.load(found.snapshot)
-        first_read = len(found.records) - READ_BACK_MAX
-        for index, command in enumerate(found.records):
+        state = self._machine.initial() if recovered.snapshot is None else self._machine.load(recovered.snapshot)
+        first_read = len(recovered.records) - READ_BACK_MAX
+        for index, command in enumerate(recovered.records):
             before = state
             state, result = self._machine.apply(before, command)
             if self._read_back is not None and index >= first_read:
                 self._read_back(before, state, result)
-        return state, found.number + len(found.records)
+        return state, recovered.number + len(recovered.records)
 
     async def _close(self) -> None:
         """Close the log after the writer thread's current work; wait for a hung disk at most `close_timeout_s`."""

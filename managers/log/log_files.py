@@ -174,14 +174,13 @@ class DiskFolder:
     def _create_folder(self) -> None:
         """Make missing folders from the top and sync each name: a folder whose name is lost takes the log with it."""
         folder = self._folder.absolute()
-        for made in reversed([folder, *folder.parents]):
-            if not made.is_dir():
-                made.mkdir(exist_ok=True)
-                _fsync_folder(made.parent)
+        for path in reversed([folder, *folder.parents]):
+            if not path.is_dir():
+                path.mkdir(exist_ok=True)
+                _fsync_folder(path.parent)
 
 
 def _describe_lock_holder(lock: int) -> str:
-    """Describe the process that holds the lock, for messages."""
     try:
         pid, _, host = os.pread(lock, 300, 0).decode("ascii").strip().partition(" ")
     except (OSError, ValueError):

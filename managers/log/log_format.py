@@ -1,8 +1,8 @@
 """Encodes and decodes log files and snapshots (docs/formats/log.md); pure functions without file access.
 
 Records that are appended together form one frame with common checksums, so they are all valid or all lost. Checksums
-are keyed with a random salt per file, and that of a frame's head also covers its offset. So no record can contain bytes
-that pass for a frame, and the reader can tell whether a valid frame follows a damaged spot.
+are keyed with a random salt per file, and that of a frame's header also covers its offset. So no record can contain
+bytes that pass for a frame, and the reader can tell whether a valid frame follows a damaged spot.
 """
 
 import struct
@@ -54,7 +54,7 @@ class LogContent:
     first: int
     salt: bytes
     frames: tuple[LogFrame, ...]
-    frame_after_damage: int | None  # offset of a valid frame head after a damaged spot, if any
+    frame_after_damage: int | None  # offset of a valid frame header after a damaged spot, if any
     version: int = VERSION
 
     @property
@@ -69,13 +69,13 @@ class LogContent:
 
 
 def encode_header(magic: bytes, salt: bytes, number: int, version: int = VERSION) -> bytes:
-    """Encode the head of a log file or snapshot."""
+    """Encode the header of a log file or snapshot."""
     fields = HEADER.pack(magic, version, salt, number)
     return fields + _checksum(b"", fields)
 
 
 def encode_frame(salt: bytes, at: int, first: int, records: Sequence[bytes]) -> bytes:
-    """Encode records as one frame for offset `at`; RulesError when one of them, or all together, are too large."""
+    """Encode records as one frame for offset `at`; InvalidArgumentError when one, or all together, are too large."""
     assert records
     if (longest := max(map(len, records))) > RECORD_BYTES_MAX:
         raise InvalidArgumentError(
@@ -92,7 +92,7 @@ def encode_frame(salt: bytes, at: int, first: int, records: Sequence[bytes]) -> 
 
 
 def encode_snapshot(salt: bytes, number: int, state: bytes) -> bytes:
-    """Encode a snapshot of the state after record `number`; RulesError when it is too large."""
+    """Encode a snapshot of the state after record `number`; PreconditionError when it is too large."""
     if len(state) > SNAPSHOT_BYTES_MAX:
         raise PreconditionError(
             f"the state is too large to save ({len(state)} bytes); a snapshot can hold at most "
@@ -112,7 +112,7 @@ def decode_snapshot(content: bytes, number: int, name: str) -> bytes:
 
 
 def decode_log(content: bytes, first: int, name: str) -> LogContent:
-    """Decode a log file up to its first invalid frame; StorageError when the head is damaged or a record is missing."""
+    """Decode a log file up to its first invalid frame; StorageError for a damaged header or a missing record."""
     salt, version = _decode_header(content, LOG_MAGIC, first, name)
     frames: list[LogFrame] = []
     number, at = first, HEADER_BYTES
@@ -125,32 +125,31 @@ def decode_log(content: bytes, first: int, name: str) -> LogContent:
 
 
 def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tuple[bytes, int]:
-    """Check a file's head, which must contain `number`, and return its salt and version."""
-    fields, check = content[: HEADER.size], content[HEADER.size : HEADER_BYTES]
-    if len(content) < HEADER_BYTES or not content.startswith(magic) or check != _checksum(b"", fields):
+    """Check a file's header, which must contain `number`, and return its salt and version."""
+    fields, digest = content[: HEADER.size], content[HEADER.size : HEADER_BYTES]
+    if len(content) < HEADER_BYTES or not content.startswith(magic) or digest != _checksum(b"", fields):
         raise StorageError(f"{name}: damaged, or not a file of this log; {REPAIR_HINT}")
-    _, version, salt, found = HEADER.unpack(fields)
+    _, version, salt, stored = HEADER.unpack(fields)
     newest = SCHEMA_NEWEST if magic == LOG_MAGIC else VERSION
     if not 1 <= version <= newest:
         raise StorageError(
             f"{name} has format version {version}, but this program reads version {newest}: use the program "
             "that wrote it"
         )
-    if found != number:
+    if stored != number:
         raise StorageError(
-            f"{name} was written for record {found} of the log, but its name gives another number; {REPAIR_HINT}"
+            f"{name} was written for record {stored} of the log, but its name gives another number; {REPAIR_HINT}"
         )
     return bytes(salt), version
 
 
 def _decode_frame(content: bytes, salt: bytes, at: int) -> LogFrame | None:
-    """Decode the frame at an offset; None when it is invalid."""
     if not _is_valid_header(content, salt, at):
         return None
-    _, count, size, first, check = FRAME.unpack_from(content, at)
+    _, count, size, first, digest = FRAME.unpack_from(content, at)
     start = at + FRAME_HEADER_BYTES
     payload = content[start : start + size]
-    if len(payload) != size or _checksum(salt, payload) != check:
+    if len(payload) != size or _checksum(salt, payload) != digest:
         return None
     records = []
     cursor = 0
@@ -162,7 +161,7 @@ def _decode_frame(content: bytes, salt: bytes, at: int) -> LogFrame | None:
 
 
 def _find_frame_headers(content: bytes, salt: bytes, start: int) -> Iterator[int]:
-    """Offsets of valid frame heads from `start` on. A frame is only written once all frames before it are durable."""
+    """Offsets of valid frame headers from `start` on. A frame is only written once all frames before it are durable."""
     at = content.find(FRAME_MAGIC, start)
     while at >= 0:
         if _is_valid_header(content, salt, at):
@@ -172,10 +171,9 @@ def _find_frame_headers(content: bytes, salt: bytes, start: int) -> Iterator[int
 
 def _is_valid_header(content: bytes, salt: bytes, at: int) -> bool:
     fields = content[at : at + FRAME.size]
-    check = content[at + FRAME.size : at + FRAME_HEADER_BYTES]
-    return (
-        len(check) == CHECKSUM_BYTES and fields.startswith(FRAME_MAGIC) and check == _header_checksum(salt, fields, at)
-    )
+    digest = content[at + FRAME.size : at + FRAME_HEADER_BYTES]
+    is_complete = len(digest) == CHECKSUM_BYTES
+    return is_complete and fields.startswith(FRAME_MAGIC) and digest == _header_checksum(salt, fields, at)
 
 
 def _header_checksum(salt: bytes, fields: bytes, at: int) -> bytes:

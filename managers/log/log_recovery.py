@@ -52,7 +52,7 @@ def file_name(kind: str, number: int) -> str:
 
 def parse_file_numbers(names: Iterable[str], kind: str) -> list[int]:
     """The numbers in the names of a kind of files, ascending; other files are ignored."""
-    return sorted(int(found[2]) for name in names if (found := NAME.fullmatch(name)) and found[1] == kind)
+    return sorted(int(match[2]) for name in names if (match := NAME.fullmatch(name)) and match[1] == kind)
 
 
 def read_snapshot(files: LogFolder, number: int) -> bytes:
@@ -74,13 +74,13 @@ def read_log_folder(files: LogFolder) -> LogFolderContent | None:
         raise StorageError(missing)
     records: list[bytes] = []
     chain = [first for first in firsts if first >= start]
-    for first, following in pairwise(chain):
-        records += _records_after(number, _read_segment(files, first, following))
+    for first, successor in pairwise(chain):
+        records += _records_after(number, _read_segment(files, first, successor))
     tail = _read_segment(files, chain[-1], None)
     records += _records_after(number, tail)
-    if tail.content.last_number < number:
+    if (last := tail.content.last_number) < number:
         raise StorageError(
-            f"{files.where}: the log ends at record {tail.content.last_number}, before the snapshot at record {number}; {REPAIR_HINT}"
+            f"{files.where}: the log ends at record {last}, before the snapshot at record {number}; {REPAIR_HINT}"
         )
     return LogFolderContent(number, snapshot, tuple(records), tuple(damaged), tuple(firsts), tail)
 
@@ -96,19 +96,18 @@ def _newest_snapshot(files: LogFolder, snapshots: list[int]) -> tuple[int, bytes
     return 0, None, damaged
 
 
-def _read_segment(files: LogFolder, first: int, following: int | None) -> LastSegment:
-    """Read a log file; StorageError unless its records reach up to those of the `following` file."""
+def _read_segment(files: LogFolder, first: int, successor: int | None) -> LastSegment:
+    """Read a log file; StorageError unless its records reach up to those of the `successor` file."""
     name = file_name(LOG, first)
     content = _read_file(files, name, LOG_BYTES_MAX)
     log = decode_log(content, first, f"{files.where}/{name}")
-    if log.frame_after_damage is not None or (following is not None and log.last_number != following - 1):
+    if log.frame_after_damage is not None or (successor is not None and log.last_number != successor - 1):
         raise StorageError(f"{files.where}/{name}: damaged after record {log.last_number}; {REPAIR_HINT}")
     last_frame = content[log.frames[-1].start : log.frames[-1].end] if log.frames else b""
     return LastSegment(log, last_frame, len(content))
 
 
 def _records_after(number: int, log: LastSegment) -> list[bytes]:
-    """The records of a log file whose numbers are higher than `number`."""
     return [record for frame in log.content.frames for record in frame.records[max(0, number + 1 - frame.first) :]]
 
 

@@ -13,6 +13,7 @@ from ringrift_core.errors import PreconditionError
 
 S = TypeVar("S")
 R = TypeVar("R")
+T = TypeVar("T")
 R_co = TypeVar("R_co", covariant=True)
 Listener = Callable[[S, S, R], None]
 RecordListener = Callable[[int, bytes], None]
@@ -64,27 +65,21 @@ class Replica(Generic[S, R]):
         Listeners are called in the order in which they were added and must not raise. Records that are read back at the
         start are passed to `read_back` only.
         """
-        if len(self._listeners) >= LISTENERS_MAX:
-            raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
-        self._listeners.append(listener)
+        _add_listener(self._listeners, listener)
 
     def on_record(self, listener: RecordListener) -> None:
         """Call `listener` with the version and the bytes of each record that is applied from now on, read back or not.
 
         An installed snapshot leaves a gap in the versions without a call. The listener must not raise.
         """
-        if len(self._record_listeners) >= LISTENERS_MAX:
-            raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
-        self._record_listeners.append(listener)
+        _add_listener(self._record_listeners, listener)
 
     def on_snapshot(self, listener: SnapshotListener[S]) -> None:
         """Call `listener` with the old version, the old state and the new state when a snapshot replaces the state.
 
         No listener is called for the records in between. The listener must not raise.
         """
-        if len(self._snapshot_listeners) >= LISTENERS_MAX:
-            raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
-        self._snapshot_listeners.append(listener)
+        _add_listener(self._snapshot_listeners, listener)
 
     async def changed(self, version: int, timeout_s: float) -> int:
         """Wait up to `timeout_s` until the version exceeds the given one; return the version in any case."""
@@ -99,7 +94,7 @@ class Replica(Generic[S, R]):
         self._state, self._version = state, version
 
     def _replace_state(self, state: S, version: int) -> None:
-        """Replace the state by a snapshot and call the jump listeners."""
+        """Replace the state by a snapshot and call the snapshot listeners."""
         version_before, before = self._version, self._state
         self._set_initial_state(state, version)
         for listener in self._snapshot_listeners:
@@ -120,3 +115,9 @@ class Replica(Generic[S, R]):
         """Wake the waiters in `changed`, which then check the version again."""
         self._step.set()
         self._step = asyncio.Event()
+
+
+def _add_listener(listeners: list[T], listener: T) -> None:
+    if len(listeners) >= LISTENERS_MAX:
+        raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
+    listeners.append(listener)

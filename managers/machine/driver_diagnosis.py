@@ -1,4 +1,4 @@
-"""Explains why NVIDIA GPUs cannot be used, from the kernel's files about cards and driver.
+"""Explains why NVIDIA GPUs cannot be used, from the kernel's files about GPUs and driver.
 
 The driver's own library only says that it fails. Each message gives the cause and the remedy. Paths are below `root`,
 so that tests can plant them.
@@ -16,7 +16,7 @@ RESTRICTED = re.compile(r"^NoNewPrivs:\s*1", re.MULTILINE)  # no program gets mo
 CONTROL = ("nvidiactl", 255)  # the device file of the driver itself, and its minor number
 MEMORY = "nvidia-uvm"  # the device file without which CUDA does not start, although NVML does
 NVIDIA, DISPLAY = "0x10de", "0x03"  # vendor and class of a PCI device
-PASSTHROUGH_DRIVER = "vfio-pci"  # the driver of cards that a virtual machine has
+PASSTHROUGH_DRIVER = "vfio-pci"  # the driver of GPUs that are passed to a virtual machine
 LIBRARIES = ("usr/lib/*-linux-gnu", "usr/lib64")  # folders of Debian, and of Red Hat and others
 CONTAINERS = (".dockerenv", "run/.containerenv")
 DISABLE_GPU_HINT = "If the node should not use a GPU, set CUDA_VISIBLE_DEVICES to an empty string"
@@ -34,8 +34,7 @@ def explain_version_mismatch(library: str, root: Path = FS_ROOT) -> str:
 
 def explain_unusable_gpus(root: Path = FS_ROOT) -> str:
     """Why no GPU can be used where NVML finds no driver; "" if the machine has no NVIDIA GPU."""
-    known = gpu_minor_numbers(root)
-    if known:
+    if known := gpu_minor_numbers(root):
         return explain_missing_devices(root, known) or (
             "the NVIDIA driver is running, but its libraries are not installed; reinstall the driver's package"
         )
@@ -45,13 +44,13 @@ def explain_unusable_gpus(root: Path = FS_ROOT) -> str:
     if _is_container(root):
         return _container_access_text(idle)
     return (
-        f"{_format_gpu_count(idle)} of this machine {'has' if idle == 1 else 'have'} no working NVIDIA driver; install one, or "
-        f"find out why it does not load (sudo modprobe nvidia). {DISABLE_GPU_HINT}"
+        f"{_format_gpu_count(idle)} of this machine {'has' if idle == 1 else 'have'} no working NVIDIA driver; "
+        f"install one, or find out why it does not load (sudo modprobe nvidia). {DISABLE_GPU_HINT}"
     )
 
 
 def explain_missing_devices(root: Path, known: Sequence[int]) -> str:
-    """The text for cards that the driver knows, by minor numbers, and that have no device files; "" if they have."""
+    """The text for GPUs that the driver knows, by minor numbers, and that have no device files; "" if they have."""
     present = any((root / f"dev/nvidia{minor}").exists() for minor in known)  # a container may have some of them only
     if present and (root / "dev" / CONTROL[0]).exists():
         return ""
@@ -71,21 +70,21 @@ def explain_cuda_failure(root: Path = FS_ROOT) -> str:
 
 def running_version(root: Path = FS_ROOT) -> str:
     """The version of the driver in the kernel; "" if none is loaded."""
-    found = VERSION.search(_read_text(root / "proc/driver/nvidia/version"))
-    return "" if found is None else found[1]
+    match = VERSION.search(_read_text(root / "proc/driver/nvidia/version"))
+    return "" if match is None else match[1]
 
 
 def installed_version(root: Path = FS_ROOT) -> str:
     """The version of the driver's installed libraries; "" if it is not known."""
     paths = [path for folder in LIBRARIES for path in root.glob(f"{folder}/libnvidia-ml.so.1")]
-    found = {path.resolve().name.partition(".so.")[2] for path in paths}
-    return found.pop() if len(found) == 1 and found != {"1"} else ""
+    versions = {path.resolve().name.partition(".so.")[2] for path in paths}
+    return versions.pop() if len(versions) == 1 and versions != {"1"} else ""
 
 
 def gpu_minor_numbers(root: Path = FS_ROOT) -> tuple[int, ...]:
-    """The minor numbers of the cards that the loaded driver knows."""
+    """The minor numbers of the GPUs that the loaded driver knows."""
     texts = [_read_text(path) for path in (root / "proc/driver/nvidia/gpus").glob("*/information")]
-    return tuple(sorted(int(found[1]) for text in texts if (found := MINOR.search(text)) is not None))
+    return tuple(sorted(int(match[1]) for text in texts if (match := MINOR.search(text)) is not None))
 
 
 def count_driverless_gpus(root: Path = FS_ROOT) -> int:

@@ -1,13 +1,13 @@
 """GpuMonitor: notices GPUs that have disappeared, that cannot be used, or that are idle although they have jobs.
 
-A missing GPU is reported for FORGET_S; by then somebody has removed it on purpose.
-
-Each message gives the cause, its figure and the remedy.
+A missing GPU is reported for FORGET_S; by then somebody has removed it on purpose. Each message gives the cause, its
+figure and the remedy.
 """
 
 import logging
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -22,7 +22,7 @@ from ringrift_core.storage import is_read_error, read_bounded, write_atomic
 
 FORGET_S = 7 * 24 * 3600.0
 BYTES_MAX = 1 << 16
-GPU_UUID_PREFIX = "GPU-"  # slices (MIG-...) get new names whenever a card is divided
+GPU_UUID_PREFIX = "GPU-"  # slices (MIG-...) get new names whenever a GPU is divided
 PERIOD_S = 300.0  # over which the load of a GPU is averaged: games and training runs begin and end within minutes
 IDLE_SHARE = 0.3  # of the time in which a GPU with jobs computes: below it, most of the GPU is wasted
 
@@ -34,73 +34,14 @@ class KnownGpu(StateRecord):
 
     uuid: str
     name: str
-    missing_since: float | None = None  # unix seconds; None: it was found at the last look
+    missing_since: float | None = None  # unix seconds; None: it was found by the last probe
 
 
 class GpuInventoryFile(StateRecord):
-    """The content of the file."""
+    """The content of `data/gpus.json`."""
 
     visible: str | None = None  # CUDA_VISIBLE_DEVICES, because another value shows other GPUs
     gpus: tuple[KnownGpu, ...] = ()
-
-
-class GpuInventory:
-    """The GPUs that a machine had before; not for the event loop's thread."""
-
-    def __init__(self, path: Path, visible: str | None) -> None:
-        """`path` is the file; without its folder nothing is written."""
-        self._path = path
-        self._known = read_gpu_inventory(path)
-        if self._known.visible != visible:
-            self._known = GpuInventoryFile(visible=visible)
-
-    def find_missing(self, devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
-        """Remember the GPUs of now; returns those that are missing. `now` is in unix seconds."""
-        gpus = update_known_gpus(self._known.gpus, devices, now)
-        if gpus != self._known.gpus:
-            self._known = self._known.model_copy(update={"gpus": gpus})
-            self._save()
-        return tuple(it for it in gpus if it.missing_since is not None)
-
-    def _save(self) -> None:
-        if self._path.parent.is_dir():
-            try:
-                write_atomic(self._path, self._known.model_dump_json().encode())
-            except StorageError:  # the GPUs are then remembered until this process ends
-                return
-
-
-def update_known_gpus(known: Sequence[KnownGpu], devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
-    """The known GPUs after a look that has found `devices`; pure."""
-    present = {it.uuid: KnownGpu(uuid=it.uuid, name=it.name) for it in devices if it.uuid.startswith(GPU_UUID_PREFIX)}
-    gone = [
-        it.model_copy(update={"missing_since": now if it.missing_since is None else it.missing_since})
-        for it in known
-        if it.uuid not in present
-    ]
-    return (*present.values(), *(it for it in gone if now - (it.missing_since or now) < FORGET_S))
-
-
-def read_gpu_inventory(path: Path) -> GpuInventoryFile:
-    """The GPUs in a file; none if it is missing or damaged."""
-    try:
-        return GpuInventoryFile.model_validate_json(read_bounded(path, BYTES_MAX))
-    except (StorageError, ValidationError) as error:
-        if is_read_error(error):
-            logger.warning("GPUs that went missing before this start cannot be detected: %s", error)
-        return GpuInventoryFile()
-
-
-def describe_missing_gpus(gone: Sequence[KnownGpu]) -> str:
-    """The text about GPUs that the machine had before; "" for none."""
-    if not gone:
-        return ""
-    names = ", ".join(f"{it.name} ({it.uuid[:12]})" for it in gone[:2])
-    more = f" and {len(gone) - 2} more" if len(gone) > 2 else ""
-    return (
-        f"{'a GPU' if len(gone) == 1 else f'{len(gone)} GPUs'} of this machine disappeared: {names}{more}; check "
-        "dmesg and restart the machine; a card that is still missing after that is loose, unpowered or broken"
-    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,8 +65,32 @@ class _LoadWindow:
     before: float | None = None  # percent
 
 
+class GpuInventory:
+    """Remembers a machine's GPUs in a file, so that a missing one is noticed; not for the event loop's thread."""
+
+    def __init__(self, path: Path, visible: str | None) -> None:
+        """`path` is the file; without its folder nothing is written."""
+        self._path = path
+        self._known = read_gpu_inventory(path)
+        if self._known.visible != visible:
+            self._known = GpuInventoryFile(visible=visible)
+
+    def find_missing(self, devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
+        """Record the present GPUs, and return those that are missing. `now` is in unix seconds."""
+        gpus = update_known_gpus(self._known.gpus, devices, now)
+        if gpus != self._known.gpus:
+            self._known = self._known.model_copy(update={"gpus": gpus})
+            self._save()
+        return tuple(it for it in gpus if it.missing_since is not None)
+
+    def _save(self) -> None:
+        if self._path.parent.is_dir():
+            with suppress(StorageError):  # the GPUs are then remembered until this process ends
+                write_atomic(self._path, self._known.model_dump_json().encode())
+
+
 class GpuMonitor:
-    """Looks at the GPUs of this machine again and again."""
+    """Finds conditions in successive probes of this machine's GPUs."""
 
     def __init__(
         self,
@@ -155,11 +120,8 @@ class GpuMonitor:
         loads = {gpu.index: self._average_load(gpu, use.jobs.get(gpu.index, 0)) for gpu in gpus.devices}
         idle = {index: load for index, load in loads.items() if load is not None and load < 100 * IDLE_SHARE}
         if idle:
-            yield Condition(
-                type=ConditionType.GPU_DEGRADED,
-                message=describe_idle_gpus(idle, use, len(loads)),
-                value=min(idle.values()) / 100,
-            )
+            text = describe_idle_gpus(idle, use, len(loads))
+            yield Condition(type=ConditionType.GPU_DEGRADED, message=text, value=min(idle.values()) / 100)
 
     def _average_load(self, gpu: Gpu, jobs: int) -> float | None:
         """How busy a GPU was in the last whole period, in percent; None if it had no job, or its load is unknown."""
@@ -173,6 +135,39 @@ class GpuMonitor:
             average = sum(period.percents) / len(period.percents)
             self._periods[gpu.index] = period = _LoadWindow(now, before=average)
         return period.before
+
+
+def update_known_gpus(known: Sequence[KnownGpu], devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
+    """The known GPUs after a probe that has found `devices`; pure."""
+    present = {it.uuid: KnownGpu(uuid=it.uuid, name=it.name) for it in devices if it.uuid.startswith(GPU_UUID_PREFIX)}
+    gone = [
+        it.model_copy(update={"missing_since": now if it.missing_since is None else it.missing_since})
+        for it in known
+        if it.uuid not in present
+    ]
+    return (*present.values(), *(it for it in gone if now - (it.missing_since or now) < FORGET_S))
+
+
+def read_gpu_inventory(path: Path) -> GpuInventoryFile:
+    """The GPUs in a file; none if it is missing or damaged."""
+    try:
+        return GpuInventoryFile.model_validate_json(read_bounded(path, BYTES_MAX))
+    except (StorageError, ValidationError) as error:
+        if is_read_error(error):
+            logger.warning("GPUs that went missing before this start cannot be detected: %s", error)
+        return GpuInventoryFile()
+
+
+def describe_missing_gpus(gone: Sequence[KnownGpu]) -> str:
+    """The text about GPUs that the machine had before; "" for none."""
+    if not gone:
+        return ""
+    names = ", ".join(f"{it.name} ({it.uuid[:12]})" for it in gone[:2])
+    more = f" and {len(gone) - 2} more" if len(gone) > 2 else ""
+    return (
+        f"{'a GPU' if len(gone) == 1 else f'{len(gone)} GPUs'} of this machine disappeared: {names}{more}; check "
+        "dmesg and restart the machine; a card that is still missing after that is loose, unpowered or broken"
+    )
 
 
 def describe_idle_gpus(idle: Mapping[int, float], use: GpuUse, gpus: int) -> str:

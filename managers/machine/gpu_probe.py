@@ -1,15 +1,16 @@
 """GpuProbe: reads the GPUs of this machine, their memory and their load from NVML.
 
-A machine without driver or library has no GPUs; if it does have NVIDIA cards, `trouble` says why they cannot be
-used (driver_diagnosis.py). NVML errors are reported as `trouble` and never raised. When the driver
-hangs, a separate thread waits for it: the first call blocks for WAIT_S, later ones return the last answer at once. A
-card that is split into slices (MIG) is listed as its slices, because a process computes on one of them.
+A machine without driver or library has no GPUs; if it does have NVIDIA hardware, `trouble` says why that cannot be used
+(driver_diagnosis.py). NVML errors are reported as `trouble` and never raised. When the driver hangs, a separate thread
+waits for it: the first call blocks for WAIT_S, later ones return the last snapshot at once. A GPU that is split into
+slices (MIG) is listed as its slices, because a process computes on one of them.
 """
 
 import re
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -22,24 +23,21 @@ from ringrift_core.config.environment import visible_gpus
 from ringrift_core.system.cgroups import FS_ROOT
 
 GPUS_MAX = 64  # of one machine; further ones are ignored
-WAIT_S = 3.0  # for an answer; without persistence mode the first one takes seconds
-RETRY_S = 60.0  # until a driver that was missing or failed is asked again
+WAIT_S = 3.0  # for a response; without persistence mode the first one takes seconds
+RETRY_S = 60.0  # until a driver that was missing or failed is queried again
 NO_DRIVER = (pynvml.NVML_ERROR_LIBRARY_NOT_FOUND, pynvml.NVML_ERROR_DRIVER_NOT_LOADED)  # a machine without GPUs
 NO_VALUE = (
     pynvml.NVML_ERROR_NOT_SUPPORTED,  # memory where it is shared with the CPU, load and heat of a slice
     pynvml.NVML_ERROR_FUNCTION_NOT_FOUND,  # by an old driver
-    pynvml.NVML_ERROR_NO_PERMISSION,  # in a container that has a slice of a card
+    pynvml.NVML_ERROR_NO_PERMISSION,  # in a container that has a slice of a GPU
     pynvml.NVML_ERROR_NOT_FOUND,  # no slice with this index
 )  # the value is unknown, but the device works
-HEAT = (  # why a device runs slower than it could: of all reasons those that are heat
-    pynvml.nvmlClocksEventReasonSwThermalSlowdown | pynvml.nvmlClocksEventReasonHwThermalSlowdown
-)
+# The thermal reasons for which a device runs slower than it could
+HEAT = pynvml.nvmlClocksEventReasonSwThermalSlowdown | pynvml.nvmlClocksEventReasonHwThermalSlowdown
 SLICE = re.compile("MIG-(GPU-)?[0-9a-f-]{36}(/[0-9]+/[0-9]+)?")  # whole names, as nvidia-smi -L lists them
 FAILURES = (pynvml.NVMLError, OSError, ValueError)  # ValueError: a name that cannot be decoded
 PROHIBITED = "its compute mode is Prohibited; `nvidia-smi -c DEFAULT` changes that"
-DRIVER_MAJOR_MIN = (
-    100  # versions of drivers have a larger first number; that of NVML may have the number of CUDA before it
-)
+DRIVER_MAJOR_MIN = 100  # a smaller first number in NVML's version is that of CUDA, which precedes the driver's
 
 
 class Nvml(Protocol):
@@ -87,7 +85,7 @@ class GpuProcess:
 
     uuid: str  # of the GPU
     pid: int  # as the driver counts; in a container that may be the number outside it
-    name: str = ""  # "": the driver does not tell
+    name: str = ""  # "": the driver does not report it
     memory_bytes: int | None = None
 
 
@@ -97,7 +95,7 @@ class GpuSnapshot:
 
     devices: tuple[Gpu, ...] = ()
     trouble: str = ""  # why the GPUs are unknown, outdated or cannot be used; "" on a machine without any
-    programs: tuple[GpuProcess, ...] = ()  # only from a probe that was told to look for them
+    programs: tuple[GpuProcess, ...] = ()  # only from a probe with `programs=True`
 
     @property
     def usable(self) -> int:
@@ -126,27 +124,23 @@ class GpuProbe:
         self._root = root
         self._with_programs = programs
         self._ready = False
-        self._retry_at = self._files_at = monotonic()  # of the next look at a failed driver, and at its files
-        self._cuda_problem = ""  # why jobs cannot compute although the driver answers
+        self._retry_at = self._files_at = monotonic()  # of the next query of a failed driver, and check of its files
+        self._cuda_problem = ""  # why jobs cannot compute although the driver responds
         self._reader: threading.Thread | None = None
         self._latest = GpuSnapshot()
 
     def look(self) -> GpuSnapshot:
         """The GPUs now; while the driver hangs, the last known ones and the problem in `trouble`."""
-        waits = self._reader is not None and self._reader.is_alive()
-        if not waits:
+        if self._reader is None or not self._reader.is_alive():
             if not self._ready and self._monotonic() < self._retry_at:
                 return self._latest
-            self._reader = threading.Thread(
-                target=self._query_driver, daemon=True, name="gpu-probe"
-            )  # never delays an exit
+            # a daemon, so that it never delays an exit
+            self._reader = threading.Thread(target=self._query_driver, daemon=True, name="gpu-probe")
             self._reader.start()
             self._reader.join(self._wait_s)
-        assert self._reader is not None
         if self._reader.is_alive():
-            return replace(
-                self._latest, trouble="the GPU driver is not responding; check dmesg and restart the machine"
-            )
+            problem = "the GPU driver is not responding; check dmesg and restart the machine"
+            return replace(self._latest, trouble=problem)
         return self._latest
 
     def _query_driver(self) -> None:
@@ -171,7 +165,7 @@ class GpuProbe:
         return explain_unusable_gpus(self._root) or ("" if value in NO_DRIVER else f"NVML: {error}")
 
     def _library_version(self) -> str:
-        """The version of the installed driver, such as 550.107.02; "" if its library does not tell."""
+        """The version of the installed driver, such as 550.107.02; "" if its library does not report it."""
         try:
             first, _, rest = self._nvml.nvmlSystemGetNVMLVersion().partition(".")
         except FAILURES:
@@ -182,20 +176,20 @@ class GpuProbe:
         if not self._ready:
             self._nvml.nvmlInit()
             self._ready = True
-        found: list[Gpu] = []
+        devices: list[Gpu] = []
         for gpu_index in range(min(self._nvml.nvmlDeviceGetCount(), GPUS_MAX)):
             try:
                 handle = self._nvml.nvmlDeviceGetHandleByIndex(gpu_index)
                 handles = self._mig_handles(handle) or [handle]
             except FAILURES as error:
-                found.append(Gpu(len(found), trouble=describe_nvml_error(error)))
+                devices.append(Gpu(len(devices), trouble=describe_nvml_error(error)))
                 continue
             for each in handles:
-                found.append(self._read_device(len(found), each))
-        return filter_visible_gpus(tuple(found[:GPUS_MAX]), self.visible)
+                devices.append(self._read_device(len(devices), each))
+        return filter_visible_gpus(tuple(devices[:GPUS_MAX]), self.visible)
 
     def _mig_handles(self, device: Any) -> list[Any]:  # noqa: ANN401 - the library's handles
-        """Handles of the slices into which a card is split; none for a whole card, or when they are not reported."""
+        """Handles of the slices into which a GPU is split; none for a whole GPU, or when they are not reported."""
         mode = query_or_none(lambda: self._nvml.nvmlDeviceGetMigMode(device))
         if mode is None or not mode[0]:
             return []
@@ -236,12 +230,12 @@ class GpuProbe:
     def _read_temperature(self, handle: Any) -> int | None:  # noqa: ANN401
         """The temperature; drivers before version 570 know only the older function."""
         nvml, sensor = self._nvml, pynvml.NVML_TEMPERATURE_GPU
-        found: int | None = query_or_none(lambda: nvml.nvmlDeviceGetTemperatureV(handle, sensor))
-        return query_or_none(lambda: nvml.nvmlDeviceGetTemperature(handle, sensor)) if found is None else found
+        celsius: int | None = query_or_none(lambda: nvml.nvmlDeviceGetTemperatureV(handle, sensor))
+        return query_or_none(lambda: nvml.nvmlDeviceGetTemperature(handle, sensor)) if celsius is None else celsius
 
     def _list_processes(self, devices: tuple[Gpu, ...]) -> tuple[GpuProcess, ...]:
-        """The processes that compute on these devices, as far as the driver tells; slices are left out."""
-        known, found = {gpu.uuid for gpu in devices}, []
+        """The processes that compute on these devices, as far as the driver reports; slices are left out."""
+        known, processes = {gpu.uuid for gpu in devices}, []
         for gpu_index in range(min(self._nvml.nvmlDeviceGetCount(), GPUS_MAX)):
             try:
                 handle = self._nvml.nvmlDeviceGetHandleByIndex(gpu_index)
@@ -249,8 +243,8 @@ class GpuProbe:
                 running = self._nvml.nvmlDeviceGetComputeRunningProcesses(handle) if uuid in known else []
             except FAILURES:
                 continue
-            found += [GpuProcess(uuid, it.pid, self._process_name(it.pid), it.usedGpuMemory) for it in running]
-        return tuple(found)
+            processes += [GpuProcess(uuid, it.pid, self._process_name(it.pid), it.usedGpuMemory) for it in running]
+        return tuple(processes)
 
     def _process_name(self, pid: int) -> str:
         try:
@@ -259,13 +253,11 @@ class GpuProbe:
             return ""
 
     def _shut_down_nvml(self) -> None:
-        """Shut NVML down, so that the next call initialises it again; a replaced driver answers only then."""
+        """Shut NVML down, so that the next call initialises it again; a replaced driver responds only then."""
         if self._ready:
             self._ready = False
-            try:
+            with suppress(*FAILURES):
                 self._nvml.nvmlShutdown()
-            except FAILURES:
-                return
 
 
 def create_gpu_probe() -> GpuProbe:
@@ -297,15 +289,15 @@ def filter_visible_gpus(gpus: tuple[Gpu, ...], visible: str | None) -> tuple[Gpu
     """
     if visible is None:
         return gpus
-    found: list[Gpu] = []
+    selected: list[Gpu] = []
     for name in (part.strip() for part in visible.split(",")):
         if name.isascii() and name.isdecimal():
-            meant = [gpu for gpu in gpus if str(gpu.index) == name]
+            matches = [gpu for gpu in gpus if str(gpu.index) == name]
         else:
-            meant = [gpu for gpu in gpus if name.startswith(("GPU-", "MIG-")) and gpu.uuid.startswith(name)]
-            if gpus and not meant and SLICE.fullmatch(name):  # in a container some drivers list only the whole card
-                meant = [Gpu(len(gpus) + len(found), uuid=name)]
-        if len(meant) != 1 or meant[0] in found:
+            matches = [gpu for gpu in gpus if name.startswith(("GPU-", "MIG-")) and gpu.uuid.startswith(name)]
+            if gpus and not matches and SLICE.fullmatch(name):  # in a container some drivers list only the whole GPU
+                matches = [Gpu(len(gpus) + len(selected), uuid=name)]
+        if len(matches) != 1 or matches[0] in selected:
             break
-        found += meant
-    return tuple(found)
+        selected += matches
+    return tuple(selected)

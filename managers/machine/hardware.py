@@ -16,7 +16,7 @@ NOISE = re.compile(r"\((R|TM|r|tm)\)|\b(CPU|Processor|[0-9]+-Core)\b|@.*$")  # i
 
 @dataclass(frozen=True, slots=True)
 class HardwareInfo:
-    """A machine."""
+    """The processor and boot id of a machine."""
 
     processor: str = ""  # its model; "": not known
     cores: int = 0  # all of them, whatever this process may use
@@ -25,8 +25,8 @@ class HardwareInfo:
 
 def detect_hardware(root: Path = FS_ROOT) -> HardwareInfo:
     """The machine of this process; reads files."""
-    found = MODEL.search(_read_text(root / PROCESSORS))
-    model = platform.machine() if found is None else NOISE.sub(" ", found[1])
+    match = MODEL.search(_read_text(root / PROCESSORS))
+    model = platform.machine() if match is None else NOISE.sub(" ", match[1])
     return HardwareInfo(" ".join(model.split()), machine_cores(), read_boot_id(root))
 
 

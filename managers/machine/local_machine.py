@@ -18,7 +18,7 @@ class LocalMachine:
 
     @property
     def unfit_message(self) -> str:
-        """Why it has no room for jobs; "" when it has, or before its first measurement."""
+        """Why it cannot run jobs; "" when it can, or before its first measurement."""
         return self.pause.reason or ("" if self.resources is None else self.resources.unfit)
 
     @property
@@ -34,10 +34,8 @@ class LocalMachine:
         if self.resources is None:
             return ()
         is_full = self.resources.is_disk_low
-        history = (
-            past for past in self.history_conditions if not (is_full and past.type is ConditionType.DISK_FILLING)
-        )
-        return (*self.resources.conditions, *history)
+        trends = (it for it in self.history_conditions if not (is_full and it.type is ConditionType.DISK_FILLING))
+        return (*self.resources.conditions, *trends)
 
     def memory_bytes(self) -> int | None:
         """All its memory; None before the first measurement."""

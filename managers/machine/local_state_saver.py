@@ -1,6 +1,6 @@
-"""LocalStateSaver: regularly saves local facts that survive a restart: resource samples, the epoch, circuit breakers.
+"""LocalStateSaver: regularly saves local state that survives a restart: resource samples, the epoch, circuit breakers.
 
-Nothing depends on them: when the file cannot be written, this is a condition, and the write is retried.
+Nothing depends on it: when the file cannot be written, this is a condition, and the write is retried.
 """
 
 import logging
@@ -21,13 +21,13 @@ from ringrift_core.errors import StorageError
 SAVE_S = 10.0  # between two rounds
 SAVE_TIMEOUT_S = 120.0
 SAMPLE_S = 60.0
-TREND_SAMPLES = 10  # samples between two looks at what is stored
+TREND_SAMPLES = 10  # samples between two checks for trends
 
 logger = logging.getLogger(__name__)
 
 
 class LocalStateSaver:
-    """Saves a node's local facts; `clock` gives unix seconds."""
+    """Saves a node's local state; `clock` gives unix seconds."""
 
     def __init__(
         self,
@@ -80,21 +80,18 @@ class LocalStateSaver:
             self._save_error = ""
 
     async def _save(self) -> None:
-        now, leadership, found = self._clock(), self._source.state.roles.get(LEADER), self._machine.resources
+        now, leadership, resources = self._clock(), self._source.state.roles.get(LEADER), self._machine.resources
         if leadership is not None and leadership.seq > self._epoch:
             await self._state_manager.see_epoch(leadership.seq)
             self._epoch = leadership.seq
-        if found is not None and now - self._sampled_at >= SAMPLE_S:
-            await self._state_manager.add_sample(ResourceSample.of(found, now))
+        if resources is not None and now - self._sampled_at >= SAMPLE_S:
+            await self._state_manager.add_sample(ResourceSample.of(resources, now))
             self._sampled_at = now
             if self._sampled % TREND_SAMPLES == 0:
-                samples, refusals = (
-                    await self._state_manager.samples(now - LOOK_BACK_S),
-                    await self._state_manager.refusals(),
-                )
-                self._machine.history_conditions = tuple(
-                    find_trend_conditions(samples, refusals, found.disk_floor_bytes, now)
-                )
+                samples = await self._state_manager.samples(now - LOOK_BACK_S)
+                refusals = await self._state_manager.refusals()
+                trends = find_trend_conditions(samples, refusals, resources.disk_floor_bytes, now)
+                self._machine.history_conditions = tuple(trends)
             self._sampled += 1
         circuits = self._breaker.rows(now)
         if [(it.target, it.failures) for it in circuits] != [(it.target, it.failures) for it in self._saved_circuits]:

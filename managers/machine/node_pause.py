@@ -1,6 +1,6 @@
 """NodePause: a node runs no jobs for a while, because its owner needs the machine or it is being reclaimed.
 
-The node itself keeps the pause, so it needs no majority and outlives a restart. With its heartbeats the node reports it
+The node itself keeps the pause, so it needs no quorum and outlives a restart. With its heartbeats the node reports it
 as the reason why it is unfit for jobs; leaders of every version give it none then.
 """
 
@@ -13,7 +13,7 @@ from managers.machine.state_manager import StateManager
 from managers.runtime.condition import Condition
 from managers.runtime.unschedulable import PAUSED, PREEMPTED, unschedulable_condition
 
-FACT = "paused"  # fact of the StateManager: when the pause ends in unix seconds, ENDLESS for one without an end
+FACT = "paused"  # key in the StateManager: when the pause ends in unix seconds, ENDLESS for one without an end
 ENDLESS = -1.0
 
 

@@ -47,7 +47,7 @@ OTHER = "other"
 COUNT_MAX = 1 << 40  # of refusals that are added at once
 FACTS_MAX = 256
 NAME_CHARS_MAX = 100
-VALUE_BYTES_MAX = 1 << 16  # of a fact as JSON
+VALUE_BYTES_MAX = 1 << 16  # of a metadata value as JSON
 TIME_MAX = 1e12  # unix seconds
 BUSY_S = 5.0  # wait for a lock, which only a person who inspects the file should hold
 
@@ -69,7 +69,7 @@ class ResourceSample:
 
     @classmethod
     def of(cls, found: ResourceSnapshot, at: float) -> "ResourceSample":
-        """Make a sample from the resources found at a time."""
+        """Make a sample from the resources measured at a time."""
         working = [gpu for gpu in found.gpus.devices if not gpu.trouble]
         free = [gpu.memory_free_bytes for gpu in working if gpu.memory_free_bytes is not None]
         busy = [gpu.busy_percent for gpu in working if gpu.busy_percent is not None]
@@ -122,7 +122,7 @@ class NodeStore:
     def write(self, actions: Sequence[StoreAction]) -> None:
         """Run the actions in one transaction: all are on the disk when this returns, none when it raises.
 
-        RulesError when one of the actions is not allowed.
+        InvalidArgumentError or PreconditionError when one of the actions is not allowed.
         """
         connection = self._require_connection()
         with translate_sqlite_errors(self.path, NAME, DAMAGED):
@@ -139,7 +139,7 @@ class NodeStore:
                 raise
 
     def read_metadata(self) -> dict[str, Json]:
-        """All stored facts by name: the table node_meta."""
+        """All metadata by name: the table node_meta."""
         try:
             return {name: json.loads(value) for name, value in self._query("SELECT name, value FROM node_meta")}
         except (ValueError, TypeError) as error:
@@ -149,8 +149,8 @@ class NodeStore:
 
     def read_epoch(self) -> int:
         """The highest epoch that was ever seen, 0 before the first."""
-        found = self._query("SELECT CAST(value AS INTEGER) FROM node_meta WHERE name = ?", EPOCH)
-        return int(found[0][0]) if found else 0
+        rows = self._query("SELECT CAST(value AS INTEGER) FROM node_meta WHERE name = ?", EPOCH)
+        return int(rows[0][0]) if rows else 0
 
     def read_samples(self, since: float) -> tuple[ResourceSample, ...]:
         """Samples since a time (unix seconds), the oldest first."""
@@ -163,9 +163,8 @@ class NodeStore:
 
     def read_breakers(self) -> tuple[StoredCircuit, ...]:
         """The stored states of the circuit breakers."""
-        return tuple(
-            StoredCircuit(*row) for row in self._query("SELECT target, failures, reason, retry_at FROM breakers")
-        )
+        rows = self._query("SELECT target, failures, reason, retry_at FROM breakers")
+        return tuple(StoredCircuit(*row) for row in rows)
 
     def read_records(self, kind: str) -> dict[str, str]:
         """The records of one kind by name, in the order in which they were written."""
@@ -180,9 +179,9 @@ class NodeStore:
             with suppress(sqlite3.Error):  # everything that was acknowledged is on the disk
                 connection.close()
 
-    def _query(self, query: str, *given: object) -> list[Any]:
+    def _query(self, query: str, *parameters: object) -> list[Any]:
         with translate_sqlite_errors(self.path, NAME, DAMAGED):
-            return self._require_connection().execute(query, given).fetchall()
+            return self._require_connection().execute(query, parameters).fetchall()
 
     def _require_connection(self) -> sqlite3.Connection:
         if self._connection is None:
@@ -202,9 +201,9 @@ class NodeStore:
                 f"{self.path} has format version {version}, but this program supports {len(MIGRATIONS)}: use the "
                 "program that wrote it, or move the file aside; the node can run without its contents"
             )
-        found = [str(row[0]) for row in connection.execute("PRAGMA quick_check(1)")]
-        if found != ["ok"]:
-            raise sqlite3.DatabaseError(" ".join(found))
+        results = [str(row[0]) for row in connection.execute("PRAGMA quick_check(1)")]
+        if results != ["ok"]:
+            raise sqlite3.DatabaseError(" ".join(results))
         connection.execute("PRAGMA journal_mode = WAL")
         self._migrate(connection, version)
 
@@ -231,7 +230,7 @@ class NodeStore:
 
 
 def put_metadata(facts: Mapping[str, Json]) -> StoreAction:
-    """Return a database action that stores facts by name; None deletes one. RulesError for what cannot be stored."""
+    """Return an action that stores metadata by name; None deletes an entry. InvalidArgumentError for invalid ones."""
     texts = {name: _encode_value(name, value) for name, value in facts.items()}
 
     def act(connection: sqlite3.Connection) -> None:

@@ -40,7 +40,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class _StoreCall:
-    """A read or write of the file, and the future that its caller awaits."""
+    """A read or write of the file, and the future that its caller awaits, which is resolved on the caller's loop."""
 
     loop: asyncio.AbstractEventLoop
     future: "asyncio.Future[Any]"
@@ -48,17 +48,15 @@ class _StoreCall:
     read: Callable[[node_store.NodeStore], object] | None = None
 
     def succeed(self, result: object) -> None:
-        """Set the result, on the caller's event loop."""
         self._resolve_future(self.future.set_result, result)
 
     def fail(self, error: Exception) -> None:
-        """Set an exception, on the caller's event loop."""
         self._resolve_future(self.future.set_exception, error)
 
-    def _resolve_future(self, settle: Callable[[Any], None], what: object) -> None:
+    def _resolve_future(self, settle: Callable[[Any], None], outcome: object) -> None:
         def on_loop() -> None:
             if not self.future.done():
-                settle(what)
+                settle(outcome)
 
         with suppress(RuntimeError):  # the loop is closed: nobody is waiting
             self.loop.call_soon_threadsafe(on_loop)
@@ -85,11 +83,11 @@ class StateManager:
         self.note = ""  # a warning for people from opening the file; "" for none
 
     async def save_state(self, facts: Mapping[str, node_store.Json]) -> None:
-        """Store facts by name; None deletes one. RulesError for values that are not JSON, too large or too many."""
+        """Store entries; None deletes one. InvalidArgumentError: not JSON or too large; PreconditionError: too many."""
         await self._write(node_store.put_metadata(facts))
 
     async def load_state(self) -> dict[str, node_store.Json]:
-        """All stored facts."""
+        """All stored entries."""
         return await self._read(node_store.NodeStore.read_metadata)
 
     async def get_cluster_epoch(self) -> int:
@@ -171,7 +169,7 @@ class StateManager:
     async def _submit_and_wait(
         self, action: node_store.StoreAction | None, read: Callable[[node_store.NodeStore], object] | None
     ) -> Any:  # noqa: ANN401
-        """Queue a call for the file's thread and await the answer; after a timeout a write may have happened or not."""
+        """Queue a call for the file's thread and await the result; after a timeout a write may have happened or not."""
         loop = asyncio.get_running_loop()
         call = _StoreCall(loop, loop.create_future(), action, read)
         with self._queue_changed:  # only ever held briefly
@@ -203,10 +201,10 @@ class StateManager:
 
     def _run_store_thread(self, opening: _StoreCall) -> None:
         try:
-            note = self._store.open()
+            warning = self._store.open()
             with self._queue_changed:
                 self._open = not self._closing
-            opening.succeed(note)
+            opening.succeed(warning)
             while batch := self._next_batch():
                 self._execute_batch(batch)
         except RingriftError as error:
@@ -247,9 +245,9 @@ class StateManager:
             if len(writes) == 1 or isinstance(error, StorageError):
                 for call in writes:
                     call.fail(error)
-                return
-            for call in writes:
-                self._commit_writes([call])
+            else:
+                for call in writes:
+                    self._commit_writes([call])
             return
         for call in writes:
             call.succeed(None)

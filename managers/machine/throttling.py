@@ -38,9 +38,8 @@ def find_throttling(slowdown: CpuThrottling, gpus: Iterable[Gpu]) -> Iterator[Co
             degrees = "overheating" if gpu.celsius is None else f"at {gpu.celsius} °C"
             yield _overheating_condition(f"GPU {gpu.index}", f"is {degrees} and is being throttled", gpu.celsius)
     if (share := slowdown.hot_share) is not None and share >= HOT_SHARE:
-        yield _overheating_condition(
-            "the CPU", f"was thermally throttled for {share:.0%} of the last 30 seconds", share
-        )
+        symptom = f"was thermally throttled for {share:.0%} of the last 30 seconds"
+        yield _overheating_condition("the CPU", symptom, share)
     if (share := slowdown.stopped_share) is not None and share >= STOPPED_SHARE:
         cores = slowdown.quota_cores or 0.0
         yield Condition(

@@ -8,10 +8,10 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 
 LOOK_BACK_S = 6 * 3600.0  # for samples
 SPAN_MIN_S = 3600.0  # of samples: games and nets come and go by the hour
-SOON_S = 24 * 3600.0  # later ends are not worth a word
-URGENT_H = 3.0  # a rented machine is often returned before a later end
+SOON_S = 24 * 3600.0  # a disk that fills up later is not reported
+URGENT_H = 3.0  # a rented machine is often returned before a later time
 GB = 1e9
-# Refusals of signed calls that no repetition helps against, with what to do (docs/design/security.md)
+# Refusals of signed calls that a retry cannot fix, with what to do (docs/design/security.md)
 CALLS = {
     "unknown_sender": "it does not recognize them: check whether its state is up to date (ringrift-p2p voters)",
     "other_cluster": "they belong to another cluster: correct their node.peers",
@@ -23,16 +23,15 @@ CALLS_MIN = 60  # in an hour: a call a minute, so that something calls again and
 def find_trend_conditions(
     samples: Sequence[ResourceSample], refusals: Iterable[RefusalCount], floor_bytes: int, now: float
 ) -> Iterator[Condition]:
-    """All of it; `samples` are the oldest first."""
+    """The disk forecast and the frequent refusals; `samples` are the oldest first."""
     if (forecast := forecast_disk_full(samples, floor_bytes)) is not None:
         yield forecast
     for it in refusals:
         if it.code in CALLS and it.count >= CALLS_MIN and now - HOUR_S * it.hour < 2 * HOUR_S:
-            text = f"it refused {it.count} calls from other nodes within an hour"
             yield Condition(
                 type=ConditionType.NETWORK_DEGRADED,
                 severity=Severity.INFO,
-                message=text,
+                message=f"it refused {it.count} calls from other nodes within an hour",
                 remedy=CALLS[it.code],
                 subject=it.code,
                 value=it.count,
@@ -40,7 +39,7 @@ def find_trend_conditions(
 
 
 def forecast_disk_full(samples: Sequence[ResourceSample], floor_bytes: int) -> Condition | None:
-    """The lack of disk to come, if it comes soon; `samples` are the oldest first, `floor_bytes` must stay free."""
+    """A condition if the disk will be full soon; `samples` are the oldest first, `floor_bytes` must stay free."""
     if len(samples) < 4 or samples[-1].at - samples[0].at < SPAN_MIN_S:
         return None
     quarter = len(samples) // 4  # medians, because a fetched net or a deleted shard is not a trend

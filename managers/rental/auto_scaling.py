@@ -1,6 +1,6 @@
 """AutoScaler: decides whether to rent more machines, and which. Pure.
 
-Machines that drain for lack of work are called back first. New ones are rented up to the plan, or to the number that is
+Machines that drain for lack of work are resumed first. New ones are rented up to the plan, or to the number that is
 useful (demand.py), while the cluster has work in two checks in a row (the first ones at once) and the lists of the
 providers are fresh. Every machine counts against the plan until lists have proven that it is gone.
 
@@ -24,11 +24,8 @@ from ringrift_core.config.rental_section import MachineRequest, RentalPlan, Rent
 
 USEFUL_STARTS = 2  # times the longest start for which there must be money when a machine is rented
 LISTED_S = 180.0  # age of a list at most, where more is rented, plus the time for two listings
-CLOSED_S = 600.0  # before a provider that wants a person to act is asked again
-HOST_BAN_S = (
-    3600.0,
-    FORGIVEN_S,
-)  # for which a host is left out after its first failed start, and after each further one
+CLOSED_S = 600.0  # before a provider that needs a person to act is tried again
+HOST_BAN_S = (3600.0, FORGIVEN_S)  # how long a host is left out after its first failed start, and after later ones
 FAILURES = 3  # machines in a row that did not start, or did nothing; then there is a pause before the next one
 PAUSE_S = 60.0  # doubles with each further one
 PAUSE_MAX_S = 3600.0
@@ -36,6 +33,40 @@ MEASURED_H = 0.5  # machine-hours of a kind that say how fast it is
 TRIED = 2  # machines of a kind that is not measured, while others are
 RENTAL_H = 10.0  # over which the cost of setting up a machine is spread when offers are compared
 NO_OFFERS = "no available machine matches the plan and the hardware requirements"
+
+
+@dataclass(frozen=True, slots=True)
+class MatchedOffer:
+    """An offer, and the entry of the plan that it fits."""
+
+    request: MachineRequest
+    offer: MachineOffer
+
+    @property
+    def price(self) -> float:
+        """Dollars per hour, at least a little: what is free may cost something after all."""
+        return max(self.offer.dollars_per_hour, 0.001)
+
+    @property
+    def total_price(self) -> float:
+        """Dollars per hour with the expected traffic."""
+        traffic = self.offer.traffic_price
+        return self.price + traffic.expected_dollars_per_hour + traffic.install_dollars / RENTAL_H
+
+
+class _PlanTotals:
+    """The sums that a plan limits, kept up to date so that checking an offer does not scan the ledger."""
+
+    def __init__(self, ledger: Ledger) -> None:
+        self.dollars, self.rate, self.traffic_rate = ledger.spent_dollars, ledger.running_rate, ledger.traffic_rate
+        self.machines = Counter(rental.wish for rental in ledger.rentals.values())  # by entry of the plan
+
+    def add(self, choice: MatchedOffer) -> None:
+        meter = TrafficMeter.start(choice.offer.traffic_price, 0.0)
+        self.dollars += meter.settled_dollars
+        self.rate += choice.offer.dollars_per_hour
+        self.traffic_rate += meter.dollars_per_hour
+        self.machines[choice.request.label] += 1
 
 
 class AutoScaler:
@@ -79,35 +110,34 @@ class AutoScaler:
             message = f"only {useful} of {plan.max_nodes} machines are useful now: {cluster.limit_reason}"
         elif max(ledger.failed_starts, ledger.useless) < FAILURES:
             return useful - count, ""
-        elif (probes := PROBES - len(_rented_since_failure(ledger))) > 0:
+        elif (probes := PROBES - sum(it.planned_at > ledger.failed_at for it in ledger.rentals.values())) > 0:
             return min(probes, useful - count), ""
         else:
             message = f"several machines in a row have failed; waiting to see whether the next {PROBES} work"
         return 0, message
 
     def best_offer(
-        self, ledger: Ledger, choices: Iterable["MatchedOffer"], now: float
-    ) -> tuple["MatchedOffer | None", str]:
+        self, ledger: Ledger, choices: Iterable[MatchedOffer], now: float
+    ) -> tuple[MatchedOffer | None, str]:
         """The best choice that the plan allows; if there is none, why the best one is not allowed."""
         selected, message = self.select_offers(ledger, choices, 1, now)
         return next(iter(selected), None), message
 
     def preview_offers(
-        self, ledger: Ledger, choices: Iterable["MatchedOffer"], count: int, now: float
-    ) -> list["MatchedOffer"]:
+        self, ledger: Ledger, choices: Iterable[MatchedOffer], count: int, now: float
+    ) -> list[MatchedOffer]:
         """What would be rented if there were a budget."""
         return self.select_offers(ledger, choices, count, now)[0]
 
     def select_offers(
-        self, ledger: Ledger, choices: Iterable["MatchedOffer"], count: int, now: float
-    ) -> tuple[list["MatchedOffer"], str]:
+        self, ledger: Ledger, choices: Iterable[MatchedOffer], count: int, now: float
+    ) -> tuple[list[MatchedOffer], str]:
         """The best `count` choices that the plan allows together; if there are fewer, why."""
-        selected, totals, reason = list["MatchedOffer"](), _PlanTotals(ledger), ""
+        selected, totals, reason = list[MatchedOffer](), _PlanTotals(ledger), ""
         for choice in rank_offers(ledger, choices):
             for _ in range(min(count - len(selected), count if choice.offer.is_pool else 1)):
-                if message := _offer_rejection(ledger, choice, now) or self._plan_violation(
-                    ledger.plan, totals, choice
-                ):
+                message = _offer_rejection(ledger, choice, now) or self._plan_violation(ledger.plan, totals, choice)
+                if message:
                     reason = reason or message
                     break
                 selected.append(choice)
@@ -118,15 +148,14 @@ class AutoScaler:
     def machines_to_resume(self, ledger: Ledger, cluster: ClusterView) -> list[Rental]:
         """Machines that are draining only for lack of work, now that work is available again."""
         draining = (it for it in ledger.rentals.values() if it.phase is RentalPhase.DRAINING and it.may_return)
-        return (
-            list(draining) if cluster.work and budget_runway_s(ledger) > self._min_runway_s(len(ledger.rentals)) else []
-        )
+        can_resume = cluster.work and budget_runway_s(ledger) > self._min_runway_s(len(ledger.rentals))
+        return list(draining) if can_resume else []
 
     def rejection_reason(self, ledger: Ledger, request: MachineRequest, offer: MachineOffer, now: float) -> str:
         """Why an offer is not taken; "" if it may be."""
         return self.best_offer(ledger, [MatchedOffer(request, offer)], now)[1]
 
-    def _plan_violation(self, plan: RentalPlan, totals: "_PlanTotals", choice: "MatchedOffer") -> str:
+    def _plan_violation(self, plan: RentalPlan, totals: _PlanTotals, choice: MatchedOffer) -> str:
         request, meter = choice.request, TrafficMeter.start(choice.offer.traffic_price, 0.0)
         rate, same = totals.rate + choice.offer.dollars_per_hour, totals.machines[request.label]
         if exceeds_limit(rate, plan.max_dollars_per_hour):
@@ -149,40 +178,6 @@ class AutoScaler:
         return MINUTE_S * minutes + shutdown_reserve_s(settings, machines)
 
 
-@dataclass(frozen=True, slots=True)
-class MatchedOffer:
-    """An offer, and the entry of the plan that it fits."""
-
-    request: MachineRequest
-    offer: MachineOffer
-
-    @property
-    def price(self) -> float:
-        """Dollars per hour, at least a little: what is free may cost something after all."""
-        return max(self.offer.dollars_per_hour, 0.001)
-
-    @property
-    def total_price(self) -> float:
-        """Dollars per hour with the expected traffic."""
-        traffic = self.offer.traffic_price
-        return self.price + traffic.expected_dollars_per_hour + traffic.install_dollars / RENTAL_H
-
-
-class _PlanTotals:
-    """The sums that a plan limits, kept up to date so that checking an offer does not scan the ledger."""
-
-    def __init__(self, ledger: Ledger) -> None:
-        self.dollars, self.rate, self.traffic_rate = ledger.spent_dollars, ledger.running_rate, ledger.traffic_rate
-        self.machines = Counter(rental.wish for rental in ledger.rentals.values())  # by entry of the plan
-
-    def add(self, choice: MatchedOffer) -> None:
-        meter = TrafficMeter.start(choice.offer.traffic_price, 0.0)
-        self.dollars += meter.settled_dollars
-        self.rate += choice.offer.dollars_per_hour
-        self.traffic_rate += meter.dollars_per_hour
-        self.machines[choice.request.label] += 1
-
-
 def count_useful_machines(ledger: Ledger, cluster: ClusterView) -> int:
     """How many of the plan's machines the cluster can use now."""
     wanted = ledger.plan.max_nodes if cluster.work else 0
@@ -191,9 +186,9 @@ def count_useful_machines(ledger: Ledger, cluster: ClusterView) -> int:
 
 def rank_offers(ledger: Ledger, choices: Iterable[MatchedOffer]) -> list[MatchedOffer]:
     """The choices, those with most games for their money first, then the cheapest."""
-    found = list(choices)
+    by_price = sorted(choices, key=lambda choice: choice.total_price)
     speeds = {kind: it.games / it.hours for kind, it in ledger.stats_by_type.items() if it.hours >= MEASURED_H}
-    known = (speeds[machine_type(it.offer)] / it.total_price for it in found if machine_type(it.offer) in speeds)
+    known = (speeds[machine_type(it.offer)] / it.total_price for it in by_price if machine_type(it.offer) in speeds)
     best = max(known, default=0.0)
     machines = Counter(rental.kind for rental in ledger.rentals.values())
 
@@ -204,7 +199,7 @@ def rank_offers(ledger: Ledger, choices: Iterable[MatchedOffer]) -> list[Matched
         machines[kind] += 1
         return best if machines[kind] <= TRIED else 0.0
 
-    scored = [(worth(choice), choice) for choice in sorted(found, key=lambda choice: choice.total_price)]
+    scored = [(worth(choice), choice) for choice in by_price]
     return [choice for _, choice in sorted(scored, key=lambda pair: -pair[0])]
 
 
@@ -224,10 +219,6 @@ def _offer_rejection(ledger: Ledger, choice: MatchedOffer, now: float) -> str:
     return ""
 
 
-def _rented_since_failure(ledger: Ledger) -> list[Rental]:
-    return [rental for rental in ledger.rentals.values() if rental.planned_at > ledger.failed_at]
-
-
 def _failure_backoff_reason(ledger: Ledger, now: float) -> str:
     """Why the next machine has to wait after failures in a row; "" if it need not."""
     failures = max(ledger.failed_starts, ledger.useless)
@@ -235,9 +226,7 @@ def _failure_backoff_reason(ledger: Ledger, now: float) -> str:
     left_s = ledger.failed_at + pause_s - now
     if not pause_s or left_s <= 0:
         return ""
-    what = (
-        "failed to start or were too expensive"
-        if ledger.failed_starts == failures
-        else "stayed idle although there was work, or were faulty"
-    )
+    what = "stayed idle although there was work, or were faulty"
+    if ledger.failed_starts == failures:
+        what = "failed to start or were too expensive"
     return f"{failures} machines in a row {what}; trying again in {left_s:.0f} s"

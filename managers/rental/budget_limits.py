@@ -1,4 +1,4 @@
-"""Limits: releases machines when the budget is spent, or when they are too many or too expensive. Pure.
+"""Releases machines when the budget is spent, or when they are too many or too expensive. Pure.
 
 Machines drain while there is money left for it, and are destroyed at once when there is only just enough for that. All
 of them count at their full price with traffic, whatever their phase.
@@ -28,11 +28,11 @@ def enforce_limits(ledger: Ledger, settings: RentalSettings, now: float) -> Ledg
             return _end_all_machines(ledger, now, "the budget is used up")
         staying = [it for it in ledger.rentals.values() if it.phase in STAYING]
         return _release_machines(ledger, staying, now, "the budget is almost used up")
-    away = surplus_machines(ledger)
-    for rental in away:
+    surplus = surplus_machines(ledger)
+    for rental in surplus:
         if _is_too_expensive(rental) and rental.phase in ALIVE:  # or else the same offer would be rented again
             ledger = record_failed_start(ledger, rental, now)
-    return _release_machines(ledger, away, now, "the rented machines exceed the plan's limit on number or price")
+    return _release_machines(ledger, surplus, now, "the rented machines exceed the plan's limit on number or price")
 
 
 def shutdown_reserve_s(settings: RentalSettings, machines: int) -> float:
@@ -49,14 +49,12 @@ def budget_runway_s(ledger: Ledger, more: float = 0.0) -> float:
 def surplus_machines(ledger: Ledger) -> list[Rental]:
     """The machines to return so that the rest fit the plan: too expensive ones, then the newest."""
     plan, staying = ledger.plan, [it for it in ledger.rentals.values() if it.phase in STAYING]
-    away = [it for it in staying if _is_too_expensive(it)]
-    kept = sorted(
-        (it for it in staying if not _is_too_expensive(it)),
-        key=lambda it: (it.phase is not RentalPhase.JOINED, it.planned_at),
-    )
+    surplus = [it for it in staying if _is_too_expensive(it)]
+    kept = [it for it in staying if not _is_too_expensive(it)]
+    kept.sort(key=lambda it: (it.phase is not RentalPhase.JOINED, it.planned_at))
     rates = accumulate(rental.running_rate for rental in kept[: plan.max_nodes])
     fitting = sum(not exceeds_limit(rate, plan.max_dollars_per_hour) for rate in rates)
-    return [*away, *reversed(kept[fitting:])]
+    return [*surplus, *reversed(kept[fitting:])]
 
 
 def exceeds_limit(dollars: float, limit: float) -> bool:
@@ -75,6 +73,5 @@ def _release_machines(ledger: Ledger, rentals: list[Rental], now: float, reason:
 
 
 def _end_all_machines(ledger: Ledger, now: float, reason: str) -> Ledger:
-    return ledger.with_rentals(
-        *(with_phase(it, RentalPhase.ENDING, now, reason) for it in ledger.rentals.values() if it.phase in ALIVE)
-    )
+    alive = (it for it in ledger.rentals.values() if it.phase in ALIVE)
+    return ledger.with_rentals(*(with_phase(it, RentalPhase.ENDING, now, reason) for it in alive))

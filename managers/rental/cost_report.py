@@ -25,7 +25,7 @@ class MachineCosts(StateRecord):
     dollars_per_hour: Dollars
     dollars: Dollars  # so far
     games: Count
-    why: Text = ""  # it goes
+    why: Text = ""  # why it is being released
 
 
 class MachineTypeCosts(StateRecord):
@@ -86,9 +86,8 @@ def apply_budget_request(ledger: Ledger, request: BudgetRequest, now: float) -> 
     """The ledger after a user's request."""
     changes = {name: value for name in RentalPlan.model_fields if (value := getattr(request, name)) is not None}
     plan = RentalPlan.model_validate({**dict(ledger.plan), **changes})
-    return ledger.model_copy(
-        update={"plan": plan, "end_all_at": now if request.end_all else 0.0, "exhausted_budget": 0.0}
-    )
+    end_all_at = now if request.end_all else 0.0
+    return ledger.model_copy(update={"plan": plan, "end_all_at": end_all_at, "exhausted_budget": 0.0})
 
 
 def build_cost_report(
@@ -103,6 +102,8 @@ def build_cost_report(
         )
         for it in ledger.rentals.values()
     )  # fmt: skip
+    texts = (f"{it.offer.gpu or 'no GPU'} at {it.offer.provider}: {it.price:.3f} dollars per hour" for it in would_rent)
+    errors = (f"{name}: {it.trouble or it.closed}" for name, it in ledger.accounts.items() if it.trouble or it.closed)
     return CostReport(
         node=ledger.node,
         plan=ledger.plan,
@@ -113,12 +114,8 @@ def build_cost_report(
         machines=tuple(machines),
         kinds=_costs_by_machine_type(ledger),
         waits=waits,
-        would_rent=tuple(
-            f"{it.offer.gpu or 'no GPU'} at {it.offer.provider}: {it.price:.3f} dollars per hour" for it in would_rent
-        ),
-        troubles=tuple(
-            f"{name}: {it.trouble or it.closed}" for name, it in ledger.accounts.items() if it.trouble or it.closed
-        ),
+        would_rent=tuple(texts),
+        troubles=tuple(errors),
         nothing_left=nothing_left,
         traffic_dollars=ledger.traffic_dollars,
         traffic_dollars_per_hour=sum(rental.traffic_rate for rental in ledger.rentals.values()),

@@ -61,11 +61,11 @@ class Rental(StateRecord):
     heard_at: Time = 0.0  # when its node was last heard
     worked_at: Time = 0.0  # when its node was last useful
     games: Count = 0  # that its node has played
-    called_at: Time = 0.0  # when it was last ordered to be destroyed
+    called_at: Time = 0.0  # when its destruction was last requested
     kept_until: Time = 0.0  # when the provider will terminate it, unless postponed; 0: not scheduled
     dollars: Dollars = 0.0  # that it has cost so far
     may_return: bool = False  # it is draining only for lack of work
-    why: Text = ""  # it goes
+    why: Text = ""  # why it is being released
     gpus: Count = 0  # that are paid for; 0: none, or not known
     gpu_idle_since: Time = 0.0  # since when none of them computes although one should; 0: one does
     traffic: TrafficMeter = TrafficMeter()
@@ -129,11 +129,11 @@ class BadHost(StateRecord):
 class AccountStatus(StateRecord):
     """What is known of the account with a provider."""
 
-    listed_at: Time = 0.0  # when the latest list that could be read was asked for
+    listed_at: Time = 0.0  # when the latest list that could be read was requested
     clean_since: Time = 0.0  # since when lists are without machines of this cluster; 0: the latest has one
     trouble: Text = ""  # why the latest list could not be read; "" if it could
     closed_at: Time = 0.0  # when the provider last refused an order until a person acts
-    closed: Text = ""  # its words
+    closed: Text = ""  # its message
 
 
 class Ledger(StateRecord):
@@ -174,7 +174,7 @@ class Ledger(StateRecord):
 
     @property
     def traffic_dollars(self) -> float:
-        """The part of `dollars` that is for traffic."""
+        """The part of `spent_dollars` that is for traffic."""
         return self.past_traffic_dollars + sum(rental.traffic_dollars for rental in self.rentals.values())
 
     @property
@@ -200,10 +200,10 @@ class Ledger(StateRecord):
     @property
     def stats_by_type(self) -> dict[str, MachineTypeStats]:
         """What machines of each kind have done so far."""
-        found = dict(self.past_kinds)
+        stats = dict(self.past_kinds)
         for rental in self.rentals.values():
-            found[rental.kind] = found.get(rental.kind, MachineTypeStats()).plus_rental(rental, self.charged_at)
-        return found
+            stats[rental.kind] = stats.get(rental.kind, MachineTypeStats()).plus_rental(rental, self.charged_at)
+        return stats
 
     def machine_name(self, node: str) -> str:
         """The name for the machine of a new node."""

@@ -1,11 +1,11 @@
-"""How a ledger changes with orders, their answers and the lists of providers. Pure.
+"""How a ledger changes with orders, their responses and the machine lists of providers. Pure.
 
-    ledger = planned(ledger, offer, request, name, now)    # store it, then send the order
-    ledger = rented(ledger, name, machine_id, now)      # or `refused`, or `record_order_unconfirmed`
-    ledger = listed(ledger, "vast", machines, asked_at, lag_s)
+    ledger = record_planned_order(ledger, offer, request, name, now)  # store it, then send the order
+    ledger = record_order_accepted(ledger, name, machine_id, now)     # or ..._refused, or ..._unconfirmed
+    ledger = apply_machine_list(ledger, "vast", machines, requested_at, lag_s)
 
-An order without an answer is never repeated: its machine is looked up by name until the lists would have to show it. A
-machine that has this cluster's name and is not in the ledger, because its order took effect late or another node gave
+An order without a response is never repeated: its machine is looked up by name until the lists would have to show it. A
+machine that has this cluster's name and is not in the ledger, because its order took effect late or another node sent
 it, is adopted. So every machine of the cluster is in the ledger, counts against all limits, and ends like any other.
 Machines with other names are not touched.
 """
@@ -52,13 +52,12 @@ def record_planned_order(ledger: Ledger, offer: MachineOffer, request: MachineRe
 
 
 def record_order_accepted(ledger: Ledger, name: str, machine_id: str, now: float) -> Ledger:
-    """The order was answered with the id of the machine."""
+    """The provider responded to the order with the id of the machine."""
     rental = ledger.rentals[name]
     if rental.phase is not RentalPhase.PLANNED:  # a list was faster
         return ledger
-    return ledger.with_rentals(
-        with_phase(rental, RentalPhase.STARTING, now).model_copy(update={"machine_id": machine_id})
-    )
+    starting = with_phase(rental, RentalPhase.STARTING, now)
+    return ledger.with_rentals(starting.model_copy(update={"machine_id": machine_id}))
 
 
 def record_order_refused(ledger: Ledger, name: str, now: float, closed: str = "") -> Ledger:
@@ -75,11 +74,9 @@ def record_order_refused(ledger: Ledger, name: str, now: float, closed: str = ""
 def record_order_unconfirmed(ledger: Ledger, name: str, now: float) -> Ledger:
     """The order may have taken effect or not."""
     rental = ledger.rentals[name]
-    return (
-        ledger.with_rentals(with_phase(rental, RentalPhase.REQUESTED, now))
-        if rental.phase is RentalPhase.PLANNED
-        else ledger
-    )
+    if rental.phase is not RentalPhase.PLANNED:
+        return ledger
+    return ledger.with_rentals(with_phase(rental, RentalPhase.REQUESTED, now))
 
 
 def take_over_ledger(ledger: Ledger, grant: RenterRoleGrant, plan: RentalPlan, now: float, lag_s: float) -> Ledger:
@@ -101,7 +98,7 @@ def take_over_ledger(ledger: Ledger, grant: RenterRoleGrant, plan: RentalPlan, n
 def apply_machine_list(
     ledger: Ledger, provider: str, machines: Sequence[ListedMachine], requested_at: float, lag_s: float
 ) -> Ledger:
-    """Take in a provider's list of all machines; it may be without machines that are younger than `lag_s`."""
+    """Apply a provider's list of all machines; it may lack machines that are younger than `lag_s`."""
     if requested_at < ledger.account(provider).listed_at:  # a later one was faster
         return ledger
     ledger = apply_charges(ledger, requested_at)  # at the prices until now
@@ -110,18 +107,13 @@ def apply_machine_list(
     ours = [it for it in machines if it.name.startswith(ledger.name_prefix)]
     rentals = dict(ledger.rentals)
     for machine in ours:
-        rental = (
-            by_id.get(machine.machine_id)
-            or by_name.pop(machine.name, None)
-            or _adopt_unknown_machine(rentals, machine, requested_at)
-        )
+        rental = by_id.get(machine.machine_id) or by_name.pop(machine.name, None)
+        rental = rental or _adopt_unknown_machine(rentals, machine, requested_at)
         rentals[rental.name] = _mark_listed(rental, machine, requested_at)
     ledger = ledger.model_copy(update={"rentals": rentals})
-    found = {it.machine_id for it in ours}
-    ledger = ledger.with_rentals(*(_mark_unlisted(it, requested_at, lag_s) for it in by_name.values()))
-    ledger = ledger.with_rentals(
-        *(_mark_unlisted(it, requested_at, lag_s) for key, it in by_id.items() if key and key not in found)
-    )
+    listed = {it.machine_id for it in ours}
+    unlisted = [*by_name.values(), *(it for key, it in by_id.items() if key and key not in listed)]
+    ledger = ledger.with_rentals(*(_mark_unlisted(it, requested_at, lag_s) for it in unlisted))
     account = ledger.account(provider)
     clean_since = 0.0 if ours else account.clean_since or requested_at
     account = account.model_copy(update={"listed_at": requested_at, "clean_since": clean_since, "trouble": ""})
@@ -164,9 +156,8 @@ def _add_costs(rental: Rental, machine_dollars: float, traffic_dollars: float) -
 
 def with_phase(rental: Rental, phase: RentalPhase, now: float, reason: str = "") -> Rental:
     """The rental at the beginning of a phase; only later lists prove that its machine is gone."""
-    return rental.model_copy(
-        update={"phase": phase, "since": now, "why": reason, "may_return": False, "absent_at": 0.0}
-    )
+    changes = {"phase": phase, "since": now, "why": reason, "may_return": False, "absent_at": 0.0}
+    return rental.model_copy(update=changes)
 
 
 def is_confirmed_gone(rental: Rental, account: AccountStatus, proof_s: float) -> bool:
@@ -202,7 +193,6 @@ def machine_type(offer: MachineOffer) -> str:
 
 
 def _mark_listed(rental: Rental, machine: ListedMachine, at: float) -> Rental:
-    """A rental whose machine is listed."""
     if rental.phase in {RentalPhase.PLANNED, RentalPhase.REQUESTED}:
         rental = with_phase(rental, RentalPhase.STARTING, at)
     if machine.traffic_price not in (FREE, rental.traffic.price):

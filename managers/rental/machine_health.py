@@ -1,4 +1,4 @@
-"""IdleDetection: finds rented machines that do not start, are lost or faulty, or have been idle for too long. Pure.
+"""Finds rented machines that do not start, are lost or faulty, or have been idle for too long. Pure.
 
 A machine counts as working while its node has finished games since the last check, or runs a job such as a training
 run. A running process alone proves nothing. Copying files, compiling and joining count as startup, which has its own
@@ -22,7 +22,7 @@ DEAD = frozenset({MachineStatus.FAILED, MachineStatus.STOPPED})  # no machine th
 
 
 def update_rental_phases(ledger: Ledger, cluster: ClusterView, settings: RentalSettings, now: float) -> Ledger:
-    """Move each machine on that has joined, does not start, is lost or idle, or has been proven to be gone."""
+    """Advance each machine that has joined, does not start, is lost or idle, or is confirmed to be gone."""
     if ledger.rentals:
         before = cluster.elo if ledger.elo_before is None else ledger.elo_before
         ledger = ledger.model_copy(update={"elo": cluster.elo, "elo_before": before})
@@ -78,7 +78,6 @@ def _count_failed_starts(ledger: Ledger, starting: Sequence[Rental], now: float)
 
 
 def _apply_node_activity(rental: Rental, node: RentedNode | None, now: float) -> Rental:
-    """The rental with what its node does now."""
     if node is None or not node.is_heard:
         return rental
     if node.traffic is not None:
@@ -103,9 +102,8 @@ def _release_if_faulty(rental: Rental, node: RentedNode | None, settings: Rental
         return ending.model_copy(update={"traffic": meter})
     gpu_idle_s = rental.heard_at - rental.gpu_idle_since if rental.gpu_idle_since else 0.0
     if rental.phase is RentalPhase.JOINED and gpu_idle_s >= MINUTE_S * settings.idle_minutes:
-        return with_phase(
-            rental, RentalPhase.DRAINING, now, f"its GPU has not computed for {gpu_idle_s / MINUTE_S:.0f} minutes"
-        )
+        reason = f"its GPU has not computed for {gpu_idle_s / MINUTE_S:.0f} minutes"
+        return with_phase(rental, RentalPhase.DRAINING, now, reason)
     return None
 
 

@@ -1,4 +1,4 @@
-"""Duties: the orders for rented machines that are due now; each is repeated until it takes effect. Pure."""
+"""The actions on rented machines that are due now; each is repeated until it takes effect. Pure."""
 
 from managers.rental.budget_limits import ALIVE, budget_runway_s
 from managers.rental.ledger import Ledger, Rental, RentalPhase
@@ -10,7 +10,7 @@ DESTROY_S = 120.0  # in which a destroyed machine normally leaves its provider's
 
 
 def machines_to_destroy(ledger: Ledger, now: float, again_s: float) -> list[Rental]:
-    """Machines to destroy now, the most urgent first; the order is repeated every `again_s` until they are gone."""
+    """Machines to destroy now, the most urgent first; the request is repeated every `again_s` until they are gone."""
     ending = (it for it in ledger.rentals.values() if it.phase is RentalPhase.ENDING and it.machine_id)
     due = (rental for rental in ending if now - rental.called_at >= again_s)
     return sorted(due, key=lambda rental: (bool(rental.called_at and rental.absent_at), rental.called_at))
@@ -29,7 +29,7 @@ def find_upkeep_error(ledger: Ledger, now: float) -> str:
 
 
 def machines_to_drain(ledger: Ledger) -> list[Rental]:
-    """Machines whose nodes are to give away their work and their files."""
+    """Machines whose nodes are to hand over their work and their files."""
     return [it for it in ledger.rentals.values() if it.phase is RentalPhase.DRAINING]
 
 
@@ -45,17 +45,17 @@ def machines_to_extend(ledger: Ledger, now: float) -> tuple[list[Rental], float]
 
 
 def record_destroy_call(ledger: Ledger, rental: Rental, now: float) -> Ledger:
-    """A machine is being destroyed."""
+    """Record that a machine's destruction was requested."""
     return _update_rental(ledger, rental.name, {"called_at": now})
 
 
 def record_expiry(ledger: Ledger, rental: Rental, until: float) -> Ledger:
-    """The provider will end a machine at a time."""
+    """Record when the provider will terminate a machine."""
     return _update_rental(ledger, rental.name, {"kept_until": until})
 
 
 def mark_drained(ledger: Ledger, rental: Rental, now: float) -> Ledger:
-    """A node has given everything away."""
+    """Record that a node has handed over its work and its files."""
     present = ledger.rentals.get(rental.name)
     if present is None or present.phase is not RentalPhase.DRAINING:
         return ledger
@@ -63,7 +63,7 @@ def mark_drained(ledger: Ledger, rental: Rental, now: float) -> Ledger:
 
 
 def mark_resumed(ledger: Ledger, rental: Rental, now: float) -> Ledger:
-    """A node that drained gets work again."""
+    """Record that a draining node gets work again."""
     present = ledger.rentals.get(rental.name)
     if present is None or present.phase is not RentalPhase.DRAINING:
         return ledger

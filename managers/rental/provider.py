@@ -1,7 +1,7 @@
 """Provider: the interface to a service that rents out machines, its records, and the hardware that we require.
 
 p2p/rental has an adapter for each provider. No provider offers an idempotency key, so a machine is found again by its
-name, which is unique and chosen before the machine is asked for.
+name, which is unique and chosen before the machine is ordered.
 """
 
 from collections.abc import Mapping, Sequence
@@ -20,13 +20,13 @@ LINK_MBIT_MIN = 100.0  # each way: PyTorch is installed in about five minutes, a
 
 
 class MachineStatus(StrEnum):
-    """The state of a rented machine, in words that all providers share."""
+    """The state of a rented machine, in terms that all providers share."""
 
     STARTING = "starting"  # being made, or its image is being loaded
-    RUNNING = "running"  # its container runs; whether our node answers there is another question
+    RUNNING = "running"  # its container runs; our node there may not be responding yet
     STOPPED = "stopped"  # costs its disk; a spot machine that was outbid is stopped too
     FAILED = "failed"  # will never start, or its host is lost
-    UNKNOWN = "unknown"  # a word that the adapter does not know
+    UNKNOWN = "unknown"  # a status that the adapter does not know
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +95,7 @@ class ListedMachine:
     spot: bool = False
     host: str = ""
     addresses: Mapping[int, str] = field(default_factory=dict)  # HOST:PORT from outside, by inner port
-    status_message: str = ""  # the provider's own words about its state
+    status_message: str = ""  # the provider's own message about its state
     traffic_price: TrafficPrice = FREE
 
 
@@ -121,36 +121,30 @@ class Provider(Protocol):
     @property
     def name(self) -> str:
         """Name of the provider, as in the settings."""
-        ...
 
     async def search_offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
-        """Suitable machines (provider.py) that could be rented now, the cheapest first."""
-        ...
+        """Suitable machines (`meets_requirements`) that could be rented now, the cheapest first."""
 
     async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account, in every state, whoever created them; an unreadable list raises."""
-        ...
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
         """Rent a machine; returns its id.
 
         OrderRefusedError: no machine was made. Any other ProviderError: there may be one, to be found by its name.
         """
-        ...
 
     async def destroy(self, machine_id: str) -> None:
         """Destroy a machine, which ends all its costs. It is not an error if it no longer exists.
 
-        Only `machines` proves that it is gone: providers have reported deletions that did not happen.
+        Only `list_machines` proves that it is gone: providers have reported deletions that did not happen.
         """
-        ...
 
     async def schedule_shutdown(self, machine_id: str, until: float) -> None:
         """Let the provider itself terminate the machine at a given time (unix seconds) unless this is called again.
 
         Does nothing where the provider cannot do that.
         """
-        ...
 
 
 @runtime_checkable
@@ -159,7 +153,6 @@ class BulkDestroyer(Protocol):
 
     async def destroy_many(self, machine_ids: Sequence[str]) -> None:
         """Like `Provider.destroy`; after a ProviderError any of the machines may still exist."""
-        ...
 
 
 def required_memory_gb(gpus: int) -> int:

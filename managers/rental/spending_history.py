@@ -41,9 +41,7 @@ class SpendingHistory(StateRecord):
         ledgers = {**self.ledgers, cluster: dollars}
         points = [*(point for point in self.points if point[0] < now), (now, round(sum(ledgers.values()), 4))]
         if len(points) > POINTS_MAX:
-            del points[
-                min(range(1, POINTS_MAX), key=lambda index: _interpolation_error(*points[index - 1 : index + 2]))
-            ]
+            del points[min(range(1, POINTS_MAX), key=lambda i: _interpolation_error(*points[i - 1 : i + 2]))]
         return SpendingHistory(ledgers=ledgers, points=tuple(points))
 
     def dollars_at(self, at: float) -> float | None:

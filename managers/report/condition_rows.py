@@ -5,16 +5,8 @@ from typing import Literal
 
 from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.report.diagnostics.advice_records import RESUME, RemedyButton
+from managers.runtime import unschedulable
 from managers.runtime.condition import Condition, ConditionType, join_clauses
-from managers.runtime.unschedulable import (
-    DISK_PRESSURE,
-    DUPLICATE_KEY,
-    MEMORY_PRESSURE,
-    PAUSED,
-    PROTOCOL_TOO_OLD,
-    RULES_DIFFER,
-    SILENT,
-)
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
 
@@ -51,13 +43,13 @@ NOTE_TYPES = frozenset(
     }
 )
 CAUSE_KINDS: Mapping[str, CauseKind] = {  # by type, or by the reason of NodeUnschedulable
-    SILENT: "silent",
-    PAUSED: "work",
-    DUPLICATE_KEY: "twin",
-    PROTOCOL_TOO_OLD: "version",
-    RULES_DIFFER: "version",
-    DISK_PRESSURE: "disk",
-    MEMORY_PRESSURE: "memory",
+    unschedulable.SILENT: "silent",
+    unschedulable.PAUSED: "work",
+    unschedulable.DUPLICATE_KEY: "twin",
+    unschedulable.PROTOCOL_TOO_OLD: "version",
+    unschedulable.RULES_DIFFER: "version",
+    unschedulable.DISK_PRESSURE: "disk",
+    unschedulable.MEMORY_PRESSURE: "memory",
     ConditionType.OVERHEATING: "heat",
     ConditionType.CPU_THROTTLED: "quota",
     ConditionType.DISK_FILLING: "disk",
@@ -109,13 +101,10 @@ def render_findings(conditions: Iterable[Condition]) -> Iterator[FindingRow]:
     for condition in conditions:
         text, game, advice = condition.message, condition.game, join_clauses(condition.detail, condition.remedy)
         if condition.type is ConditionType.CHAMPION_NOT_INSTALLED:
-            yield FindingRow(
-                what=condition.reason.lower(), text=text, game=game, sha256=condition.subject or None, advice=advice
-            )
-        elif condition.type in FINDING_KINDS:
-            yield FindingRow(
-                what=FINDING_KINDS[condition.type], text=text, game=game, advice=advice, node=condition.node
-            )
+            sha256 = condition.subject or None
+            yield FindingRow(what=condition.reason.lower(), text=text, game=game, sha256=sha256, advice=advice)
+        elif kind := FINDING_KINDS.get(condition.type):
+            yield FindingRow(what=kind, text=text, game=game, advice=advice, node=condition.node)
 
 
 def parse_findings(rows: Iterable[FindingRow], node: str) -> Iterator[Condition]:
@@ -149,17 +138,14 @@ def render_slowdown_causes(conditions: Iterable[Condition], node: str) -> Iterat
     """The rows for those conditions of a machine that have a released kind."""
     for condition in conditions:
         if kind := CAUSE_KINDS.get(condition.type) or CAUSE_KINDS.get(condition.reason):
-            button = _remedy_button(condition, node)
-            yield SlowdownCause(
-                kind=kind, text=condition.summary, value=condition.value, since=condition.since, remedy=button
-            )
+            text, button = condition.summary, _remedy_button(condition, node)
+            yield SlowdownCause(kind=kind, text=text, value=condition.value, since=condition.since, remedy=button)
 
 
 def _remedy_button(condition: Condition, node: str) -> RemedyButton | None:
     if condition.type is ConditionType.NODE_IDLE:
-        return (
-            RESUME if condition.reason == ConditionType.HALTED else RemedyButton(label="See waiting jobs", view="jobs")
-        )
-    if action := {SILENT: "remove", PAUSED: "resume"}.get(condition.reason):
+        is_halted = condition.reason == ConditionType.HALTED
+        return RESUME if is_halted else RemedyButton(label="See waiting jobs", view="jobs")
+    if action := {unschedulable.SILENT: "remove", unschedulable.PAUSED: "resume"}.get(condition.reason):
         return RemedyButton(label=action.title(), method="POST", path=f"/admin/nodes/{node}/{action}", body={})
     return None

@@ -50,12 +50,12 @@ class DispatchContext:
     unfit: Mapping[str, str] = field(default_factory=dict)  # nodes that get no jobs, and why
     machines: Mapping[str, ReportedCapacity] = field(default_factory=dict)  # by their latest heartbeats
     settings: Settings = field(default_factory=Settings)
-    doubted: Mapping[str, str] = field(default_factory=dict)  # members that may neither train nor judge for now
+    doubted: Mapping[str, str] = field(default_factory=dict)  # members that may neither train nor evaluate for now
 
 
 @dataclass(frozen=True, slots=True)
 class JobFilter:
-    """Which jobs are asked for; None: any."""
+    """Which jobs are requested; None: any."""
 
     status: str | None = None  # also "active" or "ended"
     game: str | None = None
@@ -69,9 +69,8 @@ def list_job_rows(
 ) -> tuple[tuple[JobStatusRow, ...], int]:
     """The first `limit` jobs that match, and how many match: running ones, then queued ones, then the latest ended."""
     state = outlook.state
-    active = sort_active_jobs(state)
-    ended = reversed(state.jobs.finished.values())
-    wanted = [job for job in (*active, *ended) if _matches_filter(job, job_filter)]
+    jobs = (*sort_active_jobs(state), *reversed(state.jobs.finished.values()))
+    wanted = [job for job in jobs if _matches_filter(job, job_filter)]
     return tuple(build_job_row(job, work.get(job.id), outlook) for job in wanted[:limit]), len(wanted)
 
 
@@ -79,10 +78,10 @@ def build_job_detail(
     job: Job, work: JobActivity | None, context: DispatchContext, entries: Iterable[JournalEntry]
 ) -> JobDetail:
     """All details of a job; `entries` are events, those of other jobs included."""
-    of_it = [entry.row for entry in entries if job.id in _event_job_ids(entry)]
-    outlook = build_eta_estimator(context.state, context.settings, context.now, {} if work is None else {job.id: work})
+    history = [entry.row for entry in entries if job.id in _event_job_ids(entry)]
+    eta = build_eta_estimator(context.state, context.settings, context.now, {} if work is None else {job.id: work})
     return JobDetail(
-        **dict(build_job_row(job, work, outlook)),
+        **dict(build_job_row(job, work, eta)),
         priority=job.priority,
         cores=job.cores,
         attempts_max=job.attempts_max,
@@ -90,7 +89,7 @@ def build_job_detail(
         fence=job.fence,
         spec=job.task.model_dump(mode="json"),
         outcome=None if job.outcome is None else job.outcome.model_dump(mode="json"),
-        history=tuple(of_it[-HISTORY_MAX:]),
+        history=tuple(history[-HISTORY_MAX:]),
         why=explain_job_status(job, context),
         cause=job.cause,
     )
@@ -105,11 +104,11 @@ def explain_job_status(job: Job, around: DispatchContext) -> str:
             return f"assigned to {job.node}, not confirmed yet"
         case JobStatus.RUNNING:
             group = describe_group(around.state, around.settings, job)
-            return f"running on {job.node}: {_describe_task(job)}{_describe_parts_played(job, around.state)}{group and f'; {group}'}"
+            parts = _describe_parts_played(job, around.state)
+            return f"running on {job.node}: {_describe_task(job)}{parts}{group and f'; {group}'}"
         case JobStatus.SUCCEEDED:
-            found = job.outcome
-            if isinstance(found, tasks.GauntletOutcome):
-                return f"{describe_verdict(found)}{_describe_parts_played(job, around.state)}"
+            if isinstance(job.outcome, tasks.GauntletOutcome):
+                return f"{describe_verdict(job.outcome)}{_describe_parts_played(job, around.state)}"
             return "finished successfully"
         case _:
             return f"{job.status}: {job_reason(job) or 'no reason given'}"
@@ -153,7 +152,7 @@ def _explain_queued(job: Job, context: DispatchContext) -> str:
         return later
     dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: context.doubted)
     back = f"; returned to the queue: {job_reason(job)}" if job_reason(job) else ""
-    return f"{describe_node_wait(dispatcher.unschedulable_reasons(job, state, now, context.unfit, context.machines))}{back}"
+    return describe_node_wait(dispatcher.unschedulable_reasons(job, state, now, context.unfit, context.machines)) + back
 
 
 def _describe_task(job: Job) -> str:
@@ -185,13 +184,10 @@ def _describe_parts_played(job: Job, state: ClusterState) -> str:
 
 
 def _matches_filter(job: Job, job_filter: JobFilter) -> bool:
-    status = job_filter.status
-    by_status = status in {None, job.status.value} or (status == "ended") is (job.status in ENDED)
-    if status not in {None, "active", "ended"}:
-        by_status = status == job.status.value
+    by_status = job_filter.status in {None, job.status.value, "ended" if job.status in ENDED else "active"}
     by_net = job_filter.net is None or (job_net_digest(job) or "").startswith(job_filter.net)
-    by_place = job_filter.game in {None, job.game} and job_filter.node in {None, job.node}
-    return by_status and by_net and by_place and job_filter.kind in {None, job.kind}
+    by_game_and_node = job_filter.game in {None, job.game} and job_filter.node in {None, job.node}
+    return by_status and by_net and by_game_and_node and job_filter.kind in {None, job.kind}
 
 
 def _event_job_ids(entry: JournalEntry) -> set[object]:

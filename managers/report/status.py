@@ -1,4 +1,4 @@
-"""Builds the status of a node from a snapshot of its inputs: `build_node_status(sight)`; pure.
+"""Builds the status of a node from a snapshot of its inputs; pure.
 
 Takes a few milliseconds per configuration, so call it in a thread.
 """
@@ -102,9 +102,7 @@ class StatusInputs:
     promotions: Mapping[int, PromotionTicket] = field(default_factory=dict)  # requests that this node has accepted
     nets: NetReports = NO_REPORTS
     silent: Mapping[str, str] = field(default_factory=dict)  # other nodes without heartbeats, and for how long
-    known_nodes: NodesSnapshot = (
-        EMPTY_SNAPSHOT  # other nodes, as far as this one knows them; the leader has their heartbeats
-    )
+    known_nodes: NodesSnapshot = EMPTY_SNAPSHOT  # as far as this node knows them; the leader has their heartbeats
     voters: tuple[str, ...] = ()  # nodes that vote in the consensus now
     missing_voters: tuple[str, ...] = ()  # those that this node, as a voter, is not connected to
     addresses: tuple[str, ...] = ()
@@ -147,12 +145,10 @@ def build_node_status(sight: StatusInputs) -> status_records.NodeStatus:
 def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.NodeStatus, tuple[Condition, ...]]:
     """The status of a node, and the conditions that were derived while building it."""
     status, seen = _status_without_conditions(inputs), inputs.known_nodes
+    gpu_conditions = find_gpu_conditions(inputs.state, inputs.now, seen.gpus, seen.machines)
     dated = (
         condition.model_copy(update={"since": condition.since or inputs.condition_since.get(condition.key, inputs.now)})
-        for condition in (
-            *derive_conditions(status),
-            *find_gpu_conditions(inputs.state, inputs.now, seen.gpus, seen.machines),
-        )
+        for condition in (*derive_conditions(status), *gpu_conditions)
     )
     derived = tuple(escalate_severity(condition, status) for condition in dated)
     conditions = merge_conditions((*derived, *inputs.conditions))
@@ -225,9 +221,9 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
 
 
 def select_listed_peers(others: tuple[status_records.NodeRow, ...]) -> tuple[status_records.NodeRow, ...]:
-    """The other nodes that a status has room for: those in trouble, then those that joined first."""
-    in_trouble_first = sorted(others, key=lambda it: it.alive and not it.unfit)[: status_records.PEERS_MAX]
-    names = {it.node_id for it in in_trouble_first}
+    """The other nodes that fit into a status: the unhealthy ones, then those that joined first."""
+    unhealthy_first = sorted(others, key=lambda it: it.alive and not it.unfit)[: status_records.PEERS_MAX]
+    names = {it.node_id for it in unhealthy_first}
     return tuple(it for it in others if it.node_id in names)
 
 
@@ -251,28 +247,23 @@ class _GameStatusBuilder:
         }
 
     def build_job_status(self, job: Job) -> status_records.JobStatusRow:
-        """The row of an active job."""
-        inputs = self._inputs
-        return build_job_row(
-            job, inputs.work.get(job.id), self._estimators.get(job.game) or EtaEstimator(inputs.state, inputs.now)
-        )
+        eta = self._estimators.get(job.game) or EtaEstimator(self._inputs.state, self._inputs.now)
+        return build_job_row(job, self._inputs.work.get(job.id), eta)
 
     def build_game_status(self, game: str) -> status_records.GameStatus:
-        """The record of one configuration."""
         inputs, eta = self._inputs, self._estimators[game]
         state, learner = eta.state, eta.state.learner(game)
         playing = [eta.job_gauge(job) for job in state.jobs.for_game(game, "selfplay")]
         signals = self._signals.compute_signals(state, game, inputs.now)
-        counted_per_h, total = inputs.games_per_h.get(game), learner.total_data_without(inputs.withdrawn)
-        # The first counts include the wait for the compiler
-        per_h = (
-            counted_per_h if counted_per_h and learner.has_started else _reported_games_per_h(playing) or counted_per_h
-        )
+        per_h, total = inputs.games_per_h.get(game), learner.total_data_without(inputs.withdrawn)
+        if not (per_h and learner.has_started):  # the first counts include the wait for the compiler
+            per_h = _reported_games_per_h(playing) or per_h
         unsaved = self._uncounted_games(game, total.games, playing)
         missing = signals.games_wanted - signals.new_games
         missing = max(1, missing - unsaved) if missing > 0 else missing
         known, paused = game in inputs.settings.active_games, game in inputs.settings.paused_games
         rate = SelfplayRate(per_h, inputs.games_spread.get(game))
+        active, played = inputs.running and not paused, signals.new_games + unsaved
         return status_records.GameStatus(
             game=game,
             phase="learning" if learner.has_started else "bootstrap",
@@ -302,14 +293,10 @@ class _GameStatusBuilder:
             pace=describe_learning_pace(inputs.state, self._pace, game) if known else "",
             held=learner.held,
             blocked=len(learner.blocked),
-            milestones=predict_milestones(eta, game, missing, rate, held=not signals.should_train)
-            if inputs.running and not paused
-            else (),
+            milestones=predict_milestones(eta, game, missing, rate, held=not signals.should_train) if active else (),
             paused=paused,
             resumed_at=inputs.resumed_at.get(game),
-            step=None
-            if paused
-            else candidate_stage(eta, game, signals.new_games + unsaved, signals.games_wanted, self._progress),
+            step=None if paused else candidate_stage(eta, game, played, signals.games_wanted, self._progress),
             tally=dict(learner.tally),
         )
 
@@ -386,9 +373,8 @@ def _recent_candidates(learner: Learner) -> tuple[status_records.CandidateStatus
 
 def sort_active_jobs(state: ClusterState) -> list[Job]:
     """The active jobs: running ones first, and selfplay after the others, because lists are cut."""
-    return sorted(
-        state.jobs.active.values(), key=lambda job: (job.started_at is None, job.kind == "selfplay", job.queued_at)
-    )
+    jobs = state.jobs.active.values()
+    return sorted(jobs, key=lambda job: (job.started_at is None, job.kind == "selfplay", job.queued_at))
 
 
 def build_job_row(job: Job, work: JobActivity | None, eta: EtaEstimator) -> status_records.JobStatusRow:
@@ -452,17 +438,17 @@ def build_daemon_row(service: ServiceStatus) -> status_records.DaemonRow:
 def _consensus_role(inputs: StatusInputs, leader: RoleLease | None) -> str:
     if not inputs.running or leader is None:
         return "none"
-    mine = (leader.node, leader.session) == (inputs.settings.node.node_id, inputs.session)
-    return "leader" if mine else "follower"
+    is_self = (leader.node, leader.session) == (inputs.settings.node.node_id, inputs.session)
+    return "leader" if is_self else "follower"
 
 
 def _summarize_work_queue(state: ClusterState) -> status_records.WorkQueue:
     jobs = state.jobs.active.values()
-    found = Counter(job.status for job in jobs)
+    counts = Counter(job.status for job in jobs)
     return status_records.WorkQueue(
-        queued=found[JobStatus.QUEUED],
-        assigned=found[JobStatus.LEASED],
-        running=found[JobStatus.RUNNING],
+        queued=counts[JobStatus.QUEUED],
+        assigned=counts[JobStatus.LEASED],
+        running=counts[JobStatus.RUNNING],
         by_kind=dict(Counter(job.kind for job in jobs)),
     )
 
@@ -471,23 +457,17 @@ def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, status_records
     """The rows of the documented loops whose service runs on this node."""
     services = {service.name: service for service in inputs.services}
     for name, daemon in LOOPS.items():
-        service = services.get(daemon)
-        if service is not None:
-            age_s = service.progress_age_s
+        if (service := services.get(daemon)) is not None:
+            age_s, state = service.progress_age_s, service.state.value
             last = None if age_s is None else inputs.now - age_s
             interval_s = inputs.settings.rental.check_seconds if daemon == "AUTO_SCALING" else PASS_S
-            yield (
-                name,
-                status_records.LoopRow(
-                    daemon=daemon, interval_s=interval_s, last_run_at=last, state=service.state.value
-                ),
-            )
+            yield name, status_records.LoopRow(daemon=daemon, interval_s=interval_s, last_run_at=last, state=state)
 
 
 def _build_self_status(inputs: StatusInputs) -> status_records.SelfStatus:
-    member, found = inputs.state.members.get(inputs.settings.node.node_id), inputs.resources
+    member, resources = inputs.state.members.get(inputs.settings.node.node_id), inputs.resources
     cores, addresses = 0 if member is None else member.cores, inputs.addresses
-    if found is None:
+    if resources is None:
         return status_records.SelfStatus(
             cores=cores,
             addresses=addresses,
@@ -500,14 +480,14 @@ def _build_self_status(inputs: StatusInputs) -> status_records.SelfStatus:
     return status_records.SelfStatus(
         cores=cores,
         addresses=addresses,
-        disk_free_bytes=found.disk_free_bytes,
-        disk_bytes=found.disk_bytes,
-        memory_free_bytes=found.memory_free_bytes,
-        memory_bytes=found.memory_bytes,
-        cpu_percent=found.cpu_percent if math.isfinite(found.cpu_percent) else 0.0,
-        unfit=found.unfit,
-        unfit_reason=found.unfit_reason,
-        gpus=build_gpu_reports(found, {name: it.gpus for name, it in inputs.work.items()}),
-        gpus_total=len(found.gpus.devices),
-        gpu_trouble=found.gpus.trouble,
+        disk_free_bytes=resources.disk_free_bytes,
+        disk_bytes=resources.disk_bytes,
+        memory_free_bytes=resources.memory_free_bytes,
+        memory_bytes=resources.memory_bytes,
+        cpu_percent=resources.cpu_percent if math.isfinite(resources.cpu_percent) else 0.0,
+        unfit=resources.unfit,
+        unfit_reason=resources.unfit_reason,
+        gpus=build_gpu_reports(resources, {name: it.gpus for name, it in inputs.work.items()}),
+        gpus_total=len(resources.gpus.devices),
+        gpu_trouble=resources.gpus.trouble,
     )

@@ -1,4 +1,4 @@
-"""StatusCache: the latest status of a running node, rebuilt at intervals and at most once a second for requests.
+"""StatusCache: the latest status of a running node, and its recent activity.
 
 It is rebuilt at regular intervals, and for requests at most once a second, however many there are.
 """
@@ -40,31 +40,10 @@ SETTLED_S = 120.0  # after the start; until then other nodes may join, and make 
 HEALTH_CONDITIONS_MAX = 12  # other nodes read at most 64 KiB of `/health`
 UNHEALTHY_NODES_MAX = 20  # nodes that `/health` names
 FRESH_S = 1.0  # requests get a status that is as old as this
-NODE_S = 0.5  # of age that each member adds to a status that nobody asks for, in a large cluster
+NODE_S = 0.5  # of age that each member adds to a status that nobody requests, in a large cluster
 IDLE_AGE_MAX_S = 60.0
 REFRESH_TIMEOUT_S = 1.0  # for a new one; then requests get the latest
 Monotonic = Callable[[], float]
-
-
-class GameResumeTracker:
-    """Notices pauses of games, halts of the cluster and sleep of this machine. Times are unix seconds."""
-
-    def __init__(self) -> None:
-        self._resumed_at: dict[str, float] = {}
-        self._updated_at: float | None = None
-
-    def update(self, state: ClusterState, active_games: Iterable[str], now: float) -> Mapping[str, float]:
-        """Return when each active game resumed; games without a known pause are left out."""
-        resumed_at = now
-        if self._updated_at is None:  # only the history of settings tells of pauses before this node started
-            history = () if state.settings is None else state.settings.history
-            changes = (revision.at for revision in history if GAME_SETTINGS & {*revision.before, *revision.after})
-            resumed_at = max(changes, default=0.0)
-        elif state.halt is not None or now - self._updated_at > SUSPENDED_S:
-            self._resumed_at = {}
-        self._resumed_at = {game: self._resumed_at.get(game, resumed_at) for game in active_games}
-        self._updated_at = now
-        return {game: at for game, at in self._resumed_at.items() if at}
 
 
 class VoterSource(Protocol):
@@ -76,15 +55,36 @@ class VoterSource(Protocol):
 
     @property
     def missing(self) -> tuple[str, ...]:
-        """Those of them that do not answer this node."""
+        """Those of them that do not respond to this node."""
 
 
 class NetworkSource(Protocol):
-    """What the parts of a node that talk to other nodes have found out (p2p/node/orchestrator.py)."""
+    """What the parts of a node that talk to other nodes have observed (p2p/node/orchestrator.py)."""
 
     @property
     def voters(self) -> VoterSource:
         """The voters."""
+
+
+class GameResumeTracker:
+    """Tracks when each game resumed after a pause, halt or sleep, so that none is taken for a plateau; unix seconds."""
+
+    def __init__(self) -> None:
+        self._resumed_at: dict[str, float] = {}
+        self._updated_at: float | None = None
+
+    def update(self, state: ClusterState, active_games: Iterable[str], now: float) -> Mapping[str, float]:
+        """Return when each active game resumed; games without a known pause are left out."""
+        resumed_at = now
+        if self._updated_at is None:  # only the history of settings shows pauses before this node started
+            history = () if state.settings is None else state.settings.history
+            changes = (revision.at for revision in history if GAME_SETTINGS & {*revision.before, *revision.after})
+            resumed_at = max(changes, default=0.0)
+        elif state.halt is not None or now - self._updated_at > SUSPENDED_S:
+            self._resumed_at = {}
+        self._resumed_at = {game: self._resumed_at.get(game, resumed_at) for game in active_games}
+        self._updated_at = now
+        return {game: at for game, at in self._resumed_at.items() if at}
 
 
 class StatusCache:
@@ -188,10 +188,8 @@ class StatusCache:
             if began - self._made_at < older_than_s:
                 return
             inputs = replace(self._collect_inputs(), before=self.status.games)
-            loop = asyncio.get_running_loop()
-            self.status, self.content, self._derived = await loop.run_in_executor(
-                self._executor, _build_and_encode, inputs
-            )
+            building = asyncio.get_running_loop().run_in_executor(self._executor, _build_and_encode, inputs)
+            self.status, self.content, self._derived = await building
             self._made_at = began
             self._node.conditions.refresh()
             for game in self.status.games:
@@ -304,8 +302,8 @@ class StatusCache:
 def describe_unhealthy_nodes(silent: Mapping[str, str], unfit: Mapping[str, str]) -> tuple[str, ...]:
     """The nodes that are silent or get no jobs, each with the reason and what to do."""
     remedy = "restart it, or remove it from the cluster (ringrift-p2p nodes remove)"
-    found = {**{node: f"{how}: {remedy}" for node, how in silent.items()}, **unfit}
-    return tuple(f"{node}: {reason}" for node, reason in sorted(found.items())[:UNHEALTHY_NODES_MAX])
+    reasons = {**{node: f"{how}: {remedy}" for node, how in silent.items()}, **unfit}
+    return tuple(f"{node}: {reason}" for node, reason in sorted(reasons.items())[:UNHEALTHY_NODES_MAX])
 
 
 def _build_and_encode(inputs: StatusInputs) -> tuple[NodeStatus, bytes, tuple[Condition, ...]]:

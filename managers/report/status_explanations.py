@@ -64,13 +64,12 @@ def describe_gpu_efficiency(efficiency: GpuEfficiency) -> GpuEfficiencyStatus:
     minutes = round(efficiency.period_s / 60)
     period = pluralize(minutes, "minute") if minutes > 1 else "minute"
     percent = math.floor(round(100 * efficiency.share, 6))  # so that a share below the target never reads as 80 %
-    text, why, remedy = f"{percent} % of the paid GPU time reached training in the last {period}.", "", ""
+    text, detail, remedy = f"{percent} % of the paid GPU time reached training in the last {period}.", "", ""
     if efficiency.bottleneck is not None:
         lost_to, remedy = BOTTLENECKS[WasteCause(efficiency.bottleneck)]
-        why = f"{100 * efficiency.wasted[efficiency.bottleneck]:.0f} % went to {lost_to}."
-    return GpuEfficiencyStatus(
-        **dict(efficiency), text=text, why=why, remedy=remedy if efficiency.needs_attention else ""
-    )
+        detail = f"{100 * efficiency.wasted[efficiency.bottleneck]:.0f} % went to {lost_to}."
+    remedy = remedy if efficiency.needs_attention else ""
+    return GpuEfficiencyStatus(**dict(efficiency), text=text, why=detail, remedy=remedy)
 
 
 def describe_learning_pace(state: ClusterState, pace: LearningPace, game: str) -> str:
@@ -84,10 +83,11 @@ def describe_learning_pace(state: ClusterState, pace: LearningPace, game: str) -
     searches = f"A {size} net is playing with {sims} simulations per decision"
     if settings.selfplay.sims == "auto" and sims > SIMS_MIN:
         searches += ", because training could not keep up if games were played faster"
+    shared = _describe_shared_training(state, settings, game)
     if settings.training.steps == "auto":
-        return f"{searches}. Training uses each new position about twice.{_describe_shared_training(state, settings, game)}"
+        return f"{searches}. Training uses each new position about twice.{shared}"
     steps = f"{run.steps} steps" if run.steps else "as many steps as the games allow"
-    return f"{searches}. Training runs have {steps}, as set in training.steps.{_describe_shared_training(state, settings, game)}"
+    return f"{searches}. Training runs have {steps}, as set in training.steps.{shared}"
 
 
 def _describe_shared_training(state: ClusterState, settings: Settings, game: str) -> str:

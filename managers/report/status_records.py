@@ -35,7 +35,7 @@ CONDITIONS_MAX = 128
 OUTCOMES_MAX = 30
 EVENTS_MAX = 30
 REQUESTS_MAX = 10  # to promote, the latest
-PEERS_MAX = 50  # unless all of them are asked for
+PEERS_MAX = 50  # unless all of them are requested
 
 
 class ChampionStatus(StateRecord):
@@ -119,9 +119,7 @@ class GameStatus(StateRecord):
     step: CandidateStage | None = None
     paused: bool = False
     resumed_at: float | None = None  # when it was last added or resumed, as far as this node knows
-    tally: dict[
-        str, int
-    ]  # all trainings, verdicts, promotions and rollbacks so far, counted (managers/state/reducers/lifetime_counts.py)
+    tally: dict[str, int]  # all trainings, verdicts, promotions and rollbacks (state/reducers/lifetime_counts.py)
 
 
 class JobStatusRow(StateRecord):
@@ -148,7 +146,7 @@ class JobStatusRow(StateRecord):
     left_s: float | None = None
     left_s_low: float | None = None
     left_s_high: float | None = None
-    per_s: float | None = None  # steps of a training run run, games of other jobs
+    per_s: float | None = None  # steps of a training run, games of other jobs
     loss: float | None = None  # of a training
     heuristic_share: float | None = None  # that a gauntlet has won so far against the heuristic
 
@@ -203,9 +201,7 @@ class NetDistribution(StateRecord):
     missing: tuple[str, ...]  # other nodes, which should have it
     awaited: dict[str, PendingNetDownload] = Field(default_factory=dict)  # what those nodes report
     strategy: str = "hybrid"  # selected for this net
-    receipts: dict[str, NetDownloadReceipt] = Field(
-        default_factory=dict
-    )  # by node; in a large cluster only of neighbours
+    receipts: dict[str, NetDownloadReceipt] = Field(default_factory=dict)  # by node; large clusters: neighbours only
 
 
 class EloStatus(StateRecord):
@@ -244,7 +240,7 @@ class NodeRow(StateRecord):
     unfit: Line = ""  # why it gets no jobs; "" when no reason is known
     unfit_reason: str = ""  # the same for programs, where known
     resources: NodeResources | None = None  # by its latest heartbeat; None for this node, and when it does not lead
-    health: str | None = None  # as it judges itself: `ok`, or `degraded` or `failing` with a cause; None: unknown
+    health: str | None = None  # as it reports it: `ok`, or `degraded` or `failing` with a cause; None: unknown
     heard_ago_s: float | None = None  # since it was last heard; None: unknown
     round_trip_s: float | None = None  # of a heartbeat; None as for `resources`
     clock_ahead_s: float | None = None  # of the leader's clock; None as for `resources`
@@ -252,7 +248,7 @@ class NodeRow(StateRecord):
     speed: float | None = None  # at its jobs, relative to the fastest node at each: 1 is as fast
     gpu_devices: tuple[GpuReport, ...] = ()  # of this node and, while it leads, of the others by their heartbeats
     # The next three only in `/nodes` (diagnostics/slow_nodes.py); those of other nodes as the leader knows them
-    hardware: Line = ""  # processor, cores and GPUs in a few words; the same for comparable machines
+    hardware: Line = ""  # processor, cores and GPUs in short; the same for comparable machines
     expected_per_h: float | None = None  # new games that it should make; None: no other machine shows it yet
     causes: tuple[SlowdownCause, ...] = ()  # why it makes fewer
 

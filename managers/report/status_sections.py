@@ -42,12 +42,12 @@ def build_node_rows(
     """The members, in the order of joining; only the leader knows versions and resources of others."""
     selector = NodeSelector(state)
     for member in state.members.values():
-        mine = member.node == own
-        report = None if mine else seen.reports.get(member.node)
+        is_self = member.node == own
+        report = None if is_self else seen.reports.get(member.node)
         output = seen.outputs.get(member.node, NodeThroughput())
         yield NodeRow(
             node_id=member.node,
-            self=mine,
+            self=is_self,
             session=member.session,
             cores=member.cores,
             gpus=member.gpus,
@@ -56,7 +56,7 @@ def build_node_rows(
             draining=member.draining,
             joined_at=member.joined_at,
             public_key=member.public_key,
-            versions=versions if mine else None if report is None else report.versions,
+            versions=versions if is_self else None if report is None else report.versions,
             voter=member.node in state.voters,
             spot=member.spot,
             addresses=member.addresses,
@@ -83,11 +83,11 @@ def build_champion_rows(games: Iterable[GameStatus]) -> dict[str, ChampionRow]:
 
 
 def build_elo_status(learner: Learner) -> EloStatus:
-    """The champion's Elo, and the best of all nets, each as it is judged."""
+    """The champion's Elo, and the best of all nets, each with the gate's search."""
     rating = learner.rating(learner.champion)
     champion = promotion_elo(learner, learner.champion) if rating is None else rating.elo
-    found = (learner.rating(sha256) for sha256 in {it.sha256 for it in learner.ratings} & learner.nets.keys())
-    known = [it.elo for it in found if it is not None] + ([] if champion is None else [champion])
+    ratings = (learner.rating(sha256) for sha256 in {it.sha256 for it in learner.ratings} & learner.nets.keys())
+    known = [it.elo for it in ratings if it is not None] + ([] if champion is None else [champion])
     return EloStatus(champion=champion, best=max(known, default=None))
 
 
@@ -107,11 +107,9 @@ def champion_distribution(
     members = state.members.keys() | nets.installed.keys()
     has = {node for node in members if nets.installed.get(node, {}).get(learner.game) == champion}
     missing = tuple(sorted(node for node in members - has if should_install_champions(state, node)))
-    awaited = {node: found for node in missing if (found := nets.awaited.get(node, {}).get(champion)) is not None}
+    awaited = {node: pending for node in missing if (pending := nets.awaited.get(node, {}).get(champion)) is not None}
     awaited |= {node: PendingNetDownload(problem=nets.silent[node]) for node in missing if node in nets.silent}
-    receipts = [
-        (node, by_net[champion]) for node, by_net in nets.receipts.items() if node in has and champion in by_net
-    ]
+    receipts = [(node, it[champion]) for node, it in nets.receipts.items() if node in has and champion in it]
     return NetDistribution(
         nodes=tuple(sorted(has)),
         missing=missing,

@@ -1,4 +1,4 @@
-"""Puts numbers, times and lists into words, for sentences that people read; pure."""
+"""Formats numbers, times and lists for sentences that people read; pure."""
 
 from collections.abc import Sequence
 from datetime import UTC, datetime

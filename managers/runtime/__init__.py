@@ -1,7 +1,7 @@
 """Runs the services of a node: the Supervisor, periodic loops, time limits and circuit breakers.
 
-Also holds the layout of the node's data folder and the local state that survives restarts. Nothing here decides about
-jobs, nets or peers. Open first: supervisor.py, every.py.
+Also holds conditions, duties and health, the node's clock and its live settings. Nothing here decides about jobs, nets
+or peers. Open first: supervisor.py, every.py.
 """
 
 from managers.runtime.every import every

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import TypeVar
 
-PATIENCE_S = 1.0  # before the first check: the work may still succeed, because `in_vain` may be outdated
+PATIENCE_S = 1.0  # before the first check: the work may still succeed, because `why_impossible` may be outdated
 CHECK_S = 0.1  # between further checks
 T = TypeVar("T")
 R = TypeVar("R")
@@ -43,7 +43,10 @@ async def exit_task_group(group: asyncio.TaskGroup, error: BaseException | None)
 
 
 async def run_shielded(step: Awaitable[R]) -> R:
-    """Return the result of `step`. A cancellation that arrives meanwhile is raised when the step has ended."""
+    """Return the result of `step`. A cancellation that arrives meanwhile is raised when the step has ended.
+
+    For short steps that must not be left half done, such as starting or reaping a child process.
+    """
     running = asyncio.ensure_future(step)
     cancelled: asyncio.CancelledError | None = None
     while not running.done():

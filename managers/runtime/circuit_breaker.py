@@ -3,7 +3,7 @@
     breaker = CircuitBreaker(failure_threshold=3, reset_timeout_seconds=300)
     if breaker.can_execute("training"):
         ...
-        breaker.record_success("training")  # or record_failure("training", "why")
+        breaker.record_success("training")  # or record_failure("training", "reason")
 
 Each target has its own circuit. CLOSED: calls go through; `failure_threshold` failures in a row open it. OPEN: no call
 goes through for `reset_timeout_seconds`. HALF_OPEN: `half_open_calls` test calls go through; one success closes the
@@ -65,6 +65,11 @@ class _FailureRecord:
     tried: int = 0  # test calls that went through since retry_at
     tried_at: float = 0.0  # the last of them
 
+    def circuit(self, now: float) -> CircuitState:
+        if self.retry_at is None:
+            return CircuitState.CLOSED
+        return CircuitState.OPEN if now < self.retry_at else CircuitState.HALF_OPEN
+
 
 class CircuitBreaker:
     """The circuits of all targets of one kind of call; for one thread."""
@@ -76,9 +81,8 @@ class CircuitBreaker:
         half_open_calls: int = 1,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """Start with all circuits closed; `clock` gives seconds that never decrease. RulesError for invalid numbers."""
-        is_valid = failure_threshold >= 1 and half_open_calls >= 1 and 0 < reset_timeout_seconds < math.inf
-        if not is_valid:
+        """`clock` gives seconds that never decrease. InvalidArgumentError for invalid numbers."""
+        if not (failure_threshold >= 1 and half_open_calls >= 1 and 0 < reset_timeout_seconds < math.inf):
             raise InvalidArgumentError(
                 f"invalid circuit breaker: failure_threshold={failure_threshold}, "
                 f"reset_timeout_seconds={reset_timeout_seconds}, half_open_calls={half_open_calls}; use numbers "
@@ -110,7 +114,7 @@ class CircuitBreaker:
     def record_success(self, target: str) -> None:
         """Report that a call to a target succeeded: its earlier failures are forgotten, unless its circuit is open."""
         record = self._records.get(target)
-        if record is not None and self._circuit_state(record, self._clock()) is not CircuitState.OPEN:
+        if record is not None and record.circuit(self._clock()) is not CircuitState.OPEN:
             del self._records[target]
 
     def record_failure(self, target: str, reason: str = "") -> None:
@@ -123,7 +127,7 @@ class CircuitBreaker:
         if record is None:
             self._evict_if_full()
             record = self._records[target] = _FailureRecord(0, "", now)
-        circuit = self._circuit_state(record, now)
+        circuit = record.circuit(now)
         if circuit is CircuitState.OPEN:
             return
         record.failures, record.reason, record.failed_at = record.failures + 1, one_line(reason), now
@@ -137,7 +141,7 @@ class CircuitBreaker:
     def circuit(self, target: str) -> CircuitState:
         """The present state of a target's circuit."""
         record = self._records.get(target)
-        return CircuitState.CLOSED if record is None else self._circuit_state(record, self._clock())
+        return CircuitState.CLOSED if record is None else record.circuit(self._clock())
 
     def reason(self, target: str) -> str:
         """Why the last failed call to a target failed; "" if none has failed since its last success."""
@@ -148,9 +152,7 @@ class CircuitBreaker:
         """The circuits of all targets that have failed since their last success, sorted by name."""
         now = self._clock()
         return tuple(
-            BreakerStatus(
-                target, self._circuit_state(it, now), it.failures, it.reason, max(0.0, (it.retry_at or now) - now)
-            )
+            BreakerStatus(target, it.circuit(now), it.failures, it.reason, max(0.0, (it.retry_at or now) - now))
             for target, it in sorted(self._records.items())
         )
 
@@ -165,18 +167,15 @@ class CircuitBreaker:
     def restore(self, rows: Iterable[StoredCircuit], wall: float) -> None:
         """Load circuits that were stored before a restart; none stays open for longer than `reset_timeout_seconds`."""
         now = self._clock()
-        for row in list(rows)[:TARGETS_MAX]:
-            left_s = None if row.retry_at is None else min(max(row.retry_at - wall, 0.0), self._reset_s)
+        for circuit in list(rows)[:TARGETS_MAX]:
+            left_s = None if circuit.retry_at is None else min(max(circuit.retry_at - wall, 0.0), self._reset_s)
             retry_at = None if left_s is None else now + left_s
-            self._records[row.target] = _FailureRecord(max(row.failures, 1), one_line(row.reason), now, retry_at)
-
-    def _circuit_state(self, record: _FailureRecord, now: float) -> CircuitState:
-        if record.retry_at is None:
-            return CircuitState.CLOSED
-        return CircuitState.OPEN if now < record.retry_at else CircuitState.HALF_OPEN
+            self._records[circuit.target] = _FailureRecord(
+                max(circuit.failures, 1), one_line(circuit.reason), now, retry_at
+            )
 
     def _allows_call(self, record: _FailureRecord, now: float) -> bool:
-        match self._circuit_state(record, now):
+        match record.circuit(now):
             case CircuitState.CLOSED:
                 return True
             case CircuitState.OPEN:
@@ -185,7 +184,6 @@ class CircuitBreaker:
                 return record.tried < self._half_open_calls or self._is_trial_expired(record, now)
 
     def _is_trial_expired(self, record: _FailureRecord, now: float) -> bool:
-        """Whether the test calls are so old that they no longer count."""
         return record.tried > 0 and now - record.tried_at >= self._reset_s
 
     def _evict_if_full(self) -> None:

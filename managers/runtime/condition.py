@@ -1,6 +1,6 @@
 """Condition: the record for anything that is wrong, the catalog of its types, and the registry of a process.
 
-The values are public: they appear in `/health`, in events and as a metric label. Each has a row in
+The values of ConditionType are public: they appear in `/health`, in events and as a metric label. Each has a row in
 docs/guide/monitoring.md.
 
 As in Kubernetes, programs read `type` and `reason`, and people read `message` and `remedy`. A condition exists only
@@ -61,8 +61,6 @@ class ConditionType(StrEnum):
 
     # serving moves
     CHAMPION_CACHE_FAILING = "ChampionCacheFailing"
-
-    # addresses and names
 
     # this process
     SERVICE_DOWN = "ServiceDown"
@@ -159,7 +157,7 @@ class Condition(StateRecord):
     remedy: Line = ""  # what to do
     node: Line = ""  # the affected node; "": the whole cluster
     game: Line = ""  # the affected game, if any
-    subject: Line = ""  # what else tells it from others of its type: a file, a service, a duty
+    subject: Line = ""  # what else distinguishes it from others of its type: a file, a service, a duty
     since: Time | None = None  # when it began; the registry sets it unless the source knows
     value: float | None = None  # the figure in the message, for programs
     forwarded: bool = False  # `node` reported it to the leader
@@ -208,7 +206,7 @@ class ConditionRegistry:
         self._sources.append(source)
 
     def add_listener(self, listener: TransitionListener) -> None:
-        """Add a function that is called with every transition. It must be quick and not raise."""
+        """Add a function that is called with every change. It must be quick and not raise."""
         self._listeners.append(listener)
 
     @property
@@ -233,17 +231,15 @@ class ConditionRegistry:
             since = previous.get(condition.key, condition).since
             current[condition.key] = condition.model_copy(update={"since": now if since is None else since})
         self._active = current
-        transitions = [
-            ConditionChange(old, is_active=False, at=now) for key, old in previous.items() if key not in current
-        ]
-        transitions += [
+        changes = [ConditionChange(old, is_active=False, at=now) for key, old in previous.items() if key not in current]
+        changes += [
             ConditionChange(new, is_active=True, at=now)
             for key, new in current.items()
             if key not in previous or previous[key].severity is not new.severity
         ]
-        for transition in transitions:
+        for change in changes:
             for listener in self._listeners:
-                listener(transition)
+                listener(change)
         return self.active
 
 

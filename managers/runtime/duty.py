@@ -179,7 +179,7 @@ class DutyRegistry:
     ) -> Duty:
         """Start to monitor a duty, in place of any with the same name and game.
 
-        `is_pending` tells whether there is work; while it is false, nothing is reported and failures are forgotten.
+        `is_pending` returns whether there is work; while it is false, nothing is reported and failures are forgotten.
         `is_blocked` stops the clock while the work waits for something that is monitored elsewhere, such as a quorum.
         The callables run at every poll, so they must be quick and do no I/O.
         """

@@ -1,7 +1,7 @@
-"""Runs all periodic loops, without drift; missed beats are skipped.
+"""Runs all periodic loops, without drift; missed ticks are skipped.
 
 All loops of an event loop share one grid, which begins with the first of them, so an idle process wakes up once for all
-that is due, not once for each. A slow run shifts no beat; beats that pass during a run are skipped. Time is that of the
+that is due, not once for each. A slow run shifts no tick; ticks that pass during a run are skipped. Time is that of the
 running event loop (tests use a loop with virtual time). Errors propagate to the Supervisor.
 """
 
@@ -30,12 +30,12 @@ async def every(
     min_interval_s: float = 0.0,
     beat: Callable[[], None] | None = None,
 ) -> NoReturn:
-    """Run `action` at once and then at every beat, until cancelled; runs never overlap.
+    """Run `action` at once and then at every tick, until cancelled; runs never overlap.
 
-    Each beat is delayed by a random share of the interval, up to `jitter`, drawn from `rng`. Setting `wake`, which is
+    Each tick is delayed by a random share of the interval, up to `jitter`, drawn from `rng`. Setting `wake`, which is
     cleared before each run, starts the next run early, but not within `min_interval_s` of the start of the last one.
     `beat` is called after each run. A run that takes longer than `timeout_s` is cancelled and raises TimeoutError.
-    A callable `interval_s` is read after each run. RulesError for invalid intervals or jitter.
+    A callable `interval_s` is read after each run. InvalidArgumentError for invalid intervals or jitter.
     """
     get_interval_s = interval_s if callable(interval_s) else lambda: interval_s
     _validate_timing(get_interval_s(), jitter, min_interval_s, has_rng=rng is not None)
@@ -74,7 +74,7 @@ def periodic_service(
 
 
 async def wait_for_tick(interval_s: float) -> float:
-    """Sleep until the next beat of all loops with this interval; by how many seconds the event loop is late."""
+    """Sleep until the next tick of all loops with this interval; return by how many seconds the event loop is late."""
     time = asyncio.get_running_loop().time
     due = next_tick_time(_tick_origin(), interval_s, time())
     await asyncio.sleep(due - time())
@@ -83,13 +83,13 @@ async def wait_for_tick(interval_s: float) -> float:
 
 def next_tick_time(origin: float, interval_s: float, now: float) -> float:
     """The first of origin, origin + interval_s, .. that is later than now."""
-    beats = math.floor((now - origin) / interval_s) + 1
-    due = origin + beats * interval_s
-    return due if due > now else origin + (beats + 1) * interval_s  # rounding may end on now
+    ticks = math.floor((now - origin) / interval_s) + 1
+    due = origin + ticks * interval_s
+    return due if due > now else origin + (ticks + 1) * interval_s  # rounding may end on now
 
 
 def _tick_origin() -> float:
-    """Where the grid of the running event loop begins: when it is first asked for."""
+    """Where the grid of the running event loop begins: at the first call."""
     loop = asyncio.get_running_loop()
     return _ORIGINS.setdefault(loop, loop.time())
 

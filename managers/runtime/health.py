@@ -12,7 +12,7 @@ HEALTHY_STATES = frozenset({ServiceState.RUNNING, ServiceState.DONE})
 
 
 class Health(StateRecord):
-    """The answer of `/health`."""
+    """The response of `/health`."""
 
     status: Literal["ok", "halted", "failing"]
     reasons: tuple[Line, ...] = ()  # why it fails

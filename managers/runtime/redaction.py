@@ -23,8 +23,8 @@ COLOUR = re.compile(r"\x1b\[[0-9;]{0,32}m")
 
 def compile_secrets(secrets: Iterable[str]) -> re.Pattern[str] | None:
     """A pattern that finds the secrets, also as Python's repr and URLs write them; None if there are none."""
-    forms = {form for secret in secrets if secret for form in (secret, repr(secret)[1:-1], quote(secret, safe=""))}
-    return re.compile("|".join(map(re.escape, sorted(forms, key=len, reverse=True)))) if forms else None
+    variants = {it for secret in secrets if secret for it in (secret, repr(secret)[1:-1], quote(secret, safe=""))}
+    return re.compile("|".join(map(re.escape, sorted(variants, key=len, reverse=True)))) if variants else None
 
 
 def find_secrets(settings: object) -> Iterator[str]:

@@ -77,9 +77,9 @@ class ServiceStatus:
 
 
 def sort_by_dependency(services: Sequence[Service]) -> list[list[str]]:
-    """Sort services into layers by dependency, in starting order; RulesError for duplicate or unknown names and cycles.
+    """Sort services into layers, in starting order: each layer depends only on earlier ones.
 
-    Each layer depends only on earlier ones.
+    InvalidArgumentError for duplicate or unknown names and for cycles.
     """
     known = {service.name for service in services}
     if len(known) < len(services):
@@ -94,9 +94,9 @@ def sort_by_dependency(services: Sequence[Service]) -> list[list[str]]:
         sorter.prepare()
     except CycleError as error:
         raise InvalidArgumentError(f"services have a circular dependency: {' -> '.join(error.args[1])}") from None
-    found = []
+    layers = []
     while sorter.is_active():
         ready = sorter.get_ready()
-        found.append(list(ready))
+        layers.append(list(ready))
         sorter.done(*ready)
-    return found
+    return layers

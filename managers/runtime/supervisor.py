@@ -32,6 +32,24 @@ class ServiceFailedError(RingriftError):
     """A critical service was given up; the message names it and its last error."""
 
 
+@dataclass(slots=True)
+class _ServiceRecord:
+    """The Supervisor's record of one service; times are those of the event loop."""
+
+    service: Service
+    state: ServiceState = ServiceState.STOPPED
+    since: float = 0.0
+    began: float = 0.0
+    last_beat: float | None = None
+    last_error: str | None = None
+    restarts: int = 0
+    stalled: bool = False
+    restarted_at: list[float] = field(default_factory=list)
+    retry: asyncio.Event = field(default_factory=asyncio.Event)
+    task: asyncio.Task[None] | None = None  # the present or last run
+    restart_task: asyncio.Task[None] | None = None  # runs `_keep_running`, which restarts the service
+
+
 class Supervisor:
     """Starts services in the order of their dependencies and stops them in reverse order (`async with`).
 
@@ -47,7 +65,7 @@ class Supervisor:
         on_change: StatusListener | None = None,
         on_escalation: StatusListener | None = None,
     ) -> None:
-        """RulesError for duplicate names, unknown dependencies and dependency cycles."""
+        """InvalidArgumentError for duplicate names, unknown dependencies and dependency cycles."""
         self._layers = sort_by_dependency(services)
         self._units = {service.name: _ServiceRecord(service) for service in services}
         self._rng = rng
@@ -59,14 +77,14 @@ class Supervisor:
         self._ended = asyncio.Event()
         self._fatal: ServiceStatus | None = None
         self._closer: asyncio.Task[None] | None = None
-        self._watch: asyncio.Task[None] | None = None
+        self._stall_checker: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
         await self._group.__aenter__()
         self._closer = self._group.create_task(self._stop_all_on_request(), name="closer of the supervisor")
         if watched := [unit.service.progress_s for unit in self._units.values() if unit.service.progress_s]:
             checks = every(min(watched), self._check_stalls, timeout_s=min(watched))
-            self._watch = self._group.create_task(checks, name="watch over progress")
+            self._stall_checker = self._group.create_task(checks, name="watch over progress")
         for layer in self._layers:
             for name in layer:
                 self._launch(self._units[name])
@@ -124,12 +142,12 @@ class Supervisor:
         elif unit.state is ServiceState.FAILED:
             unit.retry.set()
 
-    def _launch(self, unit: "_ServiceRecord") -> None:
+    def _launch(self, unit: _ServiceRecord) -> None:
         unit.restarted_at.clear()
         self._set_state(unit, ServiceState.WAITING)
         unit.restart_task = self._group.create_task(self._keep_running(unit), name=f"keeper of {unit.service.name}")
 
-    async def _keep_running(self, unit: "_ServiceRecord") -> None:
+    async def _keep_running(self, unit: _ServiceRecord) -> None:
         """Run one service until it is stopped, done or given up: wait for its dependencies, run it, pause, repeat."""
         try:
             while True:
@@ -146,13 +164,13 @@ class Supervisor:
                 self._set_state(unit, ServiceState.STOPPED)
             raise
 
-    async def _await_dependencies(self, unit: "_ServiceRecord") -> None:
+    async def _await_dependencies(self, unit: _ServiceRecord) -> None:
         while self._unready_dependencies(unit):
             if unit.state is not ServiceState.WAITING:
                 self._set_state(unit, ServiceState.WAITING)
             await self._changed.wait()
 
-    async def _run_attempt(self, unit: "_ServiceRecord") -> bool:
+    async def _run_attempt(self, unit: _ServiceRecord) -> bool:
         """Run a service once, from start to end; return whether it failed."""
         unit.last_beat, unit.began = None, self._now()
         unit.task = task = asyncio.create_task(self._run_service(unit), name=unit.service.name)
@@ -165,11 +183,11 @@ class Supervisor:
             raise
         return _record_run_result(unit, task)
 
-    async def _run_service(self, unit: "_ServiceRecord") -> None:
+    async def _run_service(self, unit: _ServiceRecord) -> None:
         """Run the service; a separate coroutine, so that an error in calling `run` also counts as a failed run."""
         await unit.service.run(lambda: self.beat(unit.service.name))
 
-    async def _cancel_attempt(self, unit: "_ServiceRecord", task: asyncio.Task[None]) -> None:
+    async def _cancel_attempt(self, unit: _ServiceRecord, task: asyncio.Task[None]) -> None:
         """Cancel a run and wait for its end; if it still runs after `stop_timeout_s`, it is abandoned."""
         task.cancel()
         await asyncio.wait({task}, timeout=unit.service.stop_timeout_s)
@@ -180,7 +198,7 @@ class Supervisor:
             self._set_state(unit, ServiceState.ABANDONED)
             self._escalate_failure(unit)
 
-    async def _wait_before_restart(self, unit: "_ServiceRecord") -> bool:
+    async def _wait_before_restart(self, unit: _ServiceRecord) -> bool:
         """Wait before the next attempt; False when there will be none."""
         budget, now = unit.service.budget, self._now()
         unit.restarted_at = budget.recent_restarts(unit.restarted_at, now)
@@ -201,7 +219,7 @@ class Supervisor:
         unit.restarted_at.clear()
         return True
 
-    def _escalate_failure(self, unit: "_ServiceRecord") -> None:
+    def _escalate_failure(self, unit: _ServiceRecord) -> None:
         """Report a service that is given up, and stop everything if it is critical."""
         status = self._status(unit)
         logger.error(
@@ -213,10 +231,9 @@ class Supervisor:
         self._notify(self._on_escalation, status)
 
     async def _stop_all_on_request(self) -> None:
-        """Wait until the supervisor is to end, then stop all services in order."""
         await self._ending.wait()
-        if self._watch is not None:
-            self._watch.cancel()
+        if self._stall_checker is not None:
+            self._stall_checker.cancel()
         await self._stop_services(set(self._units))
         self._ended.set()
 
@@ -239,8 +256,7 @@ class Supervisor:
                 logger.warning("service %s %s", status.name, "is stalled" if status.stalled else "is running again")
                 self._notify(self._on_change, status)
 
-    def _set_state(self, unit: "_ServiceRecord", state: ServiceState) -> None:
-        """Set a service's state, wake waiters and call `on_change`."""
+    def _set_state(self, unit: _ServiceRecord, state: ServiceState) -> None:
         unit.state, unit.since, unit.stalled = state, self._now(), False
         self._changed.set()
         self._changed = asyncio.Event()
@@ -254,7 +270,7 @@ class Supervisor:
         except Exception:  # a failing observer must not stop the Supervisor
             logger.exception("a supervisor observer failed while handling %s", status.name)
 
-    def _status(self, unit: "_ServiceRecord") -> ServiceStatus:
+    def _status(self, unit: _ServiceRecord) -> ServiceStatus:
         now, every_s = self._now(), unit.service.progress_s
         quiet_s = now - (unit.began if unit.last_beat is None else unit.last_beat)
         return ServiceStatus(
@@ -269,17 +285,17 @@ class Supervisor:
             waits_for=self._unready_dependencies(unit) if unit.state is ServiceState.WAITING else (),
         )
 
-    def _unready_dependencies(self, unit: "_ServiceRecord") -> tuple[str, ...]:
+    def _unready_dependencies(self, unit: _ServiceRecord) -> tuple[str, ...]:
         return tuple(name for name in unit.service.depends_on if self._units[name].state not in READY)
 
     def _with_dependents(self, name: str) -> set[str]:
         """A service and all services that depend on it, directly or indirectly."""
-        found = {name}
+        names = {name}
         for layer in self._layers:  # dependents are in later layers than their dependencies
-            found |= {other for other in layer if found & set(self._units[other].service.depends_on)}
-        return found
+            names |= {other for other in layer if names & set(self._units[other].service.depends_on)}
+        return names
 
-    def _get_record(self, name: str) -> "_ServiceRecord":
+    def _get_record(self, name: str) -> _ServiceRecord:
         if name not in self._units:
             raise InvalidArgumentError(f"unknown service {name!r}; choose one of {', '.join(self._units)}")
         return self._units[name]
@@ -291,24 +307,6 @@ class Supervisor:
     @staticmethod
     def _now() -> float:
         return asyncio.get_running_loop().time()
-
-
-@dataclass(slots=True)
-class _ServiceRecord:
-    """The Supervisor's record of one service; times are those of the event loop."""
-
-    service: Service
-    state: ServiceState = ServiceState.STOPPED
-    since: float = 0.0
-    began: float = 0.0
-    last_beat: float | None = None
-    last_error: str | None = None
-    restarts: int = 0
-    stalled: bool = False
-    restarted_at: list[float] = field(default_factory=list)
-    retry: asyncio.Event = field(default_factory=asyncio.Event)
-    task: asyncio.Task[None] | None = None  # the present or last run
-    restart_task: asyncio.Task[None] | None = None  # runs `_keep`, which restarts the service
 
 
 def _record_run_result(unit: _ServiceRecord, task: asyncio.Task[None]) -> bool:

@@ -1,6 +1,6 @@
 """The reasons of the condition NodeUnschedulable.
 
-Releases up to 0.3 send only the message and recognize the reason by its first words, so those words are fixed.
+Releases up to 0.3 send only the message and recognize the reason by its prefix, so the prefixes are fixed.
 """
 
 from managers.runtime.condition import Condition, ConditionType
@@ -27,7 +27,7 @@ PREFIXES = {
 
 
 def unschedulable_condition(reason: str, suffix: str = "", remedy: str = "", value: float | None = None) -> Condition:
-    """Why a node gets no jobs; the message is the reason's fixed words, followed by `suffix`."""
+    """Why a node gets no jobs; the message is the reason's fixed prefix, followed by `suffix`."""
     message = PREFIXES.get(reason, "") + suffix
     return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message, remedy=remedy, value=value)
 

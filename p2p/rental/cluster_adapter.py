@@ -29,26 +29,6 @@ ADVERTISE = "start a node with --host 0.0.0.0 and with --advertise set to its pu
 NO_SOURCE = "rented machines could not download RingRift from this node: {why}; set rental.source"
 
 
-def is_reachable(address: str, apis: Collection[str]) -> bool:
-    """Whether machines of the providers with these API URLs may reach HOST:PORT.
-
-    A provider whose API is in a private network, or on this machine, is taken to have its machines there too.
-    """
-    scope = _network_scope(address.rpartition(":")[0].strip("[]"))
-    return scope == "internet" or {_network_scope(urlsplit(it).hostname or "") for it in apis} == {scope}
-
-
-def _network_scope(host: str) -> Literal["internet", "network", "machine"]:
-    try:
-        found = ip_address(host)
-    except ValueError:
-        name = host.strip(".").lower()
-        if f".{name}".endswith(".localhost"):
-            return "machine"
-        return "internet" if "." in name and not name.endswith(LOCAL_ENDINGS) else "network"
-    return "machine" if found.is_loopback else "internet" if found.is_global else "network"
-
-
 class LiveClusterAdapter:
     """The cluster of one node; a `RentingCluster`."""
 
@@ -62,7 +42,7 @@ class LiveClusterAdapter:
     ) -> None:
         """`apis`: the URLs of the providers that this node has keys for; `package`: the one that it serves."""
         self._node = node
-        self._orders = orders
+        self._admin = orders
         self._apis = apis
         self._package = package
         self._observe = observe or (lambda: RenterObservations(silent=node.silent_nodes))
@@ -81,24 +61,23 @@ class LiveClusterAdapter:
         if problem := self._find_join_problem():
             raise RingriftError(problem)
         tls = self._node.settings.node.tls_cert is not None
-        record, token = create_join_token(
-            self._node.state, self._reachable_contacts(), self._node.clock() + for_s, rented=True, tls=tls
-        )
+        contacts, until = self._reachable_contacts(), self._node.clock() + for_s
+        record, token = create_join_token(self._node.state, contacts, until, rented=True, tls=tls)
         await self._write_command(record)
         return record.node, token
 
     async def drain(self, node: str) -> bool:
         """Give a node no new jobs and have others copy its files; True when that is done."""
-        return (await self._orders.drain(node)).done
+        return (await self._admin.drain(node)).done
 
     async def resume(self, node: str) -> None:
-        """Give a node jobs again that was draining."""
+        """Give jobs to a draining node again."""
         await self._write_command(Drain(node=node, draining=False))
 
     async def remove_node(self, node: str) -> None:
-        """Remove a node that is gone, or has never come."""
+        """Remove a node that is gone, or never joined."""
         with suppress(RequestError):  # it is not a member
-            await self._orders.remove(node)
+            await self._admin.remove(node)
 
     @property
     def source_url(self) -> str:
@@ -112,9 +91,8 @@ class LiveClusterAdapter:
         return f"http://{addresses[0]}/package/{self._package.digest}#sha256={self._package.digest}"
 
     def _reachable_contacts(self) -> tuple[NodeContact, ...]:
-        return tuple(it for it in list_voter_contacts(self._node.state) if is_reachable(it.address, self._apis))[
-            :CONTACTS_MAX
-        ]
+        contacts = list_voter_contacts(self._node.state)
+        return tuple(it for it in contacts if is_reachable(it.address, self._apis))[:CONTACTS_MAX]
 
     def _find_join_problem(self) -> str:
         """Why a new machine could not join; "" if nothing is known to prevent it."""
@@ -129,3 +107,23 @@ class LiveClusterAdapter:
         result = await self._node.write(payload)
         if not result.accepted:
             raise RingriftError(f"{payload.kind} was refused: {result.reason}")
+
+
+def is_reachable(address: str, apis: Collection[str]) -> bool:
+    """Whether machines of the providers with these API URLs may reach HOST:PORT.
+
+    A provider whose API is in a private network, or on this machine, is taken to have its machines there too.
+    """
+    scope = _network_scope(address.rpartition(":")[0].strip("[]"))
+    return scope == "internet" or {_network_scope(urlsplit(it).hostname or "") for it in apis} == {scope}
+
+
+def _network_scope(host: str) -> Literal["internet", "network", "machine"]:
+    try:
+        address = ip_address(host)
+    except ValueError:
+        name = host.strip(".").lower()
+        if f".{name}".endswith(".localhost"):
+            return "machine"
+        return "internet" if "." in name and not name.endswith(LOCAL_ENDINGS) else "network"
+    return "machine" if address.is_loopback else "internet" if address.is_global else "network"

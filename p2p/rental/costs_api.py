@@ -34,15 +34,11 @@ def costs_handlers(renting: RentalService, elsewhere: PeerQueries) -> Handlers:
             return json_response(await elsewhere.fetch_record(other, "/costs", CostReport))
         return json_response(renting.cost_report())
 
-    async def order(request: web.Request) -> web.Response:
+    async def set_budget(request: web.Request) -> web.Response:
         budget, other = await parse_request_body(request, BudgetRequest), renting.remote_renter
         if other is not None:
-            raise RequestError(
-                f"{other} rents the machines for this cluster: send the request there",
-                409,
-                {"node": other},
-                code="not_renter",
-            )
+            message = f"{other} rents the machines for this cluster: send the request there"
+            raise RequestError(message, 409, {"node": other}, code="not_renter")
         if not renting.can_rent:
             raise RequestError(NO_KEY, 409, code="no_key")
         try:
@@ -67,7 +63,7 @@ def costs_handlers(renting: RentalService, elsewhere: PeerQueries) -> Handlers:
 
     return {
         "GET /costs": show,
-        "POST /admin/budget": order,
+        "POST /admin/budget": set_budget,
         "GET /cluster/rental": ledger,
         "GET /cluster/traffic": traffic,
         "GET /package/{digest}": package,

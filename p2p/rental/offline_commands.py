@@ -1,4 +1,4 @@
-"""Carries out users' orders for rented machines while the node that rented them is not running."""
+"""Carries out users' commands for rented machines while the node that rented them is not running."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -47,12 +47,11 @@ class OfflineCluster:
 async def store_plan(file: LedgerFile, plan: RentalPlan) -> None:
     """Make the node use another plan when it starts, even after all machines were to be destroyed."""
     ledger = None
-    with suppress(StorageError):  # the node says what is wrong with it
+    with suppress(StorageError):  # the node reports what is wrong with it
         ledger = await file.read()
     if ledger is not None:
-        await file.write(
-            ledger.model_copy(update={"plan": plan, "settings_plan": plan, "end_all_at": 0.0, "exhausted_budget": 0.0})
-        )
+        changes = {"plan": plan, "settings_plan": plan, "end_all_at": 0.0, "exhausted_budget": 0.0}
+        await file.write(ledger.model_copy(update=changes))
 
 
 async def destroy_all_machines(

@@ -1,6 +1,6 @@
 """LOST_CLUSTER: shuts down a rented machine that has lost contact with its owner's machines, since it costs money.
 
-The timeout comes with the order for a machine (p2p/rental/machine_order.py), so the owner's own machines are not affected.
+The timeout comes with the order for a machine (machine_order.py), so the owner's own machines are not affected.
 Contact with other rented machines does not count, or they would keep each other running forever. While a node has not
 joined yet, or does not stay up, deploy/bootstrap/node.sh shuts down its machine.
 """
@@ -23,7 +23,7 @@ logger = logging.getLogger(__name__)
 
 
 class NoContactTimer:
-    """How long no node has been heard from. Time in which this process stood still does not count."""
+    """How long no node has been heard from. Time in which this process was suspended does not count."""
 
     def __init__(self) -> None:
         self.seconds = 0.0
@@ -75,17 +75,15 @@ class OrphanWatchdog:
             "no contact with the cluster for %.0f minutes: shutting down this rented machine", self._limit_s / 60
         )
         await self._hand_over(asyncio.Event())
-        if fault := await asyncio.to_thread(self._end_machine, self._environment):
-            logger.warning("cannot shut down this machine; it is still being billed: %s", fault)
+        if error := await asyncio.to_thread(self._end_machine, self._environment):
+            logger.warning("cannot shut down this machine; it is still being billed: %s", error)
 
 
 def orphan_watchdog_services(
-    environment: Mapping[str, str],
-    node: LocalNode,
-    hand_over: Callable[[asyncio.Event], Awaitable[None]],
+    environment: Mapping[str, str], node: LocalNode, hand_over: Callable[[asyncio.Event], Awaitable[None]]
 ) -> tuple[Service, ...]:
     """The service for a rented machine that can end itself; none elsewhere."""
     if not (environment.get(LOST_MINUTES) and detect_provider(environment)):
         return ()
-    guard = OrphanWatchdog(environment, node, hand_over)
-    return (Service(name="LOST_CLUSTER", run=guard.run, progress_s=POLL_TIMEOUT_S),)
+    watchdog = OrphanWatchdog(environment, node, hand_over)
+    return (Service(name="LOST_CLUSTER", run=watchdog.run, progress_s=POLL_TIMEOUT_S),)

@@ -49,8 +49,8 @@ from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import StorageError
 
-ROLE_S = 20.0  # between two looks at the role, and two copies of the ledger
-STEP_S = 900.0  # for one pass: providers are slow when they are in trouble
+ROLE_S = 20.0  # between two checks of the role, and two copies of the ledger
+STEP_S = 900.0  # for one pass: providers are slow during outages
 LEDGER = "/cluster/rental"
 COPY_S = 10.0
 RENTAL = DutySpec(
@@ -78,7 +78,7 @@ class RentalService:
     ) -> None:
         """`keys`: by provider; without one this node never rents. `withdrawn`: guests that failed verification."""
         self._node = node
-        self._orders = orders
+        self._admin = orders
         self._role = ExclusiveRole(RENTER, node.name, node.session, node, node.write, node.clock)
         self._keys = keys
         self._file = LedgerFile(node.folder.rental)
@@ -90,7 +90,7 @@ class RentalService:
         self._providers: dict[str, Provider] = {}
         self._saved_ledger = Ledger(cluster=node.state.cluster_id[:8] or "0" * 8, node=node.name)
         self._read_error = ""  # why the stored ledger was discarded
-        self._wakes = set[asyncio.Event]()  # of the services, for orders of people
+        self._wakes = set[asyncio.Event]()  # of the services, for users' requests
         self.renter: Renter | None = None  # while this node has the role
         self.package: SourcePackage | None = None  # that rented machines download from this node
         self._duty = node.duties.register(
@@ -117,19 +117,14 @@ class RentalService:
     @property
     def services(self) -> tuple[Service, ...]:
         """The services under their public names; none without keys."""
-        poll_s = poll_interval_s(self._settings)
+        periodic, poll_s = self._periodic_runner, poll_interval_s(self._settings)
+        role_s, check_s = min(ROLE_S, poll_s), self._settings.check_seconds
         services = (
-            Service(
-                name="RENTER", run=self._periodic_runner(min(ROLE_S, poll_s), self._run_role_step), progress_s=STEP_S
-            ),
-            Service(
-                name="AUTO_SCALING",
-                run=self._periodic_runner(self._settings.check_seconds, self._scale_up),
-                progress_s=STEP_S + self._settings.check_seconds,
-            ),
-            Service(name="IDLE_SHUTDOWN", run=self._periodic_runner(poll_s, self._manage_machines), progress_s=STEP_S),
-            Service(name="RENTAL_DRAIN", run=self._periodic_runner(poll_s, self._drain), progress_s=STEP_S),
-            Service(name="RENTAL_TRAFFIC", run=self._periodic_runner(READING_S, self._poll_traffic), progress_s=STEP_S),
+            Service(name="RENTER", run=periodic(role_s, self._run_role_step), progress_s=STEP_S),
+            Service(name="AUTO_SCALING", run=periodic(check_s, self._scale_up), progress_s=STEP_S + check_s),
+            Service(name="IDLE_SHUTDOWN", run=periodic(poll_s, self._manage_machines), progress_s=STEP_S),
+            Service(name="RENTAL_DRAIN", run=periodic(poll_s, self._drain), progress_s=STEP_S),
+            Service(name="RENTAL_TRAFFIC", run=periodic(READING_S, self._poll_traffic), progress_s=STEP_S),
         )
         return services if self._keys else ()
 
@@ -185,7 +180,7 @@ class RentalService:
 
     async def maintain_role(self) -> None:
         """Take or renew the role while there is something to rent or to end; else copy the ledger of who has it."""
-        other, ledger = self.remote_renter, self._saved_ledger if self.renter is None else self.renter.ledger
+        other, ledger = self.remote_renter, self.ledger
         if other is not None:
             self.renter = None
             await self._copy_ledger(other)
@@ -206,20 +201,13 @@ class RentalService:
             self._wake_services()  # the services have been skipping their turns, as after a sleep
 
     def _create_renter(self, role: RoleLease, before: RoleLease | None) -> Renter:
-        """What rents with the role that this node has just got; `before`: as it was until then."""
+        """The Renter for the role that this node has just acquired; `before`: the previous lease."""
         grant = RenterRoleGrant(self._node.name, role.seq, 0 if before is None else before.seq)
-        ledger = take_over_ledger(
-            self._saved_ledger, grant, self._settings.plan, self._node.clock(), self._settings.lag_seconds
-        )
-        cluster = LiveClusterAdapter(
-            self._node,
-            self._orders,
-            [self._provider_url(name) for name in self._keys],
-            self.package,
-            self._collect_observations,
-        )
+        settings, urls = self._settings, [self._provider_url(name) for name in self._keys]
+        ledger = take_over_ledger(self._saved_ledger, grant, settings.plan, self._node.clock(), settings.lag_seconds)
+        cluster = LiveClusterAdapter(self._node, self._admin, urls, self.package, self._collect_observations)
         order = partial(self._build_order, cluster)
-        return Renter(self._settings, self._providers, cluster, order, self._save_ledger, self._node.clock, ledger)
+        return Renter(settings, self._providers, cluster, order, self._save_ledger, self._node.clock, ledger)
 
     def _build_order(self, cluster: LiveClusterAdapter, request: MachineRequest, name: str, token: str) -> MachineOrder:
         settings, url = self._settings, self._provider_url(request.provider)
@@ -254,12 +242,10 @@ class RentalService:
         except StorageError as error:
             logger.error("%s; shutting down all rented machines until a new budget is set", error)  # noqa: TRY400
             self._read_error = str(error)
-            return self._saved_ledger.model_copy(
-                update={"settings_plan": self._settings.plan, "end_all_at": self._node.clock()}
-            )
+            changes = {"settings_plan": self._settings.plan, "end_all_at": self._node.clock()}
+            return self._saved_ledger.model_copy(update=changes)
 
     async def _copy_ledger(self, node: str) -> None:
-        """Copy the ledger of the node that rents."""
         try:
             content = await self._calls.request(node, "GET", LEDGER, timeout_s=COPY_S, bytes_max=BYTES_MAX)
             ledger = Ledger.model_validate_json(content, extra="ignore")
@@ -287,7 +273,7 @@ class RentalService:
         yield from self.renter.conditions()
 
     async def set_budget(self, request: BudgetRequest) -> None:
-        """Carry out a person's order; it is on the disk when this returns. StorageError if that is impossible."""
+        """Apply a user's request; it is on the disk when this returns. StorageError if that is impossible."""
         if self.renter is None:
             await self._acquire_role()
         if self.renter is None:
@@ -300,7 +286,6 @@ class RentalService:
         self._wake_services()
 
     def _wake_services(self) -> None:
-        """Have all services look now."""
         for wake in self._wakes:
             wake.set()
 
@@ -313,8 +298,7 @@ class RentalService:
         """What this node rents, or what is known of it."""
         ledger, renter = self.ledger, self.renter
         is_empty = renter is not None and is_all_destroyed(ledger, self._providers, self._settings.proof_seconds)
-        waits, would_rent = (
-            ("no node is renting machines right now", ()) if renter is None else (renter.waits, renter.would_rent)
-        )
+        waits = "no node is renting machines right now" if renter is None else renter.waits
+        would_rent = () if renter is None else renter.would_rent
         costs = build_cost_report(ledger, waits, would_rent, self._node.clock(), nothing_left=is_empty)
         return costs if renter is None else costs.model_copy(update={"useful_nodes": renter.useful})

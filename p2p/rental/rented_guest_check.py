@@ -37,11 +37,11 @@ async def confirm_rented_guests(node: LocalNode, ledger: Ledger, providers: Coll
 
 
 def _mark_not_rented(node: LocalNode, guests: frozenset[str]) -> None:
-    trust, reliance = TrustPolicy.from_settings(node.settings), node.membership.reliability
+    trust, reliability = TrustPolicy.from_settings(node.settings), node.membership.reliability
     if trust.trained_by is trust.judged_by is NodeOrigin.INVITED:
         guests = frozenset()
-    for guest in sorted(guests - reliance.not_rented - node.silent_nodes.keys()):
+    for guest in sorted(guests - reliability.not_rented - node.silent_nodes.keys()):
         logger.warning(
             "%s counts as rented but is not in the ledger; after `%s` it is an invited guest", guest, FINALIZE_COMMAND
         )
-    reliance.not_rented = guests
+    reliability.not_rented = guests

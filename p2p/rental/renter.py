@@ -32,11 +32,11 @@ from p2p.rental.worker_pool import run_concurrently
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import RingriftError, StorageError
 
-POLL_S = 30.0  # between two looks at all machines
+POLL_S = 30.0  # between two polls of all machines
 SWEEP_S = 300.0  # between two lists while nothing is rented or wanted
 REFUSALS_MAX = 10  # in a row, after which a check gives up
 BATCH = 20  # orders, after which the offers and the demand are read again
-ORDERING_S = 660.0  # after which a check sends no more orders; with the last one it must fit renting.STEP_S
+ORDERING_S = 660.0  # after which a check sends no more orders; with the last one it must fit rental_service.STEP_S
 UPKEEP_S = 120.0  # after which a poll leaves the remaining calls to a provider to the next poll
 PROVIDER_CALLS = 8  # at a time; they queue for the provider's rate limit
 NODE_CALLS = 32  # at a time
@@ -47,7 +47,7 @@ Clock = Callable[[], float]  # unix seconds
 
 
 class RentingCluster(Protocol):
-    """What renting needs of the cluster; its orders raise a RingriftError when they cannot be carried out now."""
+    """What renting needs of the cluster; its methods raise a RingriftError when they cannot be carried out now."""
 
     def may_rent(self) -> bool:
         """Whether this node is the one that rents, and will be while an order is carried out."""
@@ -62,10 +62,10 @@ class RentingCluster(Protocol):
         """Give a node no new jobs and have others copy its files; True when that is done. Repeat it until then."""
 
     async def resume(self, node: str) -> None:
-        """Give a node jobs again that was draining."""
+        """Give jobs to a draining node again."""
 
     async def remove_node(self, node: str) -> None:
-        """Remove a node that is gone, or has never come."""
+        """Remove a node that is gone, or never joined."""
 
 
 def poll_interval_s(settings: RentalSettings) -> float:
@@ -147,18 +147,17 @@ class Renter:
         self._recent_errors.append(self._error if self.ledger.plan.budget_dollars else "")
 
     async def _fetch_all_offers(self) -> list[MatchedOffer]:
-        """All offers for the machines of the plan."""
-        found = list[MatchedOffer]()
+        offers = list[MatchedOffer]()
         for request in self.ledger.plan.machines:
             provider = self._providers.get(request.provider)
             if provider is None:
                 continue
             try:
-                found += await fetch_offers(provider, request)
+                offers += await fetch_offers(provider, request)
             except ProviderError as error:
                 self._error = f"cannot list offers from {request.provider}: {error}"
                 logger.warning("%s", self._error)
-        return found
+        return offers
 
     async def _rent_machines(self, count: int, deadline: float) -> None:
         """Rent the best machines that are allowed, or only name them if no budget is set."""
@@ -198,11 +197,9 @@ class Renter:
     async def _rent(self, choice: MatchedOffer) -> bool:
         """Rent one machine; False if there is surely none."""
         node, token = await self._cluster.invite(INVITED_S + 60 * self._settings.start_minutes)
-        name = self.ledger.machine_name(node)
+        name, offer = self.ledger.machine_name(node), choice.offer
         order = self._build_order(choice.request, name, token)
-        self.ledger = ledger_updates.record_planned_order(
-            self.ledger, choice.offer, choice.request, name, self._clock()
-        )
+        self.ledger = ledger_updates.record_planned_order(self.ledger, offer, choice.request, name, self._clock())
         try:
             machine_id = await self._send_order(choice, order)
         except (OrderRefusedError, StorageError) as error:
@@ -218,8 +215,8 @@ class Renter:
             logger.warning("%s may or may not have been rented: %s", name, error)
             self.ledger = ledger_updates.record_order_unconfirmed(self.ledger, name, self._clock())
         else:
-            logger.info("rented %s: %s at %s, %.3f dollars per hour", name, choice.offer.gpu or "no GPU",
-                        choice.offer.provider, choice.offer.dollars_per_hour)  # fmt: skip
+            gpu = offer.gpu or "no GPU"
+            logger.info("rented %s: %s at %s, %.3f dollars per hour", name, gpu, offer.provider, offer.dollars_per_hour)
             self.ledger = ledger_updates.record_order_accepted(self.ledger, name, machine_id, self._clock())
         await self.save_ledger()
         return True
@@ -266,7 +263,7 @@ class Renter:
     # ---- IDLE_SHUTDOWN ----
 
     async def manage_machines(self) -> None:
-        """Read the lists of all machines, move each machine on, and end those that are not wanted."""
+        """Read the lists of all machines, update their phases, and end those that are not wanted."""
         if not self._cluster.may_rent():
             return
         await self._refresh_machine_lists()
@@ -290,9 +287,8 @@ class Renter:
             for name, provider in self._providers.items():
                 tasks.create_task(self._destroy_all(provider, [rental for rental in ending if rental.provider == name]))
                 due = [rental for rental in keeping if rental.provider == name]
-                tasks.create_task(
-                    run_concurrently(due, partial(self._postpone_shutdown, until=until), PROVIDER_CALLS, UPKEEP_S)
-                )
+                postpone = partial(self._postpone_shutdown, until=until)
+                tasks.create_task(run_concurrently(due, postpone, PROVIDER_CALLS, UPKEEP_S))
 
     async def _refresh_machine_lists(self, age_s: float = 0.0) -> None:
         """Read the providers' lists, unless they are newer than `age_s`; rarely where nothing is rented or wanted."""
@@ -315,9 +311,8 @@ class Renter:
             logger.warning("cannot list the machines at %s: %s", name, error)
             self.ledger = ledger_updates.record_listing_error(self.ledger, name, one_line(str(error)))
         else:
-            self.ledger = ledger_updates.apply_machine_list(
-                self.ledger, name, machines, now, self._settings.lag_seconds
-            )
+            lag_s = self._settings.lag_seconds
+            self.ledger = ledger_updates.apply_machine_list(self.ledger, name, machines, now, lag_s)
 
     async def _destroy_all(self, provider: Provider, rentals: Sequence[Rental]) -> None:
         """Destroy machines in bulk where possible; those that survive it are also destroyed one by one."""
@@ -340,9 +335,9 @@ class Renter:
             logger.warning("rented machine %s has not been destroyed yet: %s", rental.name, error)
 
     async def drain(self) -> None:
-        """Have the nodes of machines that drain give away their work and their files.
+        """Have the nodes of machines that drain hand over their work and their files.
 
-        That takes time, during which `check` keeps running: it destroys them when their time is up.
+        That takes time, during which `manage_machines` keeps running: it destroys them when their time is up.
         """
         await run_concurrently(pending_actions.machines_to_drain(self.ledger), self._drain, NODE_CALLS)
 
@@ -371,10 +366,8 @@ class Renter:
             logger.info("rented machine %s has not been removed from the cluster yet: %s", node, error)
 
     def _log_phase_changes(self, before: Ledger) -> None:
-        """Log which machines are in another phase."""
         for name in before.rentals.keys() | self.ledger.rentals.keys():
             old, new = before.rentals.get(name), self.ledger.rentals.get(name)
             if new is None or old is None or old.phase is not new.phase:
-                logger.info(
-                    "%s is %s%s", name, "gone" if new is None else new.phase, f": {new.why}" if new and new.why else ""
-                )
+                reason = f": {new.why}" if new and new.why else ""
+                logger.info("%s is %s%s", name, "gone" if new is None else new.phase, reason)

@@ -28,7 +28,7 @@ def inhibit_sleep(command: Sequence[str]) -> Iterator[str]:
         yield "this system has neither systemd nor caffeinate"
         return
     try:
-        process = subprocess.Popen(  # noqa: S603 - fixed words
+        process = subprocess.Popen(  # noqa: S603 - a fixed command
             [*command, *HOLDER], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, bufsize=0,
             start_new_session=True,  # no password prompt on the terminal, and Ctrl-C reaches the node first
         )  # fmt: skip

@@ -41,9 +41,7 @@ class TrafficPoller:
 
     async def poll(self, ledger: Ledger) -> None:
         """Read the counters, those polled longest ago first; call it every READING_S."""
-        running = (
-            rental for rental in ledger.rentals.values() if rental.phase in {RentalPhase.JOINED, RentalPhase.DRAINING}
-        )
+        running = (it for it in ledger.rentals.values() if it.phase in {RentalPhase.JOINED, RentalPhase.DRAINING})
         nodes = [rental.node_name for rental in running if rental.traffic.price != FREE]
         self._polled_at = {node: self._polled_at.get(node, 0.0) for node in nodes}
         self.readings = {node: self.readings[node] for node in nodes if node in self.readings}

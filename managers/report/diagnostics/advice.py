@@ -37,9 +37,7 @@ class AdviceStyle(NamedTuple):
 
 
 STYLES = {  # the ids are released. Types without a style are shown if they need attention
-    **{
-        condition_type: AdviceStyle(f"danger {kind} {{node}}{{game}}") for condition_type, kind in FINDING_KINDS.items()
-    },
+    **{type_: AdviceStyle(f"danger {kind} {{node}}{{game}}") for type_, kind in FINDING_KINDS.items()},
     ConditionType.HALTED: AdviceStyle("halted", "bad", RESUME),
     ConditionType.QUORUM_LOST: AdviceStyle("majority", "bad", MACHINES),
     ConditionType.NODE_FAILING: AdviceStyle("failing", "bad"),
@@ -75,13 +73,9 @@ def build_advice(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> Advice
     """The headline and the advice for a status; slow machines are named where the rows of `/nodes` are given."""
     status = status.model_copy(update={"conditions": tuple(list_conditions(status))})
     rows = build_advice_rows(status, machines)
-    hints = (
-        hint.summary for hint in status.conditions if hint.type is ConditionType.UPGRADE_PENDING and not hint.forwarded
-    )
-    more = max(0, len(rows) - ADVICE_MAX)
-    return Advice(
-        at=status.at, headline=choose_headline(status, rows), advice=rows[:ADVICE_MAX], more=more, hints=tuple(hints)
-    )
+    hints = (it.summary for it in status.conditions if it.type is ConditionType.UPGRADE_PENDING and not it.forwarded)
+    headline, more = choose_headline(status, rows), max(0, len(rows) - ADVICE_MAX)
+    return Advice(at=status.at, headline=headline, advice=rows[:ADVICE_MAX], more=more, hints=tuple(hints))
 
 
 def build_advice_rows(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:
@@ -150,9 +144,8 @@ def _describe_condition(condition: Condition) -> tuple[str, str]:
     """The text of a row, which names the affected node, and the cause."""
     node, message = condition.node, condition.message
     if condition.type is ConditionType.CHAMPION_NOT_INSTALLED and not condition.forwarded:
-        return f"The installed champion of {condition.game} on {node} is {condition.reason.lower()}.", as_sentence(
-            message
-        )
+        text = f"The installed champion of {condition.game} on {node} is {condition.reason.lower()}."
+        return text, as_sentence(message)
     if (node and re.match(f"{re.escape(node)}[ :]", message)) or condition.type is ConditionType.HALTED:
         text = add_period(message)  # names keep their letter case
     elif condition.forwarded or (node and condition.type not in STYLES):
@@ -169,15 +162,12 @@ def _describe_group(style: AdviceStyle, group: Sequence[Condition]) -> tuple[str
         names = (other.node if other.node != first.node else other.game or other.subject for other in group[1:])
         others = [name for name in dict.fromkeys(names) if name not in {"", first.game}]
         if first.reason == "Overdue":  # a controller may know what the duty is waiting for
-            detail = as_sentence(
-                next((other.detail for other in group if other.detail and other.game == first.game), "")
-            )
+            detail = as_sentence(next((it.detail for it in group if it.detail and it.game == first.game), ""))
         return text, f"{detail} Also affected: {join_names(others)}." if others else detail
     games = join_names([condition.game for condition in group])
-    text = style.plural.format(
-        count=upper_first(spell_number(len(group))), node=first.node, games=games, work=upper_first(first.subject)
-    )
-    reasons = [f"{one.game or one.subject or one.node}: {one.detail}" if one.detail else one.message for one in group]
+    count = upper_first(spell_number(len(group)))
+    text = style.plural.format(count=count, node=first.node, games=games, work=upper_first(first.subject))
+    reasons = [f"{it.game or it.subject or it.node}: {it.detail}" if it.detail else it.message for it in group]
     return text, join_reasons(reasons)
 
 
@@ -192,9 +182,8 @@ def _choose_action_button(status: NodeStatus, group: Sequence[Condition]) -> Rem
             return FETCH
         case ConditionType.CHAMPION_REGRESSED:
             if any(game.game == first.game and game.champion and game.champion.previous for game in status.games):
-                return RemedyButton(
-                    label="Roll back", method="POST", path="/admin/rollback", body={"model_id": first.game}
-                )
+                body: dict[str, object] = {"model_id": first.game}
+                return RemedyButton(label="Roll back", method="POST", path="/admin/rollback", body=body)
         case ConditionType.WORK_STUCK if first.subject in {"promotion", "rollback"}:
             return MODELS
         case ConditionType.GPU_TIME_WASTED if efficiency is not None:
@@ -205,17 +194,15 @@ def _choose_action_button(status: NodeStatus, group: Sequence[Condition]) -> Rem
 def _estimate_lost_work(
     status: NodeStatus, machines: Sequence[NodeRow], group: Sequence[Condition]
 ) -> tuple[float, str]:
-    """The share of the cluster's work that a row costs (0: none, or unknown), and the cost in words."""
+    """The share of the cluster's work that a row costs (0: none, or unknown), and the cost as text."""
     first, lost = group[0], sum(condition.value or 0.0 for condition in group)
     total = 1 + status.alive_peer_count + sum(not peer.alive for peer in status.peers)
     games = [game for game in status.games if any(game.game == condition.game for condition in group)]
     share, text = 0.0, ""
     match None if first.forwarded else first.type:
         case ConditionType.NODE_UNSCHEDULABLE | ConditionType.NODE_DOWN:
-            share, text = (
-                min(1.0, len(group) / total),
-                f"{len(group)} of {pluralize(max(total, len(group)), 'machine')}",
-            )
+            share = min(1.0, len(group) / total)
+            text = f"{len(group)} of {pluralize(max(total, len(group)), 'machine')}"
         case ConditionType.GPU_DEGRADED:
             share = min(1.0, len(group) / total)
         case ConditionType.NODE_SLOW:

@@ -25,7 +25,7 @@ class Headline(StateRecord):
     """The one sentence that says how the cluster is doing."""
 
     id: Line  # stays the same while the wording of the same thing changes
-    level: Literal["bad", "news", "quiet"]  # trouble that needs a person, an outcome, nothing new
+    level: Literal["bad", "news", "quiet"]  # a problem that needs a person, an outcome, nothing new
     text: Line
     second: LongLine = ""  # what is stuck, or the cause
 
@@ -33,7 +33,7 @@ class Headline(StateRecord):
 class AdviceRow(StateRecord):
     """One condition, or several similar ones."""
 
-    id: Line  # stays the same while the trouble lasts
+    id: Line  # stays the same while the condition lasts
     level: Literal["bad", "warn"]  # something is stuck, or is slower or less safe than it could be
     text: Line
     why: LongLine = ""  # the cause and the remedy

@@ -66,7 +66,7 @@ def find_job_without_gpu(running: Iterable[Job], gpus: NodeGpus) -> Job | None:
 
 
 def queue_wait_s(job: Job, now: float) -> float:
-    """How long a queued job has been ready to begin."""
+    """How long a queued job has been ready to start."""
     return now - max(job.queued_at, job.not_before)
 
 
@@ -76,7 +76,7 @@ def _describe_idle_gpus(node: str, idle: list[GpuReport], cpu_job: Job | None, q
     if job is None or not idle:
         return ""
     names = ", ".join(str(device.index) for device in idle)
-    does = "is running on CPU cores there" if job is cpu_job else "is waiting"
+    activity = "is running on CPU cores there" if job is cpu_job else "is waiting"
     free_bytes = max((device.memory_free_bytes or 0 for device in idle), default=0)
     if all(it.memory_free_bytes is not None for it in idle) and free_bytes < required_gpu_bytes(job.process_kind):
         reason = (
@@ -90,4 +90,4 @@ def _describe_idle_gpus(node: str, idle: list[GpuReport], cpu_job: Job | None, q
         )
     else:
         reason = f"`ringrift-p2p jobs {job.id}` shows what it is waiting for"
-    return f"GPU {names} of {node} is idle while {job.id} {does}; {reason}"
+    return f"GPU {names} of {node} is idle while {job.id} {activity}; {reason}"

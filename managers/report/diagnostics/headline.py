@@ -28,8 +28,8 @@ HeadlineRule = Callable[[NodeStatus, Sequence[AdviceRow]], Headline | None]
 def choose_headline(status: NodeStatus, problems: Sequence[AdviceRow]) -> Headline:
     """The headline of a status; `problems` are its advice, the most costly first."""
     status = status.model_copy(update={"games": active_games(status) or status.games})
-    found = (rule(status, problems) for rule in RULES.values())
-    return next(it for it in found if it is not None)
+    headlines = (rule(status, problems) for rule in RULES.values())
+    return next(it for it in headlines if it is not None)
 
 
 def format_elo(champion: ChampionStatus) -> str:
@@ -47,11 +47,11 @@ def describe_new_champion(game: str, champion: ChampionStatus) -> str:
 
 
 def _make_problem_rule(kind: str) -> HeadlineRule:
-    """The rule for a trouble that is the headline wherever it is in the advice."""
+    """The rule for a problem that is the headline wherever it is in the advice."""
 
-    def rule(_status: NodeStatus, troubles: Sequence[AdviceRow]) -> Headline | None:
-        found = next((it for it in troubles if it.id.partition(" ")[0] == kind), None)
-        return None if found is None else Headline(id=found.id, level="bad", text=found.text, second=found.why)
+    def rule(_status: NodeStatus, problems: Sequence[AdviceRow]) -> Headline | None:
+        problem = next((it for it in problems if it.id.partition(" ")[0] == kind), None)
+        return None if problem is None else Headline(id=problem.id, level="bad", text=problem.text, second=problem.why)
 
     return rule
 
@@ -70,7 +70,7 @@ def _rollback_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> He
     return Headline(id=f"rollback {rollback.game}", level="bad", text=rollback.message, second=rollback.detail)
 
 
-def _stuck_headline(status: NodeStatus, troubles: Sequence[AdviceRow]) -> Headline | None:
+def _stuck_headline(status: NodeStatus, problems: Sequence[AdviceRow]) -> Headline | None:
     """What keeps all configurations from getting stronger, and does not end by itself; named before hours are lost.
 
     A promotion may wait for a file of another node for some seconds, so that is not among it.
@@ -83,17 +83,18 @@ def _stuck_headline(status: NodeStatus, troubles: Sequence[AdviceRow]) -> Headli
         for kind, duty in DUTY_OF_JOB.items()
         if all((kind, game) in stuck or (duty.condition_type, game) in stalled for game in games)
     }
-    found = next((it for it in troubles if it.level == "bad" and it.id in {"machines", *stopped}), None)
-    found = found or next((row for row in troubles if row.level == "bad" and row.id.startswith("danger ")), None)
-    if found is None:
+    severe = [row for row in problems if row.level == "bad"]
+    problem = next((row for row in severe if row.id in {"machines", *stopped}), None)
+    problem = problem or next((row for row in severe if row.id.startswith("danger ")), None)
+    if problem is None:
         return None
-    return Headline(id=f"stopped {found.id}", level="bad", text=found.text, second=found.why)
+    return Headline(id=f"stopped {problem.id}", level="bad", text=problem.text, second=problem.why)
 
 
-def _plateau_headline(status: NodeStatus, troubles: Sequence[AdviceRow]) -> Headline | None:
-    if (standstill := _latest_condition(status, ConditionType.NO_IMPROVEMENT)) is None:
+def _plateau_headline(status: NodeStatus, problems: Sequence[AdviceRow]) -> Headline | None:
+    if (plateau := _latest_condition(status, ConditionType.NO_IMPROVEMENT)) is None:
         return None
-    return Headline(id="standstill", level="bad", text=standstill.message, second=_explain_plateau(status, troubles))
+    return Headline(id="standstill", level="bad", text=plateau.message, second=_explain_plateau(status, problems))
 
 
 def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline | None:
@@ -118,14 +119,11 @@ def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> He
         return None
     game, champion = champions[0]
     age_s, distribution = status.at - champion.since, status.model_distribution.get(champion.sha256)
-    parts = [
-        format_elo(champion),
-        f"{format_duration(age_s)} old" if age_s < DAY_S else f"since {format_date(champion.since)}",
-    ]
+    age = f"{format_duration(age_s)} old" if age_s < DAY_S else f"since {format_date(champion.since)}"
+    parts = [format_elo(champion), age]
     if distribution is not None:
-        parts.append(
-            f"on {len(distribution.nodes)} of {pluralize(len(distribution.nodes) + len(distribution.missing), 'machine')}"
-        )
+        installed = len(distribution.nodes)
+        parts.append(f"on {installed} of {pluralize(installed + len(distribution.missing), 'machine')}")
     level: Literal["news", "quiet"] = "news" if _is_recent_champion(champion, status.at) else "quiet"
     latest = f"{champion_label(champion)}, {', '.join(parts)}"
     if len(status.games) == 1:
@@ -136,10 +134,10 @@ def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> He
 
 def _no_champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline:
     """What happens before there is a champion, in the configuration that is nearest to one."""
-    found = max(status.games, key=lambda it: (0, 0.0) if it.step is None else (it.step.number, it.step.share or 0.0))
-    now = "" if found.step is None else f" {add_period(found.step.text)}"
-    text = f"No champion yet for {found.game}.{now}"
-    return Headline(id="beginning", level="quiet", text=text, second=_first_champion_eta(found))
+    nearest = max(status.games, key=lambda it: (0, 0.0) if it.step is None else (it.step.number, it.step.share or 0.0))
+    now = "" if nearest.step is None else f" {add_period(nearest.step.text)}"
+    text = f"No champion yet for {nearest.game}.{now}"
+    return Headline(id="beginning", level="quiet", text=text, second=_first_champion_eta(nearest))
 
 
 def _first_champion_eta(game: GameStatus) -> str:
@@ -170,15 +168,12 @@ RULES: Mapping[str, HeadlineRule] = MappingProxyType(
 
 
 def _champions_newest_first(status: NodeStatus) -> list[tuple[str, ChampionStatus]]:
-    """The champions by game, the latest first."""
-    found = [(it.game, it.champion) for it in status.games if it.champion is not None]
-    return sorted(found, key=lambda it: -it[1].since)
+    champions = [(it.game, it.champion) for it in status.games if it.champion is not None]
+    return sorted(champions, key=lambda it: -it[1].since)
 
 
 def _latest_condition(status: NodeStatus, condition_type: ConditionType) -> Condition | None:
-    matches = (
-        condition for condition in status.conditions if condition.type is condition_type and not condition.forwarded
-    )
+    matches = (it for it in status.conditions if it.type is condition_type and not it.forwarded)
     return max(matches, key=lambda condition: condition.since or 0.0, default=None)
 
 
@@ -187,14 +182,10 @@ def _is_recent_champion(champion: ChampionStatus, now: float) -> bool:
 
 
 def _explain_plateau(status: NodeStatus, problems: Sequence[AdviceRow]) -> str:
-    """The likeliest cause of a standstill: the most costly trouble, else the verdict on the latest candidate."""
+    """The likeliest cause of a plateau: the most costly problem, else the verdict on the latest candidate."""
     if problems:
         return f"{problems[0].text} {problems[0].why}".strip()
-    latest = max((it for it in status.games if it.candidates), key=_latest_candidate_time, default=None)
+    latest = max((it for it in status.games if it.candidates), key=lambda it: it.candidates[0].at, default=None)
     if latest is None or not latest.candidates[0].reason:
         return "No cause was found."
     return f"The latest candidate of {latest.game}: {add_period(latest.candidates[0].reason)}"
-
-
-def _latest_candidate_time(game: GameStatus) -> float:
-    return game.candidates[0].at

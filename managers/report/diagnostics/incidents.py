@@ -163,10 +163,7 @@ def summarize_changes(changes: Iterable[IncidentChange]) -> list[tuple[ChangeKin
 
 def _summarize_conditions(conditions: Sequence[Condition], *, with_details: bool = False) -> str:
     shown = conditions if len(conditions) <= NAMES_MAX else conditions[:1]
-    texts = [
-        f"{_describe_condition(condition)} {as_sentence(condition.detail) if with_details else ''}"
-        for condition in shown
-    ]
+    texts = [f"{_describe_condition(it)} {as_sentence(it.detail) if with_details else ''}" for it in shown]
     if len(shown) < len(conditions):
         texts.append(f"There are {len(conditions) - 1:,} similar problems.")
     return " ".join(text.strip() for text in texts)

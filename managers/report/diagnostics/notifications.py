@@ -54,11 +54,8 @@ def merge_logs(own: NotificationLog, other: NotificationLog) -> NotificationLog:
 
 def plan_notifications(now: float, tracker: IncidentTracker, log: NotificationLog, delay: Delay) -> list[Notification]:
     """At most one message with all new incidents, and one with all resolved ones, to be sent in this order."""
-    notifications = []
-    for changes in (
-        _find_unsent_incidents(now, tracker, log, delay),
-        list(_find_resolved_incidents(now, tracker, log)),
-    ):
+    notifications, raised = [], _find_unsent_incidents(now, tracker, log, delay)
+    for changes in (raised, list(_find_resolved_incidents(now, tracker, log))):
         if changes:
             text = one_line(" ".join(dict.fromkeys(text for _, text in summarize_changes(changes))), TEXT_MAX)
             entries = _build_log_entries(now, log, changes)

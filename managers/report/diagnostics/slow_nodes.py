@@ -15,26 +15,19 @@ from managers.cluster.machine_reports import GpuReport, MachineReport
 from managers.report.condition_rows import CAUSE_KINDS, SlowdownCause, render_slowdown_causes
 from managers.report.status_records import NodeRow
 from managers.report.text_format import format_duration, join_names, pluralize
+from managers.runtime import unschedulable
 from managers.runtime.condition import Condition, ConditionType
-from managers.runtime.unschedulable import (
-    DISK_PRESSURE,
-    DUPLICATE_KEY,
-    INTENDED,
-    MEMORY_PRESSURE,
-    SILENT,
-    resolve_reason,
-)
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
 from managers.state.records.members import Member
 
 CLOCK_S = 60.0  # by which clocks may differ: nodes refuse calls of others that are further apart
 SLOW_S = 1.0  # round trip of a heartbeat from which on a machine loses time with every file and command
-IDLE_S = 60.0  # jobs take seconds to begin, so a shorter rest is normal
-IDLE_SHARE = 0.25  # of a machine's cores; fewer may rest, because a free GPU has a core kept for it
+IDLE_S = 60.0  # jobs take seconds to begin, so a shorter idle time is normal
+IDLE_SHARE = 0.25  # of a machine's cores; fewer may be idle, because a free GPU has a core kept for it
 SLOW_SHARE = 0.8  # of what a machine should play; above it the difference may be chance
 SLOWING = frozenset({"heat", "quota", "twin", "network"})  # causes with which a machine still gets jobs
-MEASURED = frozenset({DISK_PRESSURE, MEMORY_PRESSURE})  # reasons that machines report with their figures
+MEASURED = frozenset({unschedulable.DISK_PRESSURE, unschedulable.MEMORY_PRESSURE})  # reported with their figures
 MAKERS = ("NVIDIA ", "GeForce ", "Tesla ")  # uninformative words in GPU names
 
 
@@ -49,27 +42,22 @@ class SlowdownInputs:
 
 
 def add_slowdown_causes(rows: Iterable[NodeRow], inputs: SlowdownInputs) -> tuple[NodeRow, ...]:
-    """The rows of all members with their hardware, the expected games per hour and the causes of a lack."""
+    """The rows of all members with their hardware, the expected games per hour and the causes of a slowdown."""
     rows = tuple(rows)
-    finder = SlowdownAnalyzer(inputs, {row.node_id for row in rows if row.alive})
-    known = [
-        row.model_copy(
-            update={
-                "hardware": finder.describe_hardware(row),
-                "causes": tuple(render_slowdown_causes(finder.find_causes(row), row.node_id)),
-            }
-        )
-        for row in rows
-    ]
-    expected = expected_game_rates(known, finder.shares)
-    return tuple(row.model_copy(update={"expected_per_h": expected[row.node_id]}) for row in known)
+    analyzer = SlowdownAnalyzer(inputs, {row.node_id for row in rows if row.alive})
+    analyzed = []
+    for row in rows:
+        causes = tuple(render_slowdown_causes(analyzer.find_causes(row), row.node_id))
+        analyzed.append(row.model_copy(update={"hardware": analyzer.describe_hardware(row), "causes": causes}))
+    expected = expected_game_rates(analyzed, analyzer.shares)
+    return tuple(row.model_copy(update={"expected_per_h": expected[row.node_id]}) for row in analyzed)
 
 
 class SlowdownAnalyzer:
-    """Finds the causes of single machines; the constructor looks through the jobs of the cluster once."""
+    """Finds the causes of single machines; the constructor scans the jobs of the cluster once."""
 
     def __init__(self, inputs: SlowdownInputs, alive: Collection[str]) -> None:
-        """`alive` are the nodes whose latest words still hold."""
+        """`alive` are the nodes whose latest reports are still valid."""
         state = inputs.state
         self._inputs = inputs
         self._jobs: dict[str, list[Job]] = defaultdict(list)  # by node, those that it has now
@@ -100,9 +88,9 @@ class SlowdownAnalyzer:
         if not row.alive:
             yield self._silent_condition(row)
             return
-        found = [*self._unschedulable_causes(row), *self._self_reported_causes(row), *self._network_causes(row)]
-        yield from found
-        if not found and not row.unfit and not row.draining:
+        causes = [*self._unschedulable_causes(row), *self._self_reported_causes(row), *self._network_causes(row)]
+        yield from causes
+        if not causes and not row.unfit and not row.draining:
             yield from self._idle_causes(row)
 
     def _selfplay_core_share(self, member: Member) -> float:
@@ -117,23 +105,21 @@ class SlowdownAnalyzer:
         how = "no contact" if for_s is None else f"no contact for {format_duration(for_s)}"
         return Condition(
             type=ConditionType.NODE_UNSCHEDULABLE,
-            reason=SILENT,
+            reason=unschedulable.SILENT,
             message=f"{how}; {probed}" if probed else how,
             value=for_s,
             since=None if for_s is None else max(0.0, self._inputs.now - for_s),
         )
 
     def _unschedulable_causes(self, row: NodeRow) -> Iterator[Condition]:
-        """Why a machine gets no jobs, whatever it has room for."""
-        reason, colocated = resolve_reason(row.unfit_reason, row.unfit), self._colocated.get(row.node_id, ())
-        machine = self._inputs.seen.machines.get(row.node_id)
+        """Why a machine gets no jobs, whatever its free capacity."""
+        reason = unschedulable.resolve_reason(row.unfit_reason, row.unfit)
+        colocated, machine = self._colocated.get(row.node_id, ()), self._inputs.seen.machines.get(row.node_id)
         if reason and not (reason in MEASURED and machine is not None):
             yield Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=row.unfit)
-        if colocated and machine is not None and reason != DUPLICATE_KEY:
-            offered, others = (
-                row.cores + sum(it.cores for it in colocated),
-                join_names(sorted(it.node for it in colocated)),
-            )
+        if colocated and machine is not None and reason != unschedulable.DUPLICATE_KEY:
+            offered = row.cores + sum(it.cores for it in colocated)
+            others = join_names(sorted(it.node for it in colocated))
             text = (
                 f"runs on the same machine as {others}: together they claim {offered} cores, but the machine has "
                 f"{machine.cores}; stop one of them, or set node.cores"
@@ -148,7 +134,6 @@ class SlowdownAnalyzer:
             yield Condition(type=ConditionType.CLOCK_SKEW, message=text, value=row.clock_ahead_s)
 
     def _self_reported_causes(self, row: NodeRow) -> Iterator[Condition]:
-        """What the machine itself has noticed."""
         machine = self._inputs.seen.machines.get(row.node_id)
         for condition in () if machine is None else machine.lacks:
             if condition.kind in CAUSE_KINDS.values():
@@ -170,7 +155,7 @@ class SlowdownAnalyzer:
         since = max(self._idle_since.get(row.node_id) or 0.0, member.joined_at, *latest, 0.0)
         if idle <= IDLE_SHARE * row.cores or now - since < IDLE_S:
             return
-        had = f"{idle} of {pluralize(row.cores, 'core')} {'is' if idle == 1 else 'are'} idle"
+        summary = f"{idle} of {pluralize(row.cores, 'core')} {'is' if idle == 1 else 'are'} idle"
         reason = "NoJobs"
         selfplay = next((it for it in self._inputs.waits if it.subject == "selfplay"), None)
         if state.halt is not None:
@@ -182,13 +167,8 @@ class SlowdownAnalyzer:
             detail = f"{pluralize(self._queued, 'job')} waiting, but none can run on this machine"
         else:
             detail = "the queue is empty"
-        yield Condition(
-            type=ConditionType.NODE_IDLE,
-            message=f"no work is available: {had}; {detail}",
-            value=idle,
-            since=since,
-            reason=reason,
-        )
+        message = f"no work is available: {summary}; {detail}"
+        yield Condition(type=ConditionType.NODE_IDLE, message=message, value=idle, since=since, reason=reason)
 
 
 def expected_game_rates(rows: Sequence[NodeRow], shares: Mapping[str, float]) -> dict[str, float | None]:
@@ -203,18 +183,18 @@ def expected_game_rates(rows: Sequence[NodeRow], shares: Mapping[str, float]) ->
         alike[row.hardware].append(row.node_id)
     best = {hardware: median_high(whole[node] for node in nodes) for hardware, nodes in alike.items()}
     per_core = median_high(whole[row.node_id] / row.cores for row in free) if free else 0.0
-    found: dict[str, float | None] = {}
+    expected: dict[str, float | None] = {}
     for row in rows:
         share, own = shares.get(row.node_id, 0.0), [row.node_id]
-        if not share or resolve_reason(row.unfit_reason, row.unfit) in INTENDED:
-            found[row.node_id] = 0.0
+        if not share or unschedulable.resolve_reason(row.unfit_reason, row.unfit) in unschedulable.INTENDED:
+            expected[row.node_id] = 0.0
         elif row.hardware in best and alike[row.hardware] != own:
-            found[row.node_id] = share * best[row.hardware]
+            expected[row.node_id] = share * best[row.hardware]
         elif free and [it.node_id for it in free[:2]] != own:
-            found[row.node_id] = share * row.cores * per_core
+            expected[row.node_id] = share * row.cores * per_core
         else:
-            found[row.node_id] = None
-    return found
+            expected[row.node_id] = None
+    return expected
 
 
 def is_unthrottled(row: NodeRow) -> bool:
@@ -250,10 +230,10 @@ def find_colocated_nodes(
 def summarize_gpu_models(devices: Iterable[GpuReport]) -> list[str]:
     """GPUs in a few words, such as `2 x RTX 4090`."""
     counts = Counter(device.name for device in devices if device.name)
-    found = []
+    models = []
     for name, count in counts.items():
         short = name
         for maker in MAKERS:
             short = short.removeprefix(maker)
-        found.append(f"{count} x {short}")
-    return found
+        models.append(f"{count} x {short}")
+    return models

@@ -39,23 +39,9 @@ PLATEAU_REMEDY = "Add machines, or train a larger net."
 def derive_conditions(status: NodeStatus) -> tuple[Condition, ...]:
     """The conditions that follow from the other fields of a status."""
     checks = (
-        *(
-            _check_halt,
-            _check_quorum,
-            _check_node_failing,
-            _check_compute,
-            _check_rejections,
-            _check_regressions,
-            _check_plateau,
-        ),
-        *(
-            _check_stuck_work,
-            _check_gpu_waste,
-            _check_missing_games,
-            _check_paused_rollbacks,
-            _check_services,
-            _check_pending_upgrade,
-        ),
+        *(_check_halt, _check_quorum, _check_node_failing, _check_compute),
+        *(_check_rejections, _check_regressions, _check_plateau, _check_stuck_work, _check_gpu_waste),
+        *(_check_missing_games, _check_paused_rollbacks, _check_services, _check_pending_upgrade),
     )
     return tuple(condition for check in checks for condition in check(status))
 
@@ -82,12 +68,12 @@ def active_games(status: NodeStatus) -> tuple[GameStatus, ...]:
 
 
 def count_live_voters(status: NodeStatus) -> int:
-    """How many voters answer, as far as this node knows."""
+    """How many voters respond, as far as this node knows."""
     return len(set(status.voters) - set(status.missing_voters))
 
 
 def has_majority(status: NodeStatus) -> bool:
-    """Whether more than half of the voters answer; a cluster of one has no voters and needs none."""
+    """Whether more than half of the voters respond; a cluster of one has no voters and needs none."""
     return not status.voters or 2 * count_live_voters(status) > len(status.voters)
 
 
@@ -108,7 +94,7 @@ def unschedulable_nodes(status: NodeStatus) -> dict[str, str]:
 
 
 def has_workers(status: NodeStatus) -> bool:
-    """Whether any machine with cores for jobs takes some; a status has those in trouble first, and not all others."""
+    """Whether any machine with cores for jobs takes some; a status lists unhealthy ones first, and not all others."""
     if status.self.cores and not status.self.unfit:
         return True
     alive = [it for it in status.peers if it.alive]
@@ -160,10 +146,8 @@ def _check_node_failing(status: NodeStatus) -> Iterator[Condition]:
 
 def _check_unschedulable(status: NodeStatus) -> Iterator[Condition]:
     rows = [(peer.node_id, peer.unfit_reason, peer.unfit, peer.alive) for peer in status.peers if not peer.draining]
-    for node, sent_reason, text, is_alive in (
-        *rows,
-        (status.node_id, status.self.unfit_reason, status.self.unfit, True),
-    ):
+    rows.append((status.node_id, status.self.unfit_reason, status.self.unfit, True))
+    for node, sent_reason, text, is_alive in rows:
         if (text or not is_alive) and (reason := resolve_reason(sent_reason, text)) not in INTENDED:
             yield Condition(
                 type=ConditionType.NODE_UNSCHEDULABLE,
@@ -224,7 +208,6 @@ def _check_pending_upgrade(status: NodeStatus) -> Iterator[Condition]:
 
 
 def _unpaused_training_s(status: NodeStatus, game: GameStatus) -> float:
-    """For how long a game has been trained without a pause."""
     return 0.0 if status.halt is not None else status.at - max(cluster_up_since(status), game.resumed_at or 0.0)
 
 
@@ -256,10 +239,10 @@ def _check_regressions(status: NodeStatus) -> Iterator[Condition]:
                 game=game.game,
             )
         if champion.kind == "rollback" and status.at - champion.since < RECENT_S and not game.paused:
-            when = format_ago(champion.since, status.at)
+            when, label = format_ago(champion.since, status.at), champion_label(champion)
             yield Condition(
                 type=ConditionType.CHAMPION_ROLLED_BACK,
-                message=f"The champion of {game.game} was rolled back {when}: {champion_label(champion)} is champion again.",
+                message=f"The champion of {game.game} was rolled back {when}: {label} is champion again.",
                 detail=as_sentence(champion.reason),
                 remedy="Review the nets in the dashboard's Models view.",
                 game=game.game,

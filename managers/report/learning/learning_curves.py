@@ -53,9 +53,8 @@ def _build_run_row(run: RunRecord, spending: SpendingHistory) -> TrainingRunRow:
         at = run.ended_at - (run.ended_at - run.started_at) * steps_left / max(1, run.steps)
         samples = run.samples - steps_left * run.batch
         points.append(LossPoint(**dict(sample), samples=samples, at=at, dollars=spending.dollars_at(at)))
-    return TrainingRunRow(
-        **run.model_dump(exclude={"curve"}), dollars=spending.dollars_at(run.ended_at), curve=tuple(points)
-    )
+    dollars = spending.dollars_at(run.ended_at)
+    return TrainingRunRow(**run.model_dump(exclude={"curve"}), dollars=dollars, curve=tuple(points))
 
 
 def encode_csv(curves: LearningCurves) -> bytes:
@@ -106,20 +105,15 @@ def encode_tensorboard(curves: LearningCurves) -> bytes:
     writer.write(Event(wall_time=started_at, file_version="brain.Event:2").SerializeToString())
     for run in curves.runs:
         for step, at, scalars in _list_scalars(run):
-            values = [
-                {"tag": tag, "simple_value": value} for tag, value in scalars.items() if isinstance(value, int | float)
-            ]
+            values = [{"tag": tag, "simple_value": it} for tag, it in scalars.items() if isinstance(it, int | float)]
             writer.write(Event(step=step, wall_time=at, summary={"value": values}).SerializeToString())
     return content.getvalue()
 
 
 def _list_scalars(run: TrainingRunRow) -> Iterator[Scalars]:
     for point in run.curve:
-        yield (
-            point.samples,
-            point.at,
-            _prefix_keys("train/", {**_get_losses(point), "learning_rate": point.learning_rate}),
-        )
+        values = {**_get_losses(point), "learning_rate": point.learning_rate}
+        yield point.samples, point.at, _prefix_keys("train/", values)
     results = {"elo/by_samples": run.elo, "elo/margin": run.elo_margin, "cost/dollars": run.dollars, "games": run.games}
     settings = _prefix_keys("hyperparameters/", {**run.hyperparameters, "batch": run.batch, "steps": run.steps})
     yield run.samples, run.ended_at, {**_prefix_keys("validation/", run.validation), **results, **settings}

@@ -12,7 +12,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.base import StateRecord
 from managers.state.records.tasks import GateOptions, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
 
-POINTS_MAX = 120  # a page asks for them every few seconds
+POINTS_MAX = 120  # a page polls them every few seconds
 RESULTS_MAX = 60  # the latest training runs, and the latest gauntlets
 EVERY_S = 4.0  # between the first samples
 
@@ -86,13 +86,13 @@ class CurveSampler:
 def build_live_curves(
     state: ClusterState, game: str, samples: tuple[CurveSample, ...], gate: GateOptions
 ) -> LiveCurves:
-    """The curves of a configuration; looks through all finished jobs, so call it in a thread."""
-    found = list(_finished_job_points(state, game))
+    """The curves of a configuration; scans all finished jobs, so call it in a thread."""
+    points = list(_finished_job_points(state, game))
     return LiveCurves(
         game=game,
         samples=samples,
-        trainings=tuple(it for it in found if isinstance(it, TrainingPoint))[-RESULTS_MAX:],
-        gauntlets=tuple(it for it in found if isinstance(it, GauntletPoint))[-RESULTS_MAX:],
+        trainings=tuple(it for it in points if isinstance(it, TrainingPoint))[-RESULTS_MAX:],
+        gauntlets=tuple(it for it in points if isinstance(it, GauntletPoint))[-RESULTS_MAX:],
         heuristic_needed=win_rate_thresholds(game, gate).get("heuristic"),
     )
 

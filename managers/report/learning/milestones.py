@@ -1,7 +1,7 @@
 """The stage that a configuration's next champion has reached, and when the following ones are expected; pure.
 
-The best source comes first: what the running job has measured, then the latest jobs of its kind or the recent rate of
-games, then a first guess from the settings and the cores.
+Each time has a range. The best source comes first: what the running job has measured, then the latest jobs of its
+kind or the recent rate of games, then a first guess from the settings and the cores.
 """
 
 from collections.abc import Iterator, Mapping
@@ -18,13 +18,27 @@ from managers.state.records.tasks import GauntletTask, is_dry_run
 
 DURATIONS_MAX = 5  # latest jobs of a kind that its duration is taken from
 SCANNED_JOBS_MAX = 2_000  # latest ended jobs that are searched for them
-VERDICTS_MAX = 20  # latest candidates from which the chance of the next one is taken
+VERDICTS_MAX = 20  # latest candidates from which the pass probability is estimated
 VERDICTS_MIN = 5
-PASSED_STATUSES = frozenset(
-    {NetStatus.PASSED, NetStatus.PROMOTED, NetStatus.ROLLED_BACK}
-)  # of candidates that have passed
+PASSED_STATUSES = frozenset({NetStatus.PASSED, NetStatus.PROMOTED, NetStatus.ROLLED_BACK})
 LATE = 0.25  # a job that takes longer than expected is given this share of its time so far
 NO_GAUGE = ProgressMetrics()
+
+
+@dataclass(frozen=True, slots=True)
+class SelfplayRate:
+    """Games per hour as measured recently, and the slowest and the fastest part of that time."""
+
+    per_h: float | None = None
+    spread: tuple[float, float] | None = None
+
+    def time_to_play(self, games: int) -> TimeEstimate:
+        """Until this many games are played."""
+        if not self.per_h:
+            return UNKNOWN
+        slow, fast = self.spread or (self.per_h / FEW_SAMPLES_FACTOR, self.per_h * FEW_SAMPLES_FACTOR)
+        work = games * 3600
+        return TimeEstimate(work / self.per_h, work / fast if slow else None, work / slow if slow else None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,11 +58,9 @@ class EtaEstimator:
     def job_duration(self, game: str, kind: str, job: Job | None = None) -> TimeEstimate:
         """How long a job of a kind takes, by the latest that succeeded."""
         before_s = self._recent_durations_s(game, kind)
-        return (
-            TimeEstimate.from_durations(before_s)
-            if before_s or self.guess is None
-            else self.guess.job_duration(game, kind, job)
-        )
+        if before_s or self.guess is None:
+            return TimeEstimate.from_durations(before_s)
+        return self.guess.job_duration(game, kind, job)
 
     def time_left(self, job: Job) -> TimeEstimate:
         """How long a job will still take; unknown for selfplay, which continues until it is stopped."""
@@ -70,14 +82,13 @@ class EtaEstimator:
         shares = [self.job_gauge(job).compiled for job in self.state.jobs.for_game(game, "selfplay") if job.started_at]
         return None if None in shares else max((it for it in shares if it is not None), default=None)
 
-    def selfplay_time(self, game: str, count: int, rate: "SelfplayRate") -> TimeEstimate:
+    def selfplay_time(self, game: str, count: int, rate: SelfplayRate) -> TimeEstimate:
         """Until this many games are played."""
         if rate.per_h or self.guess is None:
             return rate.time_to_play(count)
         compiled = self.compiled_share(game)
-        return self.guess.selfplay_time(game, count).followed_by(
-            NOW if compiled is None else self.guess.compile_time(compiled)
-        )
+        compiling = NOW if compiled is None else self.guess.compile_time(compiled)
+        return self.guess.selfplay_time(game, count).followed_by(compiling)
 
     def elapsed_s(self, job: Job) -> float:
         """How long a job has run."""
@@ -86,29 +97,13 @@ class EtaEstimator:
     def _recent_durations_s(self, game: str, kind: str) -> list[float]:
         if (game, kind) in self._measured_s:
             return self._measured_s[game, kind]
-        found = self._measured_s[game, kind] = []
+        durations_s = self._measured_s[game, kind] = []
         for number, job in enumerate(reversed(self.state.jobs.finished.values())):
-            if number >= SCANNED_JOBS_MAX or len(found) >= DURATIONS_MAX:
+            if number >= SCANNED_JOBS_MAX or len(durations_s) >= DURATIONS_MAX:
                 break
             if (job.game, job.kind, job.status) == (game, kind, JobStatus.SUCCEEDED) and job.started_at is not None:
-                found.append((job.ended_at or job.started_at) - job.started_at)
-        return found
-
-
-@dataclass(frozen=True, slots=True)
-class SelfplayRate:
-    """Games per hour as measured recently, and the slowest and the fastest part of that time."""
-
-    per_h: float | None = None
-    spread: tuple[float, float] | None = None
-
-    def time_to_play(self, games: int) -> TimeEstimate:
-        """Until this many games are played."""
-        if not self.per_h:
-            return UNKNOWN
-        slow, fast = self.spread or (self.per_h / FEW_SAMPLES_FACTOR, self.per_h * FEW_SAMPLES_FACTOR)
-        work = games * 3600
-        return TimeEstimate(work / self.per_h, work / fast if slow else None, work / slow if slow else None)
+                durations_s.append((job.ended_at or job.started_at) - job.started_at)
+        return durations_s
 
 
 def predict_milestones(
@@ -121,80 +116,6 @@ def predict_milestones(
     if eta.state.halt is not None:
         return ()
     return tuple(_iter_milestones(eta, game, missing, rate, held=held))
-
-
-def _iter_milestones(
-    eta: EtaEstimator, game: str, missing: int, rate: SelfplayRate, *, held: bool
-) -> Iterator[Milestone]:
-    learner = eta.state.learner(game)
-    first, chance = "next candidate" if learner.has_started else "first candidate", pass_probability(learner)
-    gauntlet_time = eta.job_duration(game, "gauntlet")
-    training = next(iter(eta.state.jobs.for_game(game, "training")), None)
-    gauntlet = next((job for job in eta.state.jobs.for_game(game, "gauntlet") if not is_dry_run(job.task)), None)
-    if training is not None:
-        trained = eta.time_left(training)
-        yield _build_milestone("candidate", first, trained)
-        yield _build_milestone("verdict", "gauntlet result", trained.followed_by(gauntlet_time), chance)
-        return
-    evaluated = NOW
-    if gauntlet is not None:
-        evaluated = eta.time_left(gauntlet)
-        yield _build_milestone("verdict", "gauntlet result", evaluated, chance)
-    played = eta.selfplay_time(game, missing, rate)
-    if missing <= 0:
-        played = UNKNOWN if held and gauntlet is None else NOW
-    begins = played.in_parallel(evaluated)
-    trained = begins.followed_by(eta.job_duration(game, "training"))
-    yield _build_milestone(
-        "training", "next training starts" if learner.has_started else "first training starts", begins
-    )
-    yield _build_milestone("candidate", first, trained)
-    if gauntlet is None:
-        yield _build_milestone("verdict", "gauntlet result", trained.followed_by(gauntlet_time), chance)
-
-
-def pass_probability(learner: Learner) -> float | None:
-    """The chance that a candidate passes, by the latest that were judged; None while those are few."""
-    evaluated = [
-        it.status in PASSED_STATUSES
-        for it in reversed(learner.nets.values())
-        if it.status in PASSED_STATUSES | {NetStatus.NOT_PASSED}
-    ]
-    latest = evaluated[:VERDICTS_MAX]
-    if len(latest) < VERDICTS_MIN:
-        return None
-    return (sum(latest) + 1) / (len(latest) + 2)  # Laplace's rule: never surely, never surely not
-
-
-def format_short_duration(seconds: float) -> str:
-    """A duration as a short text, in seconds, minutes or hours."""
-    if seconds < 90:
-        return f"{seconds:.0f} s"
-    return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
-
-
-def _build_milestone(what: str, text: str, when: TimeEstimate, chance: float | None = None) -> Milestone:
-    fields = {"in_s": when.likely_s, "in_s_low": when.low_s, "in_s_high": when.high_s, "chance": chance}
-    separator = ": " if when.likely_s is None else " "
-    return Milestone.model_validate({"what": what, "text": f"{text}{separator}{_format_eta(when)}", **fields})
-
-
-def _format_eta(when: TimeEstimate) -> str:
-    if when.likely_s is None:
-        return "not known yet"
-    if (when.high_s or when.likely_s) < 1:
-        return "any moment now"
-    if (
-        when.low_s is None
-        or when.high_s is None
-        or format_short_duration(when.low_s) == format_short_duration(when.high_s)
-    ):
-        return f"in about {format_short_duration(when.likely_s)}"
-    if when.low_s < 1:
-        return f"within {format_short_duration(when.high_s)}"
-    low, high = format_short_duration(when.low_s), format_short_duration(when.high_s)
-    number, unit = low.split()
-    return f"in {number if high.endswith(unit) else low} to {high}"
 
 
 def candidate_stage(
@@ -216,6 +137,73 @@ def candidate_stage(
         return CandidateStage(number=0, share=0.0, text=upper_first(format_compiling(compiled)))
     share = min(1.0, max(0.0, new_games / games_wanted)) if games_wanted else 1.0
     return CandidateStage(number=0, share=share, text=f"{new_games:,} of {games_wanted:,} new games")
+
+
+def _iter_milestones(
+    eta: EtaEstimator, game: str, missing: int, rate: SelfplayRate, *, held: bool
+) -> Iterator[Milestone]:
+    learner = eta.state.learner(game)
+    ordinal, pass_rate = "next" if learner.has_started else "first", pass_probability(learner)
+    gauntlet_time = eta.job_duration(game, "gauntlet")
+    training = next(iter(eta.state.jobs.for_game(game, "training")), None)
+    gauntlet = next((job for job in eta.state.jobs.for_game(game, "gauntlet") if not is_dry_run(job.task)), None)
+    if training is not None:
+        trained = eta.time_left(training)
+        yield _build_milestone("candidate", f"{ordinal} candidate", trained)
+        yield _build_milestone("verdict", "gauntlet result", trained.followed_by(gauntlet_time), pass_rate)
+        return
+    evaluated = NOW
+    if gauntlet is not None:
+        evaluated = eta.time_left(gauntlet)
+        yield _build_milestone("verdict", "gauntlet result", evaluated, pass_rate)
+    played = eta.selfplay_time(game, missing, rate)
+    if missing <= 0:
+        played = UNKNOWN if held and gauntlet is None else NOW
+    begins = played.in_parallel(evaluated)
+    trained = begins.followed_by(eta.job_duration(game, "training"))
+    yield _build_milestone("training", f"{ordinal} training starts", begins)
+    yield _build_milestone("candidate", f"{ordinal} candidate", trained)
+    if gauntlet is None:
+        yield _build_milestone("verdict", "gauntlet result", trained.followed_by(gauntlet_time), pass_rate)
+
+
+def pass_probability(learner: Learner) -> float | None:
+    """The probability that a candidate passes, by the latest that were evaluated; None while those are few."""
+    evaluated = [net for net in learner.nets.values() if net.status in PASSED_STATUSES | {NetStatus.NOT_PASSED}]
+    latest = [net.status in PASSED_STATUSES for net in evaluated[-VERDICTS_MAX:]]
+    if len(latest) < VERDICTS_MIN:
+        return None
+    return (sum(latest) + 1) / (len(latest) + 2)  # Laplace's rule: never 0 or 1
+
+
+def format_short_duration(seconds: float) -> str:
+    """A duration as a short text, in seconds, minutes or hours."""
+    if seconds < 90:
+        return f"{seconds:.0f} s"
+    return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
+
+
+def _build_milestone(what: str, text: str, when: TimeEstimate, chance: float | None = None) -> Milestone:
+    fields = {"in_s": when.likely_s, "in_s_low": when.low_s, "in_s_high": when.high_s, "chance": chance}
+    separator = ": " if when.likely_s is None else " "
+    return Milestone.model_validate({"what": what, "text": f"{text}{separator}{_format_eta(when)}", **fields})
+
+
+def _format_eta(when: TimeEstimate) -> str:
+    if when.likely_s is None:
+        return "not known yet"
+    if (when.high_s or when.likely_s) < 1:
+        return "any moment now"
+    about = f"in about {format_short_duration(when.likely_s)}"
+    if when.low_s is None or when.high_s is None:
+        return about
+    low, high = format_short_duration(when.low_s), format_short_duration(when.high_s)
+    if low == high:
+        return about
+    if when.low_s < 1:
+        return f"within {high}"
+    number, unit = low.split()
+    return f"in {number if high.endswith(unit) else low} to {high}"
 
 
 def _candidate_label(learner: Learner, job: Job) -> str:

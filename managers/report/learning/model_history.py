@@ -59,15 +59,13 @@ def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateR
     net = state.learner(game).nets.get(sha256)
     for job in reversed(state.jobs.finished.values()):
         task, outcome = job.task, job.outcome
-        if (
-            isinstance(task, tasks.GauntletTask)
-            and task.candidate == sha256
-            and isinstance(outcome, tasks.GauntletOutcome)
-        ):
+        if not isinstance(task, tasks.GauntletTask) or task.candidate != sha256:
+            continue
+        if isinstance(outcome, tasks.GauntletOutcome):
             limits = win_rate_thresholds(game, task.form)
             matchups = tuple(
-                GateMatchup(threshold=limits.get(matchup.opponent), **matchup.model_dump(exclude={"blocks"}))
-                for matchup in outcome.rows
+                GateMatchup(threshold=limits.get(it.opponent), **it.model_dump(exclude={"blocks"}))
+                for it in outcome.rows
             )
             return GateReport(
                 sha256=sha256,
@@ -83,7 +81,7 @@ def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateR
 
 def gate_report_from_file(folder: NodeFolder, game: str, stem: str) -> GateReport:
     """A stored gauntlet; StorageError if this node does not have it, or it is damaged."""
-    found: GauntletResult = read_gauntlet(folder.gauntlet(game, stem))
+    result: GauntletResult = read_gauntlet(folder.gauntlet(game, stem))
     matchups = (
         GateMatchup(
             opponent=matchup.opponent.value,
@@ -92,15 +90,15 @@ def gate_report_from_file(folder: NodeFolder, game: str, stem: str) -> GateRepor
             outcome=matchup.outcome.value,
             **matchup.model_dump(include={"games", "wins", "share", "low", "high"}),
         )
-        for matchup in found.rows
+        for matchup in result.rows
     )
     return GateReport(
-        sha256=found.candidate.sha256,
+        sha256=result.candidate.sha256,
         game=game,
-        version=found.candidate.version,
-        outcome=found.verdict.value,
-        reason=found.reason,
-        at=found.created_at.timestamp(),
+        version=result.candidate.version,
+        outcome=result.verdict.value,
+        reason=result.reason,
+        at=result.created_at.timestamp(),
         rows=tuple(matchups),
     )
 
@@ -119,30 +117,27 @@ def trace_lineage(state: ClusterState, registry: ModelRegistry, game: str, sha25
     """A net and its ancestors, the net first. Reads the registry's index; StorageError if that fails."""
     present = registry.files.root.exists()
     known = {it.sha256: it for it in registry.versions(ConfigKey.parse(game))} if present else {}
-    learner, found = state.learner(game), dict[str, NetAncestor]()
+    learner, lineage = state.learner(game), dict[str, NetAncestor]()
     next_digest: str | None = sha256
-    while next_digest is not None and next_digest not in found and len(found) < ANCESTORS_MAX:
+    while next_digest is not None and next_digest not in lineage and len(lineage) < ANCESTORS_MAX:
         net, version = learner.nets.get(next_digest), known.get(next_digest)
-        found[next_digest] = _build_ancestor(game, next_digest, version, net, _find_training_job(state, net))
+        job = None if net is None or net.job is None else state.jobs.get(net.job)
+        lineage[next_digest] = _build_ancestor(game, next_digest, version, net, job)
         next_digest = net.parent if net is not None else version.parent if version is not None else None
-    return tuple(found.values())
-
-
-def _find_training_job(state: ClusterState, net: NetRecord | None) -> Job | None:
-    return None if net is None or net.job is None else state.jobs.get(net.job)
+    return tuple(lineage.values())
 
 
 def _build_ancestor(
     game: str, sha256: str, version: ModelVersion | None, net: NetRecord | None, job: Job | None
 ) -> NetAncestor:
     """What the checkpoint says, else what the state still knows."""
-    facts = dict(_training_metadata(job)) if version is None else {**version.train, **version.data}
+    metadata = dict(_training_metadata(job)) if version is None else {**version.train, **version.data}
     at = None if net is None else net.at
     return NetAncestor(
         sha256=sha256,
         version=net.version if net is not None else None if version is None else version.label,
         game=game,
-        **{name: _int_or_none(facts.get(name)) for name in ("steps", "games", "rows", "shards", "seed")},
+        **{name: _int_or_none(metadata.get(name)) for name in ("steps", "games", "rows", "shards", "seed")},
         rules=None if version is None else version.rules_digest,
         at=_parse_iso_time(version.trained_at) if at is None and version is not None else at,
     )

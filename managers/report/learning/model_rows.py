@@ -1,6 +1,6 @@
-"""Nets and ratings as rows for people and scripts; pure except for `list_model_rows`, which reads the registry's index."""
+"""Nets and ratings as rows for people and scripts; pure, except that `list_model_rows` reads the registry."""
 
-from collections.abc import Iterator
+from collections import Counter
 from itertools import zip_longest
 from typing import Annotated
 
@@ -16,7 +16,7 @@ from managers.state.records.tasks import CanaryOutcome, GauntletOutcome
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 
-MODELS_MAX = 5000  # in an answer
+MODELS_MAX = 5000  # in a response
 
 
 class ReignRow(StateRecord):
@@ -80,7 +80,7 @@ def list_model_rows(state: ClusterState, registry: ModelRegistry, games: tuple[s
 
 def list_elo_rows(state: ClusterState, game: str) -> tuple[EloRow, ...]:
     """The latest ratings of a configuration, best first."""
-    learner, games = state.learner(game), dict(_count_games_by_agent(state, game))
+    learner, games = state.learner(game), _count_games_by_agent(state, game)
     rows = [
         EloRow(
             sha256=it.sha256,
@@ -141,15 +141,15 @@ def _build_model_row(learner: Learner, sha256: str, numbers: VersionNumbers) -> 
 def list_reigns(learner: Learner, sha256: str) -> tuple[ReignRow, ...]:
     """When a net was champion, as far as the state remembers; each reign ends when the next one begins."""
     return tuple(
-        ReignRow(since=reign.at, until=None if following is None else following.at)
-        for reign, following in zip_longest(learner.reigns, learner.reigns[1:])
+        ReignRow(since=reign.at, until=None if successor is None else successor.at)
+        for reign, successor in zip_longest(learner.reigns, learner.reigns[1:])
         if reign.sha256 == sha256
     )
 
 
-def _count_games_by_agent(state: ClusterState, game: str) -> Iterator[tuple[str, int]]:
+def _count_games_by_agent(state: ClusterState, game: str) -> Counter[str]:
     """The number of games of each agent in the gauntlets and shadow tournaments that the state keeps."""
-    found: dict[str, int] = {}
+    counts = Counter[str]()
     for job in state.jobs.finished.values():
         if job.game != game:
             continue
@@ -159,15 +159,11 @@ def _count_games_by_agent(state: ClusterState, game: str) -> Iterator[tuple[str,
                 candidate = getattr(job.task, "candidate", "")
                 met.append((candidate, sum(matchup.games for matchup in outcome.rows)))
             case CanaryOutcome() as outcome:
-                met = [(it.opponent, _games_in_blocks(game, len(it.wins))) for it in outcome.blocks]
+                rotations = ConfigKey.parse(game).players  # a block has a game for each
+                met = [(it.opponent, len(it.wins) * rotations) for it in outcome.blocks]
                 met.append((getattr(job.task, "model", ""), sum(games for _, games in met)))
             case _:
                 continue
         for sha256, games in met:
-            found[sha256] = found.get(sha256, 0) + games
-    yield from found.items()
-
-
-def _games_in_blocks(game: str, blocks: int) -> int:
-    """A block has a game per seat rotation."""
-    return blocks * ConfigKey.parse(game).players
+            counts[sha256] += games
+    return counts

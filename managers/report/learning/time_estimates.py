@@ -25,7 +25,7 @@ HEURISTIC_GAME = (0.025, 1.9)  # seconds, and the power of the number of cells w
 NET_GAME = (0.4, 1.3)  # of selfplay
 GAUNTLET_GAME = (0.5, 1.3)  # against a player without a net
 STEP = (0.15, 1.0)  # of BATCH_MIN samples
-USUAL_STEPS = 2500  # of a run that makes as many as its rows allow
+USUAL_STEPS = 2500  # of a run that makes as many as its samples allow
 THREADS_POWER = 0.6  # a training run speeds up less than its core count
 COMPILE_S = 90.0  # for all kernels of the first games
 FASTER, SLOWER = 2.0, 3.0  # by which machines and their loads differ from the measured one
@@ -91,13 +91,9 @@ class DefaultTimeModel:
             return self._with_uncertainty(self._training_s(game, job))
         if kind != "gauntlet":
             return UNKNOWN
-        matchups = map(
-            MatchupForecast.not_started,
-            gauntlet_opponent_roles(has_champion=self.state.learner(game).champion is not None, anchors=0),
-        )
-        return self._with_uncertainty(
-            sum(it.likely * it.cost_per_game for it in matchups) * scale_to_board(game, GAUNTLET_GAME)
-        )
+        roles = gauntlet_opponent_roles(has_champion=self.state.learner(game).champion is not None, anchors=0)
+        cost = sum(it.likely * it.cost_per_game for it in map(MatchupForecast.not_started, roles))
+        return self._with_uncertainty(cost * scale_to_board(game, GAUNTLET_GAME))
 
     def compile_time(self, share: float) -> TimeEstimate:
         """Until the kernels are compiled, of which this share is ready."""

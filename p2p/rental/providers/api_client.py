@@ -1,7 +1,7 @@
 """ProviderClient: sends requests to the API of a provider of rented machines.
 
-    async with ProviderClient("vast", "https://console.vast.ai", key) as calls:
-        reply = await calls.ask(LIST, query={"limit": "25"})
+    async with ProviderClient("vast", "https://console.vast.ai", key) as client:
+        response = await client.request(LIST, query={"limit": "25"})
 
 Calls of an endpoint take turns, spaced by the provider's minimum interval. A query is retried when the provider is
 busy, failing or unreachable. An order is sent only once: it may have taken effect whatever the response. The key is
@@ -30,9 +30,9 @@ from p2p.transport.client.errors import describe_connect_error
 from p2p.transport.client.http_client import HttpClient, iter_body_chunks
 
 RESPONSE_BYTES_MAX = 8 << 20
-RETRY_STATUSES = frozenset({429, 500, 502, 503, 504})  # statuses after which the same question may be answered
+RETRY_STATUSES = frozenset({429, 500, 502, 503, 504})  # statuses after which the same query may succeed
 REFUSALS = frozenset(range(400, 500)) - {408}  # statuses after which nothing was done
-WAITS_S = (2.0, 4.0, 8.0, 16.0)  # before each repetition, longer by a random share of up to 1
+WAITS_S = (2.0, 4.0, 8.0, 16.0)  # before each retry, longer by a random share of up to 1
 BACKOFF_S_MAX = 120.0  # longest wait when the provider asks to back off; a longer one fails the call
 ORDER_BACKOFF_S_MAX = 30.0  # the same for an order, which is sent while its node may rent, or not at all
 TURN_S_MAX = 300.0  # until a call has its turn
@@ -50,19 +50,19 @@ class ProviderEndpoint:
     path: str  # each {} stands for an id
     pause_s: float  # the least time between the end of one call and the start of the next
     is_idempotent: bool = False  # changes nothing, so it can be repeated
-    limit_s: float = 30.0  # for one answer
+    limit_s: float = 30.0  # for one response
 
 
 @dataclass(frozen=True, slots=True)
 class ApiResponse:
-    """An answer of the provider, also of an error."""
+    """A response of the provider, which may be an error."""
 
     status: int
     content: bytes
     retry_after_s: float = 0.0  # for how long the provider wants no such call
 
     def parse(self, content: type[Content]) -> Content:
-        """The content in its expected form; ProviderError if it has another one."""
+        """The content in its expected format; ProviderError if it has another one."""
         try:
             return content.model_validate_json(self.content)
         except ValidationError as error:
@@ -123,7 +123,7 @@ class ProviderClient:
     async def request(
         self, endpoint: ProviderEndpoint, *ids: str, query: Mapping[str, str] | None = None, body: object = None
     ) -> ApiResponse:
-        """Call an endpoint; returns the answer, whatever its status, or raises ProviderError if none came."""
+        """Call an endpoint; returns the response, whatever its status, or raises ProviderError if none came."""
         path = self._prefix + endpoint.path.format(*(quote(it, safe="") for it in ids))
         target = f"{path}?{urlencode(query)}" if query else path
         content = b"" if body is None else json.dumps(body).encode()
@@ -178,22 +178,16 @@ class ProviderClient:
         headers = {"Authorization": f"Bearer {secret}", "Accept": "application/json"}
         if content:
             headers["Content-Type"] = "application/json"
-        limits = aiohttp.ClientTimeout(total=endpoint.limit_s)
+        limits, no_retry = aiohttp.ClientTimeout(total=endpoint.limit_s), _no_retry_middleware()
         what = f"{self.provider}: {endpoint.method} {endpoint.path}"
         try:
             async with await self._http.send(
-                endpoint.method,
-                self._address,
-                target,
-                content,
-                limits=limits,
-                headers=headers,
-                signing=_no_retry_middleware(),
+                endpoint.method, self._address, target, content, limits=limits, headers=headers, signing=no_retry
             ) as response:
                 parts = [part async for part in iter_body_chunks(response, RESPONSE_BYTES_MAX)]
-                found = b"".join(parts).replace(secret.encode(), b"(key)")
+                body = b"".join(parts).replace(secret.encode(), b"(key)")
                 logger.debug("%s: status %d", what, response.status)
-                return ApiResponse(response.status, found, _parse_retry_after(response.headers))
+                return ApiResponse(response.status, body, _parse_retry_after(response.headers))
         except TimeoutError:
             return ProviderError(f"{what}: no response within {endpoint.limit_s:g} s")
         except (aiohttp.ClientError, OSError, ValueError) as error:

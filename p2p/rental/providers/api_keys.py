@@ -10,5 +10,5 @@ API_KEY_VARIABLES = {"vast": "VAST_API_KEY", "runpod": "RUNPOD_API_KEY"}  # vari
 
 def read_api_keys(environment: Mapping[str, str]) -> dict[str, SecretToken]:
     """The keys for providers that are set; ConfigError if one cannot be a key."""
-    found = ((name, variable, read_secret(variable, environment)) for name, variable in API_KEY_VARIABLES.items())
-    return {name: SecretToken(text, variable) for name, variable, text in found if text is not None}
+    secrets = ((name, variable, read_secret(variable, environment)) for name, variable in API_KEY_VARIABLES.items())
+    return {name: SecretToken(text, variable) for name, variable, text in secrets if text is not None}

@@ -1,4 +1,4 @@
-"""RunpodProvider: containers in data centers (SECURE) and on machines of others (COMMUNITY), by its REST API, version 2.
+"""Runpod: containers in data centers (SECURE) and on machines of others (COMMUNITY), by its REST API, version 2.
 
 The provider stops a machine at a time that is postponed for as long as its cluster wants it. Only the volume with the
 folder of the node is left then, at twice its price, until the machine is destroyed. Spot machines and those without
@@ -47,7 +47,7 @@ CHANGE = ProviderEndpoint("PATCH", "/pods/{}", PAUSE_S)
 
 CLOUDS = ("SECURE", "COMMUNITY")
 PAGES_MAX = 100
-FIRST_S = 3600.0  # until a new machine stops, unless that is put off
+FIRST_S = 3600.0  # until a new machine stops, unless that is postponed
 SYSTEM_GB = 10  # disk of the container, which is lost whenever it stops
 DISK_DOLLARS = 0.10 / 730  # for a GB and an hour; twice as much for the volume of a stopped machine
 START = "RENTAL_START"  # variable with the start script: quotes in it would not survive the provider's one line
@@ -148,18 +148,14 @@ class RunpodProvider:
         """Machines that could be rented now, the cheapest first."""
         if search.spot or not search.gpus:
             return ()
-        found: list[MachineOffer] = []
+        offers: list[MachineOffer] = []
         for cloud in CLOUDS:
             query = {"include": "AVAILABILITY", "product": "POD", "cloud": cloud}
             query |= {"count": str(search.gpus), "minCudaVersion": f"{CUDA_MIN:.1f}"}
             gpus = _require_status(await self._calls.request(OFFERS, query=query)).parse(_GpuCatalog).gpus
-            found += (
-                offer
-                for gpu in gpus
-                for offer in _parse_offers(gpu, cloud, search)
-                if meets_requirements(offer, search)
-            )
-        return sorted(found, key=lambda it: it.dollars_per_hour)
+            parsed = (offer for gpu in gpus for offer in _parse_offers(gpu, cloud, search))
+            offers += (offer for offer in parsed if meets_requirements(offer, search))
+        return sorted(offers, key=lambda it: it.dollars_per_hour)
 
     async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account; ProviderError if the list cannot be read."""
@@ -220,11 +216,8 @@ def _parse_offers(gpu: _GpuType, cloud: str, search: OfferSearch) -> Iterator[Ma
     """An offer for each data center that has enough of these GPUs; one for the cloud if it names no data center."""
     price, most = gpu.price.get(cloud.lower()), gpu.most.get(cloud.lower())
     wanted = search.gpu.replace("_", " ").casefold()
-    if (
-        not price
-        or (most is not None and most < search.gpus)
-        or wanted not in {"", gpu.id.casefold(), gpu.name.casefold()}
-    ):
+    is_wanted = wanted in {"", gpu.id.casefold(), gpu.name.casefold()}
+    if not price or (most is not None and most < search.gpus) or not is_wanted:
         return
     dollars = price * search.gpus + (SYSTEM_GB + search.disk_gb) * DISK_DOLLARS
     centers = gpu.data_centers or [_DataCenter(id="", availability=gpu.availability)]
@@ -251,7 +244,7 @@ def _build_order_body(offer: MachineOffer, order: MachineOrder, until: float) ->
     """The body of an order. What is on the volume is all that survives a stop.
 
     A container that exits is restarted, and costs money, for ever: the start script does not exit, and `stopAt` ends
-    the rest. The form of the field `restarts`, which limits this, is not confirmed, and unknown ones are refused.
+    the rest. The format of the field `restarts`, which limits this, is not confirmed, and unknown ones are refused.
     """
     cloud, center, gpu = offer.offer_id.split("/", 2)
     return {
@@ -299,7 +292,7 @@ def _format_iso_time(at: float) -> str:
 
 
 def _require_status(response: ApiResponse, status: int = 200) -> ApiResponse:
-    """An answer with the expected status; for others the error, which says whether a machine may have been made."""
+    """Return a response with the expected status, or raise an error that says whether a machine may exist."""
     if response.status == status:
         return response
     problem = _parse_error_body(response) or _ErrorBody()
@@ -313,7 +306,7 @@ def _require_status(response: ApiResponse, status: int = 200) -> ApiResponse:
 
 
 def _parse_error_body(response: ApiResponse) -> _ErrorBody | None:
-    """The description of an error; None if it has another form, so that the provider's API has not written it."""
+    """The description of an error; None if it has another format, so that the provider's API has not written it."""
     try:
         return _ErrorBody.model_validate_json(response.content)
     except ValidationError:

@@ -128,7 +128,7 @@ class _InstanceListPage(BaseModel):
 
 
 class _OrderResponse(BaseModel):
-    """The answer to an order, and every refusal; all fields are None if it is no JSON."""
+    """The response to an order, and every refusal; all fields are None if it is not JSON."""
 
     success: bool | None = None
     new_contract: int | None = None
@@ -176,27 +176,24 @@ class VastProvider:
             filters["gpu_ram"] = {"gte": round(MB_PER_GB * GPU_MEMORY_GB_MIN)}
         if search.gpu:
             filters["gpu_name"] = {"eq": search.gpu.replace("_", " ")}
-        found = _require_ok(await self._calls.request(OFFERS, body=filters)).parse(_OfferList).offers
-        offers = [_parse_offer(it, spot=search.spot) for it in found if not search.spot or it.min_bid is not None]
-        affordable = (
-            it for it in offers if it.dollars_per_hour <= search.dollars_per_hour_max and it.bid <= BID_DOLLARS[1]
-        )
-        return sorted(
-            (offer for offer in affordable if meets_requirements(offer, search)), key=lambda it: it.dollars_per_hour
-        )
+        listed = _require_ok(await self._calls.request(OFFERS, body=filters)).parse(_OfferList).offers
+        offers = [_parse_offer(it, spot=search.spot) for it in listed if not search.spot or it.min_bid is not None]
+        price_max, bid_max = search.dollars_per_hour_max, BID_DOLLARS[1]
+        affordable = (it for it in offers if it.dollars_per_hour <= price_max and it.bid <= bid_max)
+        return sorted((it for it in affordable if meets_requirements(it, search)), key=lambda it: it.dollars_per_hour)
 
     async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account; ProviderError if the list cannot be read or a part of it is missing."""
-        found: dict[int, _Instance] = {}
+        instances: dict[int, _Instance] = {}
         query, totals = {"limit": str(PAGE)}, list[int]()
         for _ in range(PAGES_MAX):
             page = _require_ok(await self._calls.request(MACHINES, query=query)).parse(_InstanceListPage)
-            found.update((it.id, it) for it in page.instances)
+            instances.update((it.id, it) for it in page.instances)
             totals.append(page.total_instances)
             if not page.next_token:
-                if len(found) < min(totals):  # machines are rented and destroyed between pages
-                    raise ProviderError(f"{NAME} lists {len(found)} machines of {page.total_instances}")
-                return [_parse_machine(it) for it in found.values()]
+                if len(instances) < min(totals):  # machines are rented and destroyed between pages
+                    raise ProviderError(f"{NAME} lists {len(instances)} machines of {page.total_instances}")
+                return [_parse_machine(it) for it in instances.values()]
             query["after_token"] = page.next_token
         raise ProviderError(f"{NAME} returned a machine list with too many pages to read")
 
@@ -311,9 +308,7 @@ def _parse_machine(instance: _Instance) -> ListedMachine:
         host="" if instance.machine_id is None else str(instance.machine_id),
         addresses={int(inner): f"{named}:{outer}" for inner, outer in mappings.items() if host and inner.isdecimal()},
         status_message=one_line(instance.status_msg or instance.actual_status or ""),
-        traffic_price=FREE
-        if instance.inet_down_cost is None
-        else instance.traffic_price,  # FREE keeps the offer's price
+        traffic_price=FREE if instance.inet_down_cost is None else instance.traffic_price,  # FREE: keep the offer's
     )
 
 
@@ -327,7 +322,7 @@ def _parse_status(instance: _Instance) -> MachineStatus:
 
 
 def _require_ok(response: ApiResponse) -> ApiResponse:
-    """An answer to a question; ProviderError if it is a refusal."""
+    """The response to a query; ProviderError if it is a refusal."""
     if response.status != 200:
         raise _classify_error(response, _parse_order_response(response))
     return response
@@ -341,7 +336,7 @@ def _parse_order_response(response: ApiResponse) -> _OrderResponse:
 
 
 def _classify_error(response: ApiResponse, result: _OrderResponse) -> ProviderError:
-    """The error for an answer that is not the expected one; it says whether a machine may have been made."""
+    """The error for a response that is not the expected one; it says whether a machine may have been made."""
     text = f"{NAME} responded with status {response.status}: {one_line(result.error_text) or response.excerpt}"
     if response.status in {401, 402, 403} or any(it in result.error_text for it in CLOSED_CODES):
         return AccountBlockedError(text)
