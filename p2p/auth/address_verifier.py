@@ -4,11 +4,11 @@ A member declares its own addresses, and every node would call them. So before a
 the address signs a nonce with the key of the member, once in each session of the member. The request carries no token
 and reveals nothing about the cluster.
 
-A wrong address may belong to a stranger. It is retried with a growing backoff, especially in large clusters: eventually
-it gets one request every two seconds from the whole cluster. Other addresses and new sessions of a member are tried at
-once, but at most TRIES_MAX in a row. An address that was proven before needs no pauses at first: the member may be
-restarting. Addresses in this node's own list of peers come from its operator, so they are retried every few seconds:
-their names may resolve late.
+A wrong address may belong to an unrelated host. It is retried with a growing backoff, especially in large clusters:
+eventually it gets one request every two seconds from the whole cluster. Other addresses and new sessions of a member
+are tried at once, but at most TRIES_MAX in a row. An address that was proven before needs no pauses at first: the
+member may be restarting. Addresses in this node's own list of peers come from its operator, so they are retried every
+few seconds: their names may resolve late.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ PAUSE_MAX_S = 120.0
 PEER_PAUSE_S = 2.0  # before an address in the list of peers is tried again
 PAUSE_PER_MEMBER_S = 2.0  # that each member of a large cluster adds to the longest pause
 SMALL_CLUSTER = 50  # members; in larger clusters not all nodes try the address of a new guest in the same second
-JITTER_PER_MEMBER_S = 0.02  # that each member adds to the time in which they do
+JITTER_PER_MEMBER_S = 0.02  # that each member adds to the window of those first tries
 ADDRESSES_MAX = 10_000  # that are remembered
 
 Prove = Callable[[Member, str], Awaitable[bool]]  # whether the member is at an address now
@@ -35,8 +35,6 @@ Prove = Callable[[Member, str], Awaitable[bool]]  # whether the member is at an 
 
 @dataclass(slots=True)
 class _AddressState:
-    """An address of a member."""
-
     session: int = 0  # of the member when it was proven last
     tried_session: int = 0  # its session when it was tried last
     failures: int = 0  # since the last proof
@@ -68,15 +66,13 @@ class AddressVerifier:
         self._source = source
         self._monotonic = monotonic
         self._rng = rng
-        self._addresses: OrderedDict[tuple[str, str, str], _AddressState] = (
-            OrderedDict()
-        )  # by node, its key, and address
+        self._addresses: OrderedDict[tuple[str, str, str], _AddressState] = OrderedDict()  # by node, key, address
         self._tries: OrderedDict[str, _RetryBudget] = OrderedDict()
 
     async def verify_address(self, node: str, address: str) -> bool:
-        """Whether a node may be called at an address; asks there if that is not known yet.
+        """Whether a node may be called at an address; requests a proof if that is not known yet.
 
-        A node without a key in the state may be called: it is a contact from a person or another node's answer.
+        A node without a key in the state may be called: it is a contact from a user or another node's response.
         """
         member = self._source.state.members.get(node)
         if member is None or not member.public_key:
@@ -130,7 +126,7 @@ class AddressVerifier:
         return address in self._peers and not member.is_guest
 
     def _retry_budget(self, node: str) -> _RetryBudget:
-        """The tries of a node, of which a new one comes after each longest pause."""
+        """The budget of a node; it regains one try per longest pause."""
         now = self._monotonic()
         tries = self._tries.setdefault(node, _RetryBudget(TRIES_MAX, now))
         tries.left, tries.at = min(TRIES_MAX, tries.left + (now - tries.at) / self._pause_max_s()), now

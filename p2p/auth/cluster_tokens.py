@@ -1,10 +1,10 @@
 """Creates view tokens, and checks them and the cluster's admin token against the replicated state.
 
-A token has a name and a secret. The replicated state has its digest and expiry, so every node can check it.
+A view token lets its holder see everything on any node's dashboard, but change nothing. It has a name and a secret.
+The replicated state has its digest and expiry, so every node can check it.
 
-There are view tokens (cluster_tokens.py), and the admin token of the cluster. The state holds a slow, salted digest of it
-(p2p/membership/admin_token_sync.py). Where the state has one, orders to the cluster need this token, even at nodes that have
-a different token or none.
+Of the admin token the state holds a slow, salted digest (p2p/membership/admin_token_sync.py). Where the state has one,
+admin requests to the cluster need this token, even at nodes that have a different token or none.
 """
 
 import asyncio
@@ -44,10 +44,6 @@ def is_valid_view_token(state: ClusterState, text: str, now: float) -> bool:
     return token is not None and now < token.expires_at and hmac.compare_digest(token.digest, _hash_view_token(text))
 
 
-def _hash_view_token(text: str) -> str:
-    return encode_base64url(hashlib.sha256(DOMAIN + text.encode("utf-8", "surrogatepass")).digest())
-
-
 class ClusterTokenVerifier:
     """The tokens of a cluster, as one of its nodes sees them."""
 
@@ -67,62 +63,54 @@ class ClusterTokenVerifier:
         self._hash_lock = asyncio.Lock()  # one at a time: each takes a core and memory
 
     @property
-    def _own_admin_token(self) -> SecretToken | None:
-        return self._credentials.admin
-
-    def _cluster_state(self) -> ClusterState:
+    def _state(self) -> ClusterState:
         return ClusterState() if self._source is None else self._source.state
 
     @property
     def has_admin_token(self) -> bool:
         """Whether the cluster has an admin token."""
-        return self._cluster_state().admin_token is not None
+        return self._state.admin_token is not None
 
     async def authenticate(self, text: str) -> AccessGrant | None:
         """What a token allows that is not one of this node's; None for an unknown one."""
         if not is_well_formed_token(text):
             return None
-        if is_valid_view_token(self._cluster_state(), text, self._wall()):
-            return AccessGrant(
-                Principal.VIEWER,
-                lambda: is_valid_view_token(self._cluster_state(), text, self._wall()),
-                SecretToken(text, SOURCE),
-            )
-        current = self._cluster_state().admin_token
-        if (
-            current is None
-            or self._cluster_state().is_guest(self._node)
-            or await self.hash_own_token() == current.digest
-        ):
+        token = SecretToken(text, SOURCE)
+        if is_valid_view_token(self._state, text, self._wall()):
+            return AccessGrant(Principal.VIEWER, lambda: is_valid_view_token(self._state, text, self._wall()), token)
+        current = self._state.admin_token
+        if current is None or self._state.is_guest(self._node) or await self.hash_own_token() == current.digest:
             return None
-        return (
-            AccessGrant(Principal.ADMIN, lambda: self._is_current_digest(current.digest), SecretToken(text, SOURCE))
-            if await self._hash_token(text) == current.digest
-            else None
-        )
+        if await self._hash_token(text) != current.digest:
+            return None
+        return AccessGrant(Principal.ADMIN, lambda: self._is_current_digest(current.digest), token)
 
     def _is_current_digest(self, digest: str) -> bool:
-        record = self._cluster_state().admin_token
+        record = self._state.admin_token
         return record is not None and record.digest == digest
 
     async def accepts_admin_token(self, text: str | None) -> bool:
-        """Whether the cluster accepts orders from a caller with this token, or with none."""
-        current = self._cluster_state().admin_token
+        """Whether the cluster accepts admin requests from a caller with this token, or with none."""
+        current = self._state.admin_token
         return current is None or (text is not None and await self._hash_token(text) == current.digest)
 
     async def hash_own_token(self) -> str | None:
         """The digest of this node's admin token, if it has one."""
-        return None if self._own_admin_token is None else await self._hash_token(self._own_admin_token.reveal())
+        return None if self._credentials.admin is None else await self._hash_token(self._credentials.admin.reveal())
 
     async def _hash_token(self, text: str) -> str:
-        salt = self._cluster_state().cluster_id.encode()
+        salt = self._state.cluster_id.encode()
         quick = hashlib.sha256(salt + text.encode()).digest()
         if quick not in self._digests:
             async with self._hash_lock:
                 slow = await asyncio.to_thread(hashlib.scrypt, text.encode(), salt=salt, **SCRYPT)
-            digest, current = slow.hex(), self._cluster_state().admin_token
-            is_own = self._own_admin_token is not None and self._own_admin_token.matches(text)
+            digest, current = slow.hex(), self._state.admin_token
+            is_own = self._credentials.admin is not None and self._credentials.admin.matches(text)
             if not is_own and (current is None or current.digest != digest):
                 return digest  # wrong tokens are not remembered
             self._digests[quick] = digest
         return self._digests[quick]
+
+
+def _hash_view_token(text: str) -> str:
+    return encode_base64url(hashlib.sha256(DOMAIN + text.encode("utf-8", "surrogatepass")).digest())

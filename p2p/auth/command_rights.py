@@ -11,7 +11,7 @@ for a voter that proposes through another voter.
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from managers.state import commands as asked
+from managers.state import commands
 from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Command
@@ -29,28 +29,30 @@ SAMPLES_PER_S_MAX = 500_000  # of an audited guest: several times what eight GPU
 COUNT_SLACK_S = 10.0  # shards of the same second may come in two counts
 
 RightCheck = Callable[[Any, str, ClusterState], bool]
+_JobStep = commands.Start | commands.Complete | commands.Fail | commands.Release
+_JobCommand = _JobStep | commands.QualifyCandidate | commands.ReportTrainingPace
 
 
-def _is_about_sender(payload: asked.YieldRole | asked.RevokeAdminToken, node: str, _: ClusterState) -> bool:
+def _is_about_sender(payload: commands.YieldRole | commands.RevokeAdminToken, node: str, _: ClusterState) -> bool:
     return payload.node == node
 
 
-def _is_about_trusted_sender(payload: asked.ReportNetwork, node: str, state: ClusterState) -> bool:
+def _is_about_trusted_sender(payload: commands.ReportNetwork, node: str, state: ClusterState) -> bool:
     """A guest's private address belongs to another network, even if it lies in the trusted range."""
     return payload.node == node and not state.is_guest(node)
 
 
-def _is_trusted_sender(_: asked.SetBaseline, node: str, state: ClusterState) -> bool:
+def _is_trusted_sender(_: commands.SetBaseline, node: str, state: ClusterState) -> bool:
     """A baseline changes advice and alerts only, never the champion."""
     return not state.is_guest(node)
 
 
-def _can_count_data(payload: asked.ReportDataCount, node: str, state: ClusterState) -> bool:
+def _can_count_data(payload: commands.ReportDataCount, node: str, state: ClusterState) -> bool:
     return payload.node == node or (not state.is_guest(node) and state.is_known_guest(payload.node))
 
 
 def _check_guest_count(
-    payload: asked.ReportDataCount, state: ClusterState, now: float, *, may_count: bool
+    payload: commands.ReportDataCount, state: ClusterState, now: float, *, may_count: bool
 ) -> Refusal | None:
     """Counts never shrink and size the replay window, so one absurd count would last for good."""
     member = state.members.get(payload.node)
@@ -64,54 +66,45 @@ def _check_guest_count(
     return None
 
 
-def _can_take_role(payload: asked.TakeRole, node: str, state: ClusterState) -> bool:
+def _can_take_role(payload: commands.TakeRole, node: str, state: ClusterState) -> bool:
     """A guest gets no say in what is spent or stored; a term would override the lease of another node."""
     return payload.role in ROLES and payload.node == node and not payload.term and not state.is_guest(node)
 
 
-def _holds_renter_role(_: asked.CommandPayload, node: str, state: ClusterState) -> bool:
+def _holds_renter_role(_: commands.CommandPayload, node: str, state: ClusterState) -> bool:
     role = state.roles.get(RENTER)
     return role is not None and role.node == node and role.until > state.now
 
 
-def _is_renter_of_guest(payload: asked.Drain | asked.Leave, node: str, state: ClusterState) -> bool:
+def _is_renter_of_guest(payload: commands.Drain | commands.Leave, node: str, state: ClusterState) -> bool:
     return _holds_renter_role(payload, node, state) and state.is_known_guest(payload.node)
 
 
-def _can_remove_node(payload: asked.Leave, node: str, state: ClusterState) -> bool:
+def _can_remove_node(payload: commands.Leave, node: str, state: ClusterState) -> bool:
     return payload.node == node or _is_renter_of_guest(payload, node, state)
 
 
-def _is_own_join(payload: asked.Join, node: str, state: ClusterState) -> bool:
+def _is_own_join(payload: commands.Join, node: str, state: ClusterState) -> bool:
     """A guest may be removed before its `join` is applied, and then gets the origin that it has claimed."""
     return payload.node == node and payload.origin is (NodeOrigin.INVITED if state.is_guest(node) else NodeOrigin.OWN)
 
 
-def _is_latest_renter(_: asked.ConfirmRentals, node: str, state: ClusterState) -> bool:
+def _is_latest_renter(_: commands.ConfirmRentals, node: str, state: ClusterState) -> bool:
     return RENTER in state.roles and state.roles[RENTER].node == node
 
 
-def _is_job_assignee(
-    payload: asked.Start
-    | asked.Complete
-    | asked.Fail
-    | asked.Release
-    | asked.QualifyCandidate
-    | asked.ReportTrainingPace,
-    node: str,
-    state: ClusterState,
-) -> bool:
+def _is_job_assignee(payload: _JobCommand, node: str, state: ClusterState) -> bool:
     job = state.jobs.get(payload.job)
     return job is not None and job.node == node
 
 
-def _is_own_restart_change(payload: asked.ChangeSettings, node: str, state: ClusterState) -> bool:
+def _is_own_restart_change(payload: commands.ChangeSettings, node: str, state: ClusterState) -> bool:
     """Seeds and admin requests are written by the leader."""
     is_restart = payload.source is ChangeSource.RESTART and payload.by == node
     return is_restart and state.settings is not None and not state.is_guest(node)
 
 
-def _check_settings_change(payload: asked.ChangeSettings, settings: ClusterSettings) -> Refusal | None:
+def _check_settings_change(payload: commands.ChangeSettings, settings: ClusterSettings) -> Refusal | None:
     if payload.expected > settings.revision:  # it could apply to values that were not validated with it
         return _build_forbidden(f"the settings have no revision {payload.expected}")
     try:
@@ -121,7 +114,7 @@ def _check_settings_change(payload: asked.ChangeSettings, settings: ClusterSetti
     return None
 
 
-def _can_fail_job(payload: asked.Fail, node: str, state: ClusterState) -> bool:
+def _can_fail_job(payload: commands.Fail, node: str, state: ClusterState) -> bool:
     """Only the node of a training run can tell that a helper is late or sends bad changes."""
     job = state.jobs.active.get(payload.job)
     run = state.jobs.active.get(job.task.run) if job is not None and isinstance(job.task, HelperTask) else None
@@ -129,24 +122,24 @@ def _can_fail_job(payload: asked.Fail, node: str, state: ClusterState) -> bool:
 
 
 RIGHTS: Mapping[type, RightCheck] = {
-    asked.Join: _is_own_join,
-    asked.ReportNetwork: _is_about_trusted_sender,
-    asked.SetBaseline: _is_trusted_sender,
-    asked.Invite: _holds_renter_role,
-    asked.ConfirmRentals: _is_latest_renter,
-    asked.RevokeAdminToken: _is_about_sender,
-    asked.Leave: _can_remove_node,
-    asked.Drain: _is_renter_of_guest,
-    asked.TakeRole: _can_take_role,
-    asked.ReportDataCount: _can_count_data,
-    asked.YieldRole: _is_about_sender,
-    asked.Start: _is_job_assignee,
-    asked.Complete: _is_job_assignee,
-    asked.Fail: _can_fail_job,
-    asked.ReportTrainingPace: _is_job_assignee,
-    asked.Release: _is_job_assignee,
-    asked.QualifyCandidate: _is_job_assignee,
-    asked.ChangeSettings: _is_own_restart_change,
+    commands.Join: _is_own_join,
+    commands.ReportNetwork: _is_about_trusted_sender,
+    commands.SetBaseline: _is_trusted_sender,
+    commands.Invite: _holds_renter_role,
+    commands.ConfirmRentals: _is_latest_renter,
+    commands.RevokeAdminToken: _is_about_sender,
+    commands.Leave: _can_remove_node,
+    commands.Drain: _is_renter_of_guest,
+    commands.TakeRole: _can_take_role,
+    commands.ReportDataCount: _can_count_data,
+    commands.YieldRole: _is_about_sender,
+    commands.Start: _is_job_assignee,
+    commands.Complete: _is_job_assignee,
+    commands.Fail: _can_fail_job,
+    commands.ReportTrainingPace: _is_job_assignee,
+    commands.Release: _is_job_assignee,
+    commands.QualifyCandidate: _is_job_assignee,
+    commands.ChangeSettings: _is_own_restart_change,
 }
 
 
@@ -163,7 +156,7 @@ def authorize_command(
         return _build_forbidden(f"{node} may not act as {command.client[:100]}")
     known = state.answered.get(command.client)
     if known is not None and command.sequence <= known.sequence:
-        return None  # a repeated command changes nothing; the node only lacks the answer
+        return None  # a repeated command changes nothing; the node only lacks the result
     if command.epoch is not None:
         return _build_forbidden(f"the command {kind} specifies an epoch, which only the leader may do")
     right = RIGHTS.get(type(command.body))
@@ -174,9 +167,9 @@ def authorize_command(
     if excess := find_violation(command):
         return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which is implausible")
     refusal = None
-    if isinstance(command.body, asked.ReportDataCount) and state.is_guest(node):
+    if isinstance(command.body, commands.ReportDataCount) and state.is_guest(node):
         refusal = _check_guest_count(command.body, state, clock, may_count=may_count)
-    elif isinstance(command.body, asked.ChangeSettings):
+    elif isinstance(command.body, commands.ChangeSettings):
         refusal = _check_settings_change(command.body, state.settings or ClusterSettings())
     if refusal is not None:
         return refusal

@@ -88,7 +88,7 @@ class Credentials:
         if admin is not None and any(admin.matches(it.reveal()) for it in self._accepted):
             raise ConfigError("the admin token and the cluster token are the same; use two different tokens")
         self.admin = admin
-        self.cluster = cluster  # the one that this node shows to others
+        self.cluster = cluster  # the one that this node presents to others
 
     def replace(self, renewed: "Credentials") -> None:
         """Accept and present the tokens of `renewed` from now on."""

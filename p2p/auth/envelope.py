@@ -63,7 +63,7 @@ class SignedRequestParts:
 
     @classmethod
     def of(cls, method: str, target: str, body: bytes) -> "SignedRequestParts":
-        """The same from a request with its body."""
+        """Build the parts from a request with its body."""
         return cls(method, target, hashlib.sha256(body).digest())
 
 
@@ -125,14 +125,10 @@ def parse_envelope_header(header: str) -> SignatureEnvelope | None:
         return None
     try:
         envelope = SignatureEnvelope.model_validate_json(decode_base64url(header))
-        if (
-            len(decode_base64url(envelope.nonce)) != NONCE_BYTES
-            or len(decode_base64url(envelope.signature)) != SIGNATURE_BYTES
-        ):
-            return None
+        nonce, signature = decode_base64url(envelope.nonce), decode_base64url(envelope.signature)
     except ValueError:
         return None
-    return envelope
+    return envelope if len(nonce) == NONCE_BYTES and len(signature) == SIGNATURE_BYTES else None
 
 
 def build_signed_bytes(call: SignedRequestParts, envelope: SignatureEnvelope) -> bytes:
@@ -166,13 +162,7 @@ class RequestVerifier:
     """
 
     def __init__(
-        self,
-        cluster_id: str,
-        node_id: str,
-        keys: MemberKeyLookup,
-        *,
-        since: float,
-        limits: "NonceLimits | None" = None,
+        self, cluster_id: str, node_id: str, keys: MemberKeyLookup, *, since: float, limits: "NonceLimits | None" = None
     ) -> None:
         self._cluster_id = cluster_id
         self._node_id = node_id
@@ -181,14 +171,14 @@ class RequestVerifier:
         self._nonces = {lane: _ReplayCache(since, self.limits) for lane in Lane}
 
     def validity(self, node_id: str) -> Callable[[], bool]:
-        """What tells whether a member still has the key that it has now."""
+        """A check whether a member still has the key that it has now."""
         present = self._keys.known(node_id)
 
-        def stands() -> bool:
+        def is_valid() -> bool:
             known = self._keys.known(node_id)
             return known is not None and present is not None and known.public == present.public
 
-        return stands
+        return is_valid
 
     def check(self, call: SignedRequestParts, header: str, *, now: float, epoch: int) -> VerifiedSender | Refusal:
         """Verify a call received at unix time `now` while this node is in `epoch`: its sender, or why it is refused."""
@@ -200,18 +190,14 @@ class RequestVerifier:
             return Refusal("unknown_sender", 401, f"{envelope.sender} is not a member of this cluster")
         if not verify_signature(known.public, build_signed_bytes(call, envelope), decode_base64url(envelope.signature)):
             return Refusal("bad_signature", 401, "the signature does not match this call and its sender")
-        refusal = self._check_recipient(envelope, epoch) or self._nonces[classify_request(call.target)].record_nonce(
-            envelope, now
-        )
+        nonces = self._nonces[classify_request(call.target)]
+        refusal = self._check_recipient(envelope, epoch) or nonces.record_nonce(envelope, now)
         return refusal or VerifiedSender(envelope.sender, known.principal, known.is_guest)
 
     def _check_recipient(self, envelope: SignatureEnvelope, epoch: int) -> Refusal | None:
         if envelope.cluster != self._cluster_id:
-            return Refusal(
-                "other_cluster",
-                401,
-                f"the call is for another cluster; this node belongs to the cluster {self._cluster_id}",
-            )
+            text = f"the call is for another cluster; this node belongs to the cluster {self._cluster_id}"
+            return Refusal("other_cluster", 401, text)
         if envelope.audience != self._node_id:
             return Refusal("other_audience", 401, f"this node is {self._node_id}, but the call is for another node")
         if envelope.epoch < epoch:
@@ -252,16 +238,15 @@ class _ReplayCache:
         self._senders: OrderedDict[str, _SenderNonces] = OrderedDict()  # by sender, the latest caller at the end
 
     def record_nonce(self, envelope: SignatureEnvelope, now: float) -> Refusal | None:
-        """Remember the nonce of a call; a refusal if its date is wrong, if it is a replay, or if there is no room."""
+        """Remember the nonce of a call; a refusal if its date is wrong, if it is a replay, or if the cache is full."""
         timestamp = float(envelope.timestamp)
         calls = self._senders.get(envelope.sender)
         if calls is not None:
             self._drop_expired(calls, now)
         forgotten = max(self._since, 0.0 if calls is None else calls.dropped_until)
         if abs(timestamp - now) > SKEW_S or timestamp <= forgotten:
-            return Refusal(
-                "clock_off", 401, "the clocks are too far apart, or the call is too old", {"server_time": now}
-            )
+            text = "the clocks are too far apart, or the call is too old"
+            return Refusal("clock_off", 401, text, {"server_time": now})
         if calls is None:
             calls = self._add_sender(envelope.sender, now)
             if calls is None:
@@ -276,12 +261,12 @@ class _ReplayCache:
         return None
 
     def _add_sender(self, sender: str, now: float) -> _SenderNonces | None:
-        """Add a sender, if necessary in place of one whose nonces have all expired; None if there is no room."""
+        """Add a sender, if necessary in place of one whose nonces have all expired; None if there is none."""
         if len(self._senders) >= self._limits.senders:
-            quiet = next(self._find_idle_senders(now), None)
-            if quiet is None:
+            idle = next(self._find_idle_senders(now), None)
+            if idle is None:
                 return None
-            self._since = max(self._since, self._senders.pop(quiet).dropped_until)
+            self._since = max(self._since, self._senders.pop(idle).dropped_until)
         calls = self._senders[sender] = _SenderNonces()
         return calls
 

@@ -20,7 +20,7 @@ READERS = frozenset({Principal.OBSERVER, Principal.WORKER, Principal.VOTER, Prin
 VIEWERS = READERS | {Principal.VIEWER}
 FETCHERS = frozenset({Principal.WORKER, Principal.VOTER, Principal.ADMIN})  # may download files
 WATCHERS = frozenset({Principal.OBSERVER, Principal.ADMIN})
-OUTSIDERS = frozenset({Principal.ANYBODY, Principal.VIEWER})  # make room for all others where there is too little
+OUTSIDERS = frozenset({Principal.ANYBODY, Principal.VIEWER})  # yield to all others when capacity is short
 EVERYBODY = frozenset(Principal)
 
 

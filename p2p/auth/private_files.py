@@ -34,10 +34,10 @@ def read_private_file(path: Path, size_max: int) -> bytes:
     except OSError as error:
         raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
     try:
-        found = os.fstat(handle)
-        if not stat.S_ISREG(found.st_mode):
+        status = os.fstat(handle)
+        if not stat.S_ISREG(status.st_mode):
             raise StorageError(f"{path} is not a file; move it aside")
-        if found.st_uid not in {os.getuid(), 0}:
+        if status.st_uid not in {os.getuid(), 0}:
             raise StorageError(f"{path} belongs to another user; create your own")
         if is_exposed_to_others(handle):
             raise StorageError(f"{path}: readable by other users: {EXPOSED_ADVICE}")
@@ -113,19 +113,18 @@ def make_private_folder(folder: Path) -> None:
             folder.mkdir(mode=0o700)
             fsync_folder(folder.parent)
         remove_group_access(folder, folder)
-        found = folder.stat()
+        status = folder.stat()
     except OSError as error:
         advice = ADVICE.get(error.errno or 0, "check the disk")
         raise StorageError(f"{folder}: cannot be created ({error.strerror}); {advice}") from error
-    if not stat.S_ISDIR(found.st_mode):
+    if not stat.S_ISDIR(status.st_mode):
         raise StorageError(f"{folder} is a file, not a folder; move it aside")
-    if (found.st_uid != os.getuid() or stat.S_IMODE(found.st_mode) & OTHERS) and (
-        reason := check_permission_support(folder.parent)
-    ):
+    is_private = status.st_uid == os.getuid() and not stat.S_IMODE(status.st_mode) & OTHERS
+    if not is_private and (reason := check_permission_support(folder.parent)):
         raise StorageError(reason)
-    if found.st_uid != os.getuid():
+    if status.st_uid != os.getuid():
         raise StorageError(f"{folder} belongs to another user; choose another folder")
-    if stat.S_IMODE(found.st_mode) & OTHERS:
+    if stat.S_IMODE(status.st_mode) & OTHERS:
         raise StorageError(f"{folder}: other users can access it; run chmod 700 on it")
 
 
@@ -134,11 +133,11 @@ def check_permission_support(folder: Path) -> str:
     probe = folder / f"{TEMP_PREFIX}private-{secrets.token_hex(4)}"
     try:
         probe.mkdir(mode=0o700)
-        found = probe.stat()
+        status = probe.stat()
         probe.rmdir()
     except OSError:
         return ""
-    if found.st_uid == os.getuid() and not stat.S_IMODE(found.st_mode) & OTHERS:
+    if status.st_uid == os.getuid() and not stat.S_IMODE(status.st_mode) & OTHERS:
         return ""
     return (
         f"{folder}: this file system does not support permissions (e.g. exFAT or FAT), so it cannot store node "

@@ -1,4 +1,4 @@
-"""SecretReloader: loads certificates and token files again when they change, and keeps the last good ones if that fails.
+"""SecretReloader: reloads certificates and token files when they change, and keeps the last good ones if that fails.
 
 Files are polled through their links, which also sees Kubernetes and certbot swap a link. A change is loaded once it has
 lasted for two polls, so that a file in the middle of a write, or a certificate ahead of its key, is not.

@@ -1,9 +1,9 @@
-"""Replicates one log of opaque byte strings, the bodies, among the voters: PySyncObj without I/O, driven by ticks.
+"""Replicates one log of opaque byte strings, the payloads, among the voters and from them to all other nodes.
 
-The core (raft/node.py and what it imports) does not interpret bodies or snapshots, opens no socket and reads no clock of its
-own; raft/pysyncobj_patch.py installs the clock and the source of randomness. In names, a `dump` is a snapshot of the state, and
-a `base` is a dump with the log position that it covers. The raft process (process/runner.py, process/voter_connections.py, process/secure_channel.py) runs the
-core; raft_consensus.py applies its results in the control process. engine_switch.py
+raft/ is PySyncObj without I/O, driven by ticks: it does not interpret payloads or snapshots, opens no socket and reads
+no clock of its own (raft/pysyncobj_patch.py installs the clock and the source of randomness). A log starts from its
+base snapshot, `base` in names: the state with the log position that it covers. process/ runs raft/ in the raft process;
+raft_consensus.py applies its results in the control process. nonvoter/ copies the state from a voter. engine_switch.py
 switches a node between kinds of consensus.
 
 Open first: raft/node.py, raft/effects.py, raft_consensus.py.

@@ -1,9 +1,10 @@
 """`python -m p2p.consensus CONTROL DIALLED`: runs the raft process of a node.
 
-Both arguments are file descriptors of sockets to its control process: CONTROL carries messages (process/pipe_messages.py), DIALLED the
-connections that other voters have opened to the node's port. The process ends when the control process closes CONTROL.
-It ignores the signals that people send to a node's processes. Its configuration, including the path of the key, arrives
-over CONTROL, so neither its arguments nor its environment hold secrets.
+Both arguments are file descriptors of sockets to its control process: CONTROL carries messages
+(process/pipe_messages.py), DIALLED the connections that other voters have opened to the node's port. The process ends
+when the control process closes CONTROL. It ignores the signals that people send to a node's processes. Its
+configuration, including the path of the key, arrives over CONTROL, so neither its arguments nor its environment hold
+secrets.
 """
 
 import asyncio

@@ -21,19 +21,19 @@ logger = logging.getLogger(__name__)
 
 
 class DivergedNodes:
-    """The nodes of which one node knows, itself among them."""
+    """The diverged nodes that one node knows of, possibly including itself."""
 
     def __init__(self) -> None:
-        self._found: dict[str, tuple[float, DivergenceKind]] = {}  # when it was noticed last, by node
+        self._noticed: dict[str, tuple[float, DivergenceKind]] = {}  # when it was noticed last, by node
 
     def record(self, node: str, kind: DivergenceKind) -> None:
-        """Name a node from now on; logged once."""
+        """Report a node from now on; logged once."""
         if node not in self.reasons:
             logger.warning("%s: %s", node, REASONS[kind])
-        self._found[node] = time.monotonic(), kind
+        self._noticed[node] = time.monotonic(), kind
 
     @property
     def reasons(self) -> dict[str, str]:
-        """What was wrong with each node that is still named."""
+        """What was wrong with each node that is still reported."""
         since = time.monotonic() - REPORTED_S
-        return {node: REASONS[kind] for node, (at, kind) in self._found.items() if at >= since}
+        return {node: REASONS[kind] for node, (at, kind) in self._noticed.items() if at >= since}

@@ -22,7 +22,7 @@ R = TypeVar("R")
 S_co = TypeVar("S_co", covariant=True)
 R_co = TypeVar("R_co", covariant=True)
 STEP_S = 1.0  # longest wait before `changed` checks for a new engine
-SWITCH_GRACE_S = 10.0  # only a change that takes longer is reported as trouble
+SWITCH_GRACE_S = 10.0  # only a change that takes longer is reported as a problem
 CHANGING = "this node is switching consensus modes; try again"
 
 
@@ -30,16 +30,14 @@ class ConsensusEngine(LeaderAwareConsensus[S_co, R_co], AbstractAsyncContextMana
     """An implementation of the consensus; it runs inside `async with`."""
 
     def on_record(self, listener: RecordListener) -> None:
-        """Call `listener` with the version and the body of each record that is applied."""
+        """Call `listener` with the version and the payload of each record that is applied."""
 
 
 @dataclass(frozen=True, slots=True)
 class EngineSwitchRequest(Generic[S, R]):
     """A request for another engine."""
 
-    make: Callable[
-        [int, S], ConsensusEngine[S, R]
-    ]  # called with the version and state at which the present engine ended
+    make: Callable[[int, S], ConsensusEngine[S, R]]  # gets the version and state at which the present engine ended
     ready: Callable[[], Awaitable[None]]  # awaited once the new engine works, before anybody can write to it
     done: asyncio.Future[None]
 
@@ -92,13 +90,13 @@ class ConsensusSwitch(Generic[S, R]):
         return f"{problem}; {self.problem_hint}" if problem and self.problem_hint else problem
 
     def on_applied(self, listener: Listener[S, R]) -> None:
-        """Call `listener` after each body that is applied from now on; it must not raise."""
+        """Call `listener` after each payload that is applied from now on; it must not raise."""
         if len(self._listeners) >= LISTENERS_MAX:
             raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._listeners.append(listener)
 
     def on_record(self, listener: RecordListener) -> None:
-        """Call `listener` with the version and body of each record; versions may be skipped, none comes twice."""
+        """Call `listener` with the version and payload of each record; versions may be skipped, none comes twice."""
         if len(self._record_listeners) >= LISTENERS_MAX:
             raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._record_listeners.append(listener)
@@ -115,7 +113,7 @@ class ConsensusSwitch(Generic[S, R]):
     # ---- requests ----
 
     async def propose(self, body: bytes, timeout_s: float) -> R:
-        """Add a body to the log (managers/state/ports.py); StorageError while the engine is being changed."""
+        """Add a payload to the log (managers/state/ports.py); StorageError while the engine is being changed."""
         if self._serving is None:
             raise StorageError(CHANGING)
         return await self._serving.propose(body, timeout_s)
@@ -138,11 +136,8 @@ class ConsensusSwitch(Generic[S, R]):
         await done
 
     def _describe_slow_switch(self) -> str:
-        """Return why a change of engine counts as trouble; "" while it does not."""
-        is_recent = (
-            self._changing_since > -math.inf
-            and asyncio.get_running_loop().time() - self._changing_since < SWITCH_GRACE_S
-        )
+        since = self._changing_since
+        is_recent = since > -math.inf and asyncio.get_running_loop().time() - since < SWITCH_GRACE_S
         return "" if is_recent else CHANGING
 
     # ---- start and end ----
@@ -166,7 +161,6 @@ class ConsensusSwitch(Generic[S, R]):
         await exit_task_group(self._tasks, error)
 
     async def _run_engines(self, started: asyncio.Future[None]) -> None:
-        """Run one engine after the other."""
         change: EngineSwitchRequest[S, R] | None = None
         while True:
             async with AsyncExitStack() as stack:
@@ -193,10 +187,7 @@ class ConsensusSwitch(Generic[S, R]):
         engine.on_applied(self._notify_applied)
         engine.on_snapshot(self._handle_snapshot)
         if change is not None:
-            self._notify_snapshot(
-                *self._floor, engine.state
-            )  # what the engine applied while it started was not reported
-        if change is not None:
+            self._notify_snapshot(*self._floor, engine.state)  # what the engine applied at its start was not reported
             await change.ready()
         self._serving = engine
 

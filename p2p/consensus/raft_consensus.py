@@ -1,7 +1,7 @@
 """The replicated state of a voter in its control process, kept up to date by a separate raft process.
 
-The raft process puts bodies into the order that all voters share; this module applies them. Reads never wait for it.
-After a restart it resends bodies; their versions show which of them are applied already.
+The raft process puts payloads into the order that all voters share; this module applies them. Reads never wait for it.
+After a restart it resends payloads; their versions show which of them are applied already.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ R = TypeVar("R")
 APPLY_BATCH = 64  # records applied before other tasks get a turn on the loop
 RESTART_MIN_S, RESTART_MAX_S = 0.1, 5.0  # before a raft process is started again; doubles
 STABLE_RUN_S = 10.0  # after a run of this length the pause starts at its minimum again
-LEADERLESS_S = 2.0  # an election may take this long before `trouble` reports it
+LEADERLESS_S = 2.0  # an election may take this long before `write_problem` reports it
 SILENT_S = 2.0  # a raft process that is silent for this long counts as stuck
 # For a raft process to report its status; the one of an earlier control process may have to end first.
 STARTUP_S = 15.0
@@ -84,7 +84,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         base: tuple[int, Callable[[], bytes]] | None = None,
         read_back: Listener[S, R] | None = None,
     ) -> None:
-        """`base` founds a group of `voter.voters` if the store is blank: a version and what makes its snapshot.
+        """`base` founds a group of `voter.voters` if the store is empty: a version and what makes its snapshot.
 
         That function runs in a thread. `read_back` is called for records applied before the raft process first reports
         its status.
@@ -101,9 +101,8 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         self._reports: _RaftReports | None = None
         self._ended = ""  # how the previous raft process ended, until the next one has reported its status
         self._status_listeners: list[StatusListener] = []
-        self._requests = PendingRequests[R](
-            self._send, lambda: self.write_problem, secrets.token_bytes(TAG_PREFIX_BYTES)
-        )
+        tag_prefix = secrets.token_bytes(TAG_PREFIX_BYTES)
+        self._requests = PendingRequests[R](self._send, lambda: self.write_problem, tag_prefix)
         self._serving = False
         self._closing = asyncio.Event()
         self._tasks = asyncio.TaskGroup()
@@ -174,7 +173,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             self._child.pass_connection(connection)
 
     async def propose(self, body: bytes, timeout_s: float) -> R:
-        """Add a body to the log; return its result once it is durable and applied (errors: managers/state/ports.py).
+        """Add a payload to the log; return its result once it is durable and applied (errors: managers/state/ports.py).
 
         Without a leader it is retried. A TimeoutError says what was in the way.
         """
@@ -185,7 +184,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
     async def add_voter(self, node: str) -> None:
         """Make a node a voter; returns when the leader has accepted this, `voter_status.voters` shows when it is done.
 
-        RulesError when it is impossible now, StorageError without an answer; the same holds for the two methods below.
+        PreconditionError when it is impossible now, StorageError without a response; likewise the two methods below.
         """
         await self._requests.change_voters(pipe_messages.VoterChangeAction.ADD, node)
 
@@ -279,15 +278,13 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         return self._ended, reports.failed is not None and reports.failed.passing
 
     async def _send_configuration(self, child: RaftChildProcess) -> None:
-        """Send a new raft process its configuration, the base of a new group and the peers."""
+        """Send a new raft process its configuration, the snapshot of a new group and the peers."""
         it, founded = self._voter, self._base is not None
         paths = str(it.key_path.absolute()), str(it.store.absolute())
         child.send(pipe_messages.StartRaft(it.cluster_id, it.node, *paths, it.voters, it.profile, founded=founded))
         if self._base is not None:
-            version, snapshot = self._base
-            for part in pipe_messages.split_snapshot(
-                pipe_messages.InitialSnapshotChunk, version, await asyncio.to_thread(snapshot)
-            ):
+            version, snapshot = self._base[0], await asyncio.to_thread(self._base[1])
+            for part in pipe_messages.split_snapshot(pipe_messages.InitialSnapshotChunk, version, snapshot):
                 await child.send_and_drain(part)
         child.send(self._peers)
 
@@ -325,14 +322,14 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
                 assert_never(message)
 
     async def _apply_committed(self, applied: effects.PayloadsCommitted) -> None:
-        """Apply the bodies that are not applied yet; other tasks get their turn in between."""
+        """Apply the payloads that are not applied yet; other tasks get their turn in between."""
         read_back = self._read_back if self._reading_back else None
-        for version, body in enumerate(applied.bodies, applied.version):
+        for version, payload in enumerate(applied.bodies, applied.version):
             if version <= self._version:
                 continue
             if version != self._version + 1:
                 raise pipe_messages.PipeError(f"version {version} after {self._version}")
-            self._requests.on_applied(body, self._apply(body[TAG_BYTES:], read_back))
+            self._requests.on_applied(payload, self._apply(payload[TAG_BYTES:], read_back))
             if version % APPLY_BATCH == 0:
                 self._wake_waiters()
                 await asyncio.sleep(0)
@@ -373,9 +370,8 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         if version != self._version or (self._snapshot_task is not None and not self._snapshot_task.done()):
             child.send(pipe_messages.SnapshotUnavailable(version))
             return
-        self._snapshot_task = self._tasks.create_task(
-            self._send_snapshot(child, version, self._state), name="raft dump"
-        )
+        sending = self._send_snapshot(child, version, self._state)
+        self._snapshot_task = self._tasks.create_task(sending, name="raft dump")
 
     async def _send_snapshot(self, child: RaftChildProcess, version: int, state: S) -> None:
         try:

@@ -1,7 +1,8 @@
 """Synchronizes two neighbours' views of all members: compares digests, then summaries, then versions.
 
-Each ping and each ack has a digest over all members. If it differs from a node's own, that node sends its `BucketDigests`.
-The other one answers with a `VersionRange` for each part that differs. Then each sends what the other lacks.
+Each ping and each ack has a digest over all members. If it differs from a node's own, that node sends its
+`BucketDigests`. The other one responds with a `VersionRange` for each part that differs. Then each sends what the other
+lacks.
 """
 
 from p2p.gossip.connections import GossipLink, GossipLinks
@@ -21,14 +22,13 @@ class AntiEntropy:
             self._links.send(peer, encode_summary(self._view.bucket_digests))
 
     def handle_summary(self, peer: str, link: GossipLink, summary: BucketDigests) -> None:
-        """Answer a summary with the versions in the parts that differ; rarely, because the answer can be large."""
+        """Respond with the versions in the parts that differ; rarely, because the response can be large."""
         if self._timers.now - link.listed_at < self._links.profile.sync_interval_s / 2:
             return
         link.listed_at = self._timers.now
         for low, high in self._view.find_differing_ranges(summary.buckets):
-            self._send_versions(
-                peer, low, high, [self._view.get_version(it) for it in self._view.members_in_range(low, high)]
-            )
+            versions = [self._view.get_version(node) for node in self._view.members_in_range(low, high)]
+            self._send_versions(peer, low, high, versions)
 
     def handle_versions(self, peer: str, message: VersionRange) -> None:
         """Send the records that the peer lacks, and request those that this node lacks."""

@@ -1,7 +1,7 @@
-"""One node's connections: a few permanent ones to its neighbours, some temporary ones, and the news they carry.
+"""One node's connections: a few permanent ones to its neighbours, some temporary ones, and the updates they carry.
 
-A connection delivers everything in order or breaks, so each piece of news crosses it once. News lost with a broken
-connection is recovered when the two nodes compare their members on the next one.
+A connection delivers everything in order or breaks, so each update crosses it once. Updates lost with a broken
+connection are recovered when the two nodes compare their members on the next one.
 """
 
 from dataclasses import dataclass, field
@@ -17,23 +17,23 @@ from p2p.gossip.timer_queue import TimerQueue
 from p2p.gossip.timing_profile import GossipProfile, choose_profile
 from ringrift_core.backoff import backoff_s
 
-BATCH_UPDATES_MAX = 100  # members that one batch tells a peer of; the rest follows in the next
+BATCH_UPDATES_MAX = 100  # members in one batch; the rest follows in the next
 DIAL_DELAY_S = 1.0  # of two nodes that can dial each other, one waits this long for the other
 RETRY_MAX_S = 8.0  # between attempts to reach a neighbour
-MISSED_MAX = 2  # probes without an answer over a connection before it counts as broken
+MISSED_MAX = 2  # probes without an ack over a connection before it counts as broken
 OTHERS_MAX = 8  # connections to members that are not neighbours, while this node is isolated
 SAMPLES = 5  # latest round trips of a connection, whose minimum tells a distant peer from a busy one
-MARGIN_S = 0.2  # that an answer may take longer than ever before
+MARGIN_S = 0.2  # that an ack may take longer than ever before
 
 
 @dataclass(slots=True)
 class GossipLink:
-    """An open connection to a member, and the news that wait to be sent over it."""
+    """An open connection to a member, and its pending updates."""
 
     heard_at: float  # when the latest frame came
-    pending: dict[str, bool] = field(default_factory=dict)  # members to tell the peer of; whether with their record
+    pending: dict[str, bool] = field(default_factory=dict)  # members with unsent updates; whether with their record
     compared_at: float = -inf  # when this node sent its summary
-    listed_at: float = -inf  # when this node answered the peer's summary
+    listed_at: float = -inf  # when this node responded to the peer's summary
     round_trip_s: float | None = None  # mean
     deviation_s: float = 0.0  # mean, of the round trips
     samples_s: tuple[float, ...] = ()  # the latest round trips
@@ -54,12 +54,12 @@ class NeighbourState:
 
     checked_at: float  # when it was last heard or probed
     dial_at: float  # not earlier
-    missed: int = 0  # probes without an answer since it was heard
+    missed: int = 0  # probes without an ack since it was heard
     failures: int = 0  # to open a connection, in a row
 
 
 class GossipLinks:
-    """Keeps a connection to each neighbour, and sends news of members over all open connections."""
+    """Keeps a connection to each neighbour, and sends member updates over all open connections."""
 
     def __init__(
         self,
@@ -110,7 +110,7 @@ class GossipLinks:
     def close_stale_links(self) -> None:
         """Close connections to neighbours that missed a probe: NAT may have dropped them, or an address has changed.
 
-        Also the oldest to other members, while a node tries one after the other: all carry the same news.
+        Also the oldest to other members, while a node tries one after the other: all carry the same updates.
         """
         for node, neighbour in self.neighbours.items():
             if neighbour.missed and node in self.open:
@@ -160,21 +160,21 @@ class GossipLinks:
         self.effects.append(DisconnectPeer(peer))
 
     def on_frame_received(self, peer: str, link: GossipLink) -> None:
-        """Note that a frame has come from a member, so it needs no probe now."""
+        """Record that a frame has come from a member, so it needs no probe now."""
         link.heard_at = self.timers.now
         if neighbour := self.neighbours.get(peer):
             neighbour.checked_at = self.timers.now
             neighbour.missed = 0
 
     def record_missed_probe(self, peer: str) -> None:
-        """Count a probe that a neighbour did not answer; the second one closes the connection, to open a new one."""
+        """Count a probe that a neighbour did not ack; the second one closes the connection, to open a new one."""
         if neighbour := self.neighbours.get(peer):
             neighbour.missed += 1
             if neighbour.missed >= MISSED_MAX and peer in self.open:
                 self.disconnect(peer)
 
     def ack_timeout_s(self, peer: str) -> float:
-        """How long to wait for the answer to a ping."""
+        """How long to wait for the ack of a ping."""
         link, longest_s = self.open.get(peer), self.profile.timeout_max_s
         if link is None or link.round_trip_s is None:
             return longest_s
@@ -192,7 +192,7 @@ class GossipLinks:
                 self.queue_update(peer, node, with_record=with_record)
 
     def queue_update(self, peer: str, node: str, *, with_record: bool) -> None:
-        """Send a member's status to one connected member soon, together with other news."""
+        """Send a member's status to one connected member soon, together with other updates."""
         if (link := self.open.get(peer)) is None:
             return
         link.pending[node] = with_record or link.pending.get(node, False)
@@ -201,7 +201,7 @@ class GossipLinks:
             self.timers.call_later(self.profile.gossip_interval_s, self.flush_updates)
 
     def flush_updates(self) -> None:
-        """Send the news that wait, in batches, to all connected members."""
+        """Send the pending updates, in batches, to all connected members."""
         self._flushing = False
         encoded: dict[tuple[tuple[str, bool], ...], tuple[bytes, ...]] = {}
         for peer, link in self.open.items():
@@ -211,10 +211,9 @@ class GossipLinks:
             for node, _ in batch:
                 del link.pending[node]
             if batch not in encoded:
-                found = (
-                    self.view.build_update(node, self.timers.driver_now, with_record=whole) for node, whole in batch
-                )
-                encoded[batch] = tuple(encode_updates(it for it in found if it is not None))
+                now = self.timers.driver_now
+                updates = (self.view.build_update(node, now, with_record=whole) for node, whole in batch)
+                encoded[batch] = tuple(encode_updates(it for it in updates if it is not None))
             self.effects.extend(SendFrame(peer, frame) for frame in encoded[batch])
             if link.pending and not self._flushing:
                 self._flushing = True

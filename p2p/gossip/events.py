@@ -1,4 +1,4 @@
-"""The events that a driver passes to `GossipProtocol.step`, and the effects that it returns, to be carried out in order."""
+"""The events that `GossipProtocol.step` takes, and the effects that it returns, to be carried out in order."""
 
 from dataclasses import dataclass
 from typing import TypeAlias
@@ -42,7 +42,7 @@ class FrameReceived:
 
 @dataclass(frozen=True, slots=True)
 class MetadataChanged:
-    """This node's description has changed: its addresses, health or files, for example."""
+    """This node's metadata has changed: its addresses, health or files, for example."""
 
     metadata: NodeMetadata
 
@@ -67,7 +67,7 @@ class SendFrame:
 
 @dataclass(frozen=True, slots=True)
 class DialPeer:
-    """Open a connection to a member. The answer is `PeerConnected` or `DialFailed`, within seconds."""
+    """Open a connection to a member. `PeerConnected` or `DialFailed` follows within seconds."""
 
     peer: str
     addresses: tuple[str, ...]  # to be tried, the best first
@@ -75,7 +75,7 @@ class DialPeer:
 
 @dataclass(frozen=True, slots=True)
 class DisconnectPeer:
-    """Close all connections to a member; no answer is needed."""
+    """Close all connections to a member; no event has to follow."""
 
     peer: str
 

@@ -1,9 +1,10 @@
 """SWIM failure detection: direct and indirect probes, local health, and noticing that this node is cut off.
 
 A node counts as isolated if it loses more than a third of all members during one suspicion timeout, or more than a
-third of its neighbours and itself. Then it declares no member dead for `GossipProfile.isolation_s`, but accepts such verdicts
-from members that still reach it. After that it declares members dead again, because a cluster may really lose that many
-at once. Back in contact, it first waits for one suspicion timeout, to receive the refutations that it has missed.
+third of its neighbours and itself. Then it declares no member dead for `GossipProfile.isolation_s`, but accepts such
+verdicts from members that still reach it. After that it declares members dead again, because a cluster may really lose
+that many at once. Back in contact, it first waits for one suspicion timeout, to receive the refutations that it has
+missed.
 """
 
 from collections import deque
@@ -13,8 +14,161 @@ from dataclasses import dataclass
 from p2p.gossip.connections import GossipLinks
 from p2p.gossip.messages import Ack, Ping, PingReq, PingReqResult, encode_probe
 
-PROBES_MAX = 256  # under way; questions of others beyond that get no answer
-NACK_SHARE = 0.8  # of the time that a helper has: then it says that it had no answer
+PROBES_MAX = 256  # under way; further requests of other members are dropped
+NACK_SHARE = 0.8  # of the time that a helper has: then it reports that it got no ack
+
+
+@dataclass(slots=True)
+class PendingProbe:
+    """One attempt to reach a member."""
+
+    target: str
+    sent_at: float
+    requester: tuple[str, int] | None  # the member that requested it, with its number; None: this node itself
+    helpers: dict[str, bool] | None = None  # members that were asked, and whether they sent a nack
+
+
+class Prober:
+    """Probes the neighbours of one node, if necessary through other members (helpers).
+
+    `suspect` gets each neighbour that did not ack, and the helpers that did not reach it either.
+    """
+
+    def __init__(self, links: GossipLinks, suspect: Callable[[str, list[str]], None]) -> None:
+        self._links, self._suspect = links, suspect
+        self._view, self._timers, self._rng = links.view, links.timers, links.rng
+        self._probes: dict[int, PendingProbe] = {}
+        self._own: set[str] = set()  # targets of this node's own probes
+        self._number = 0  # of the latest probe; 0 is the first ping of a connection
+        self._idle_rounds = 0  # rounds since the latest probe
+        self.score = 0
+
+    def adjust_health_score(self, points: int) -> None:
+        """Change the health score; it is higher the more this node itself seems to be the slow one."""
+        self.score = max(0, min(self._links.profile.score_max, self.score + points))
+
+    def probe_next_neighbour(self) -> None:
+        """Probe the neighbour that has been silent for longest; skips `score` rounds between two probes."""
+        self._idle_rounds += 1
+        if self._idle_rounds <= self.score:
+            return
+        self._idle_rounds = 0
+        waiting = [(it.checked_at, node) for node, it in self._links.neighbours.items() if node not in self._own]
+        if waiting:
+            self.start_probe(min(waiting)[1])
+
+    def start_probe(self, target: str, requester: tuple[str, int] | None = None) -> None:
+        """Begin to probe a member, for this node or for `requester`."""
+        if len(self._probes) >= PROBES_MAX or (requester is None and target in self._own):
+            return
+        self._number += 1
+        number = self._number
+        probe = self._probes[number] = PendingProbe(target, self._timers.now, requester)
+        if requester is None:
+            self._own.add(target)
+            if neighbour := self._links.neighbours.get(target):
+                neighbour.checked_at = self._timers.now
+        if target in self._links.open:
+            self._send_ping(number, probe)
+        elif not self._links.dial(target):
+            self._on_ping_timeout(number)
+            return
+        indirect_s = self._links.profile.indirect_s
+        pause_s = self._links.ack_timeout_s(target) if requester is None else NACK_SHARE * indirect_s
+        self._timers.call_later(pause_s, self._on_ping_timeout, number)
+
+    def _send_ping(self, number: int, probe: PendingProbe) -> None:
+        probe.sent_at = self._timers.now
+        self._links.send(probe.target, encode_probe(Ping(number, self._view.digest)))
+        if probe.target in self._view.suspicions:  # so it can refute that
+            self._links.queue_update(probe.target, probe.target, with_record=False)
+
+    def _on_ping_timeout(self, number: int) -> None:
+        """Ask helpers to probe the member, or report the failure to the requester."""
+        probe = self._probes.get(number)
+        if probe is None or probe.helpers is not None:
+            return
+        if probe.requester is not None:
+            self._finish_probe(number)
+            self._links.send(probe.requester[0], encode_probe(PingReqResult(probe.requester[1], reached=False)))
+            return
+        probe.helpers = dict.fromkeys(self._choose_indirect_probers(probe.target), False)
+        for helper in probe.helpers:
+            if helper in self._links.open:
+                self._links.send(helper, encode_probe(PingReq(number, probe.target)))
+            else:
+                self._links.dial(helper)
+        self._timers.call_later(self._links.profile.indirect_s * (self.score + 1), self._on_indirect_timeout, number)
+
+    def _choose_indirect_probers(self, target: str) -> list[str]:
+        """Choose helpers among the member's neighbours, first those that are connected to this node."""
+        member = self._view.members.get(target)
+        if member is None:
+            return []
+        others = self._view.rings.neighbours(target, member.record.metadata.reach)
+        able = [it for it in others if it != self._links.own and it not in self._view.suspicions]
+        self._rng.shuffle(able)
+        return sorted(able, key=lambda it: it not in self._links.open)[: self._links.profile.helpers]
+
+    def _on_indirect_timeout(self, number: int) -> None:
+        """End a probe that neither this node nor a helper got an ack for, and report the target as suspect."""
+        probe = self._probes.get(number)
+        if probe is None:
+            return
+        self._finish_probe(number)
+        nacked = [helper for helper, is_nack in (probe.helpers or {}).items() if is_nack]
+        self.adjust_health_score(len(probe.helpers) - len(nacked) if probe.helpers else 1)
+        self._links.record_missed_probe(probe.target)
+        self._suspect(probe.target, nacked)
+
+    def _finish_probe(self, number: int) -> None:
+        probe = self._probes.pop(number)
+        if probe.requester is None:
+            self._own.discard(probe.target)
+
+    def on_connected(self, peer: str) -> None:
+        """Send the pings and requests to helpers that waited for this connection."""
+        for number, probe in self._probes.items():
+            if probe.target == peer:
+                self._send_ping(number, probe)
+            elif probe.helpers and probe.helpers.get(peer) is False:
+                self._links.send(peer, encode_probe(PingReq(number, probe.target)))
+
+    def on_dial_failed(self, peer: str) -> None:
+        """Continue the probes that waited for a connection to this member: there will be none."""
+        for number, probe in list(self._probes.items()):
+            if probe.target == peer:
+                self._on_ping_timeout(number)
+            elif probe.helpers and probe.helpers.get(peer) is False:
+                del probe.helpers[peer]
+
+    def handle_ack(self, peer: str, ack: Ack) -> None:
+        """Process a member's ack: its probe has succeeded."""
+        probe = self._probes.get(ack.number)
+        if probe is None or probe.target != peer:
+            return
+        self._finish_probe(ack.number)
+        if probe.requester is not None:
+            self._links.send(probe.requester[0], encode_probe(PingReqResult(probe.requester[1], reached=True)))
+            return
+        self.adjust_health_score(-1)
+        self._links.open[peer].record_round_trip(self._timers.now - probe.sent_at)
+
+    def handle_ping_req_result(self, peer: str, result: PingReqResult) -> None:
+        """Process a helper's report whether the target has responded."""
+        probe = self._probes.get(result.number)
+        if probe is None or not probe.helpers or peer not in probe.helpers:
+            return
+        if result.reached:
+            self._finish_probe(result.number)
+            self._links.record_missed_probe(probe.target)
+        else:
+            probe.helpers[peer] = True
+
+    def handle_ping_req(self, peer: str, request: PingReq) -> None:
+        """Probe a member because another one has asked this node to."""
+        if request.target != self._links.own and request.target in self._view.members:
+            self.start_probe(request.target, (peer, request.number))
 
 
 class IsolationDetector:
@@ -30,7 +184,7 @@ class IsolationDetector:
 
     @property
     def is_isolated(self) -> bool:
-        """Whether this node is isolated, as of the latest `check`."""
+        """Whether this node is isolated, as of the latest `update_status`."""
         return self._since is not None
 
     def update_status(self) -> bool:
@@ -67,157 +221,3 @@ class IsolationDetector:
             return True
         self.presumed_dead[node] = None
         return False
-
-
-@dataclass(slots=True)
-class PendingProbe:
-    """One attempt to reach a member."""
-
-    target: str
-    sent_at: float
-    requester: tuple[str, int] | None  # the member that asked for it, with its number; None: this node itself
-    helpers: dict[str, bool] | None = None  # members that were asked, and whether they had no answer
-
-
-class Prober:
-    """Probes the neighbours of one node, if necessary through other members (helpers).
-
-    `suspect` gets each neighbour that did not answer, and the helpers that did not reach it either.
-    """
-
-    def __init__(self, links: GossipLinks, suspect: Callable[[str, list[str]], None]) -> None:
-        self._links, self._suspect = links, suspect
-        self._view, self._timers, self._rng = links.view, links.timers, links.rng
-        self._probes: dict[int, PendingProbe] = {}
-        self._own: set[str] = set()  # targets of this node's own probes
-        self._number = 0  # of the latest probe; 0 in greetings
-        self._idle_rounds = 0  # rounds since the latest probe
-        self.score = 0
-
-    def adjust_health_score(self, points: int) -> None:
-        """Change the health score; it is higher the more this node itself seems to be the slow one."""
-        self.score = max(0, min(self._links.profile.score_max, self.score + points))
-
-    def probe_next_neighbour(self) -> None:
-        """Probe the neighbour that has been silent for longest; skips `score` rounds between two probes."""
-        self._idle_rounds += 1
-        if self._idle_rounds <= self.score:
-            return
-        self._idle_rounds = 0
-        waiting = [(it.checked_at, node) for node, it in self._links.neighbours.items() if node not in self._own]
-        if waiting:
-            self.start_probe(min(waiting)[1])
-
-    def start_probe(self, target: str, requester: tuple[str, int] | None = None) -> None:
-        """Begin to probe a member, for this node or for `requester`."""
-        if len(self._probes) >= PROBES_MAX or (requester is None and target in self._own):
-            return
-        self._number += 1
-        number = self._number
-        probe = self._probes[number] = PendingProbe(target, self._timers.now, requester)
-        if requester is None:
-            self._own.add(target)
-            if neighbour := self._links.neighbours.get(target):
-                neighbour.checked_at = self._timers.now
-        if target in self._links.open:
-            self._send_ping(number, probe)
-        elif not self._links.dial(target):
-            self._on_ping_timeout(number)
-            return
-        pause_s = (
-            self._links.ack_timeout_s(target) if requester is None else NACK_SHARE * self._links.profile.indirect_s
-        )
-        self._timers.call_later(pause_s, self._on_ping_timeout, number)
-
-    def _send_ping(self, number: int, probe: PendingProbe) -> None:
-        probe.sent_at = self._timers.now
-        self._links.send(probe.target, encode_probe(Ping(number, self._view.digest)))
-        if probe.target in self._view.suspicions:  # so it can refute that
-            self._links.queue_update(probe.target, probe.target, with_record=False)
-
-    def _on_ping_timeout(self, number: int) -> None:
-        """The ping was not answered: ask helpers to probe the member, or report it to the node that asked."""
-        probe = self._probes.get(number)
-        if probe is None or probe.helpers is not None:
-            return
-        if probe.requester is not None:
-            self._finish_probe(number)
-            self._links.send(probe.requester[0], encode_probe(PingReqResult(probe.requester[1], reached=False)))
-            return
-        probe.helpers = dict.fromkeys(self._choose_indirect_probers(probe.target), False)
-        for helper in probe.helpers:
-            if helper in self._links.open:
-                self._links.send(helper, encode_probe(PingReq(number, probe.target)))
-            else:
-                self._links.dial(helper)
-        self._timers.call_later(self._links.profile.indirect_s * (self.score + 1), self._on_indirect_timeout, number)
-
-    def _choose_indirect_probers(self, target: str) -> list[str]:
-        """Choose helpers among the member's neighbours, first those that are connected to this node."""
-        member = self._view.members.get(target)
-        if member is None:
-            return []
-        others = self._view.rings.neighbours(target, member.record.metadata.reach)
-        able = [it for it in others if it != self._links.own and it not in self._view.suspicions]
-        self._rng.shuffle(able)
-        return sorted(able, key=lambda it: it not in self._links.open)[: self._links.profile.helpers]
-
-    def _on_indirect_timeout(self, number: int) -> None:
-        """End a probe that neither this node nor a helper got an answer to, and report the target as suspect."""
-        probe = self._probes.get(number)
-        if probe is None:
-            return
-        self._finish_probe(number)
-        refused = [helper for helper, refused in (probe.helpers or {}).items() if refused]
-        self.adjust_health_score(len(probe.helpers) - len(refused) if probe.helpers else 1)
-        self._links.record_missed_probe(probe.target)
-        self._suspect(probe.target, refused)
-
-    def _finish_probe(self, number: int) -> None:
-        probe = self._probes.pop(number)
-        if probe.requester is None:
-            self._own.discard(probe.target)
-
-    def on_connected(self, peer: str) -> None:
-        """Send the pings and requests to helpers that waited for this connection."""
-        for number, probe in self._probes.items():
-            if probe.target == peer:
-                self._send_ping(number, probe)
-            elif probe.helpers and probe.helpers.get(peer) is False:
-                self._links.send(peer, encode_probe(PingReq(number, probe.target)))
-
-    def on_dial_failed(self, peer: str) -> None:
-        """Continue the probes that waited for a connection to this member: there will be none."""
-        for number, probe in list(self._probes.items()):
-            if probe.target == peer:
-                self._on_ping_timeout(number)
-            elif probe.helpers and probe.helpers.get(peer) is False:
-                del probe.helpers[peer]
-
-    def handle_ack(self, peer: str, ack: Ack) -> None:
-        """Process a member's answer to a ping: its probe has succeeded."""
-        probe = self._probes.get(ack.number)
-        if probe is None or probe.target != peer:
-            return
-        self._finish_probe(ack.number)
-        if probe.requester is not None:
-            self._links.send(probe.requester[0], encode_probe(PingReqResult(probe.requester[1], reached=True)))
-            return
-        self.adjust_health_score(-1)
-        self._links.open[peer].record_round_trip(self._timers.now - probe.sent_at)
-
-    def handle_ping_req_result(self, peer: str, result: PingReqResult) -> None:
-        """Process a helper's report whether the target has answered."""
-        probe = self._probes.get(result.number)
-        if probe is None or not probe.helpers or peer not in probe.helpers:
-            return
-        if result.reached:
-            self._finish_probe(result.number)
-            self._links.record_missed_probe(probe.target)
-        else:
-            probe.helpers[peer] = True
-
-    def handle_ping_req(self, peer: str, request: PingReq) -> None:
-        """Probe a member because another one has asked this node to."""
-        if request.target != self._links.own and request.target in self._view.members:
-            self.start_probe(request.target, (peer, request.number))

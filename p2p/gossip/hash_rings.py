@@ -20,18 +20,18 @@ CACHED = 20_000  # twice the members that there may be
 
 @lru_cache(maxsize=CACHED)
 def ring_positions(node: str) -> tuple[int, ...]:
-    """The place of a node on each ring."""
+    """The position of a node on each ring."""
     hashed = blake2b(node.encode(), digest_size=RINGS * POSITION_BYTES).digest()
     return tuple(int.from_bytes(hashed[at : at + POSITION_BYTES]) for at in range(0, len(hashed), POSITION_BYTES))
 
 
 def ring_key(node: str) -> int:
-    """A short name for a node: its place on the first ring."""
+    """A short name for a node: its position on the first ring."""
     return ring_positions(node)[0]
 
 
 class HashRings:
-    """The members that are alive or suspect, in the order of their places."""
+    """The members that are alive or suspect, in the order of their positions."""
 
     def __init__(self) -> None:
         self._dialable: tuple[list[tuple[int, str]], ...] = tuple([] for _ in range(RINGS))

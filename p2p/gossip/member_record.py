@@ -82,7 +82,7 @@ class SignedRecord:
 
     node: str
     identity: RecordVersion
-    left: bool  # it has left the cluster in good order
+    left: bool  # it has left the cluster cleanly
     metadata: NodeMetadata
     wire: bytes  # as it travels
 
@@ -91,21 +91,9 @@ def sign_record(
     node: str, identity: RecordVersion, metadata: NodeMetadata, sign: Sign, *, left: bool = False
 ) -> SignedRecord:
     """Make and sign a record; it has as many of the addresses as fit in RECORD_BYTES_MAX."""
-    content: bytes = msgpack.packb(
-        (
-            node,
-            *identity,
-            left,
-            metadata.addresses,
-            metadata.reach,
-            *RESERVED,
-            metadata.health,
-            metadata.cause,
-            metadata.manifest,
-            metadata.champions,
-            "",  # reserved too
-        )
-    )
+    location = metadata.addresses, metadata.reach
+    status = metadata.health, metadata.cause, metadata.manifest, metadata.champions
+    content: bytes = msgpack.packb((node, *identity, left, *location, *RESERVED, *status, ""))  # "" is reserved too
     if SIGNATURE_BYTES + len(content) > RECORD_BYTES_MAX and metadata.addresses:
         return sign_record(node, identity, replace(metadata, addresses=metadata.addresses[:-1]), sign, left=left)
     wire = sign(content) + content
@@ -116,7 +104,7 @@ def sign_record(
 
 
 def parse_record(wire: bytes) -> SignedRecord:
-    """Parse a record without checking its signature; FrameError if it is none."""
+    """Parse a record without checking its signature; FrameError if it is invalid."""
     if len(wire) > RECORD_BYTES_MAX:
         raise FrameError(f"invalid member record: {len(wire)} bytes exceeds the size limit")
     found = unpack_array(wire[SIGNATURE_BYTES:])
@@ -154,35 +142,35 @@ def unpack_array(content: bytes) -> tuple[object, ...]:
 
 
 def expect_uint(value: object, maximum: int = NUMBER_MAX) -> int:
-    """Return a number from 0 on."""
+    """Check for a non-negative integer."""
     if type(value) is not int or not 0 <= value <= maximum:
         raise FrameError("expected a non-negative number")
     return value
 
 
 def expect_str(value: object, bytes_max: int, *, least: int = 1) -> str:
-    """Return a string that can be printed."""
+    """Check for a printable string."""
     if type(value) is not str or not least <= len(value.encode()) <= bytes_max or not value.isprintable():
         raise FrameError(f"expected a string of {least} to {bytes_max} bytes")
     return value
 
 
 def expect_bytes(value: object, bytes_max: int) -> bytes:
-    """Return bytes."""
+    """Check for bytes, at most `bytes_max`."""
     if type(value) is not bytes or len(value) > bytes_max:
         raise FrameError(f"expected at most {bytes_max} bytes")
     return value
 
 
 def expect_bool(value: object) -> bool:
-    """Return a truth value."""
+    """Check for True or False."""
     if type(value) is not bool:
         raise FrameError("expected true or false")
     return value
 
 
 def expect_enum(kind: type[Choice], value: object) -> Choice:
-    """Return one of the values of an enum."""
+    """Check for a value of an enum."""
     number = expect_uint(value)
     try:
         return kind(number)

@@ -14,10 +14,7 @@ from p2p.gossip.messages import BUCKET_BYTES, BUCKETS, MemberUpdate, MemberVersi
 from p2p.gossip.suspicion import SuspicionTimer
 
 MEMBERS_MAX = 10_000
-RETENTION_S = {
-    MemberStatus.DEAD: 24 * 3600.0,
-    MemberStatus.LEFT: 3600.0,
-}  # how long members that are gone are remembered
+RETENTION_S = {MemberStatus.DEAD: 24 * 3600.0, MemberStatus.LEFT: 3600.0}  # how long such members are remembered
 BUCKET_WIDTH = (POSITION_MAX + 1) // BUCKETS
 UNKNOWN = RecordVersion(0, 0)
 
@@ -78,7 +75,7 @@ class MemberTable:
         self._toggle_in_digest(self.members.pop(node))
 
     def build_update(self, node: str, now: float, *, with_record: bool) -> MemberUpdate | None:
-        """The news to send about a member; None if it is unknown, or dead for too long."""
+        """The update to send about a member; None if it is unknown, or dead for too long."""
         member = self.members.get(node)
         if member is None:
             return None
@@ -86,11 +83,9 @@ class MemberTable:
         if age_s and age_s >= RETENTION_S[member.status]:
             return None
         suspicion = self.suspicions.get(node)
-        suspecters = () if suspicion is None else suspicion.accusers
-        record = member.record
-        return MemberUpdate(
-            node, record.identity, member.status, suspecters, age_s, record.wire if with_record else b""
-        )
+        suspecters = () if suspicion is None else suspicion.suspecters
+        wire = member.record.wire if with_record else b""
+        return MemberUpdate(node, member.record.identity, member.status, suspecters, age_s, wire)
 
     def get_version(self, node: str) -> MemberVersion:
         """The version of a member's record, for comparison with other nodes."""
@@ -105,7 +100,7 @@ class MemberTable:
 
     @property
     def bucket_digests(self) -> Sequence[int]:
-        """The digests of the parts; see `frame.BucketDigests`."""
+        """The digests of the parts; see `messages.BucketDigests`."""
         return self._buckets
 
     def find_differing_ranges(self, summary: Sequence[int]) -> list[tuple[int, int]]:

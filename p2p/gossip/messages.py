@@ -31,14 +31,14 @@ BUCKET_BYTES = 8
 
 
 class Ping(NamedTuple):
-    """Checks that the receiver is alive. Like the answer, it has a digest over all members that the sender knows."""
+    """Checks that the receiver is alive. Like the ack, it has a digest over all members that the sender knows."""
 
     number: int
     digest: int
 
 
 class Ack(NamedTuple):
-    """Answers a ping."""
+    """Acknowledges a ping."""
 
     number: int
     digest: int
@@ -52,7 +52,7 @@ class PingReq(NamedTuple):
 
 
 class PingReqResult(NamedTuple):
-    """Answers an `PingReq`: whether the probed member answered."""
+    """The response to a `PingReq`: whether the probed member sent an ack."""
 
     number: int
     reached: bool
@@ -134,7 +134,6 @@ def encode_versions(low: int, high: int, versions: Sequence[MemberVersion]) -> I
 
 
 def _split_into_frames(packed: Iterable[bytes]) -> Iterator[Sequence[bytes]]:
-    """Divide encoded items into groups, each of which fits in one frame."""
     items: list[bytes] = []
     size = HEADER_BYTES
     for item in packed:
@@ -154,7 +153,7 @@ def _encode_list_frame(code: int, fields: Sequence[int], items: Sequence[bytes])
 
 
 def decode_frame(frame: bytes) -> Message:
-    """Decode a frame from another node; FrameError if it is none."""
+    """Decode a frame from another node; FrameError if it is invalid."""
     if len(frame) > FRAME_BYTES_MAX:
         raise FrameError(f"a gossip frame of {len(frame)} bytes exceeds the size limit")
     match unpack_array(frame):
@@ -169,13 +168,11 @@ def decode_frame(frame: bytes) -> Message:
         case (4, tuple(updates)):
             return UpdateBatch(tuple(map(_decode_update, updates)))
         case (5, bytes(packed)) if len(packed) == BUCKETS * BUCKET_BYTES:
-            return BucketDigests(
-                tuple(int.from_bytes(packed[at : at + BUCKET_BYTES]) for at in range(0, len(packed), BUCKET_BYTES))
-            )
+            starts = range(0, len(packed), BUCKET_BYTES)
+            return BucketDigests(tuple(int.from_bytes(packed[at : at + BUCKET_BYTES]) for at in starts))
         case (6, low, high, tuple(versions)):
-            return VersionRange(
-                expect_uint(low, POSITION_MAX), expect_uint(high, POSITION_MAX), tuple(map(_decode_version, versions))
-            )
+            bounds = expect_uint(low, POSITION_MAX), expect_uint(high, POSITION_MAX)
+            return VersionRange(*bounds, tuple(map(_decode_version, versions)))
     raise FrameError("unknown message kind")
 
 
@@ -196,9 +193,6 @@ def _decode_update(found: object) -> MemberUpdate:
 def _decode_version(found: object) -> MemberVersion:
     match found:
         case (node, epoch, incarnation, dead):
-            return MemberVersion(
-                expect_str(node, NODE_BYTES_MAX),
-                RecordVersion(expect_uint(epoch), expect_uint(incarnation)),
-                expect_bool(dead),
-            )
+            name = expect_str(node, NODE_BYTES_MAX)
+            return MemberVersion(name, RecordVersion(expect_uint(epoch), expect_uint(incarnation)), expect_bool(dead))
     raise FrameError("expected a version")

@@ -1,8 +1,8 @@
-"""GossipProtocol: the membership protocol of one node as one door, `step`. Time, randomness and keys are arguments.
+"""GossipProtocol: one node's membership protocol, with `step` as entry point. Time, randomness and keys are arguments.
 
 A member that does not respond is suspected; all members hear of it, the suspect too. Unless it signs a newer record
 before the suspicion ends it is dead: each node decides by its own clock, using the evidence from all nodes. Another
-node's verdict is evidence, not an order, so one mistaken node cannot get a member declared dead.
+node's verdict is evidence, not a command, so one mistaken node cannot get a member declared dead.
 """
 
 from collections.abc import Mapping
@@ -98,11 +98,11 @@ class GossipProtocol:
 
     @property
     def is_isolated(self) -> bool:
-        """Whether this node takes itself for cut off."""
+        """Whether this node assumes that it is cut off."""
         return self._isolation.is_isolated
 
     def step(self, now: float, event: events.GossipEvent) -> list[events.GossipEffect]:
-        """Take an event; return what to do, in this order. `now` never decreases."""
+        """Handle an event; return the effects to carry out, in this order. `now` never decreases."""
         if not self._timers.advance_clock(now):
             self._prober.adjust_health_score(1)
         match event:
@@ -114,7 +114,7 @@ class GossipProtocol:
                 self._handle_connected(peer)
             case events.PeerDisconnected(peer):
                 if self._links.on_disconnected(peer) and peer in self._links.neighbours:
-                    self._prober.start_probe(peer)  # a reason to look, no verdict
+                    self._prober.start_probe(peer)  # a reason to probe, not a verdict
             case events.DialFailed(peer):
                 self._links.on_dial_failed(peer)
                 self._prober.on_dial_failed(peer)
@@ -141,7 +141,7 @@ class GossipProtocol:
     def _handle_frame(self, peer: str, frame: bytes) -> None:
         link = self._links.open.get(peer)
         if link is None:
-            return  # it came when this node had hung up
+            return  # it arrived after this node had disconnected
         try:
             message = messages.decode_frame(frame)
         except FrameError as error:
@@ -175,10 +175,9 @@ class GossipProtocol:
             case messages.VersionRange():
                 self._anti_entropy.handle_versions(peer, message)
 
-    # -- what others say
+    # -- updates from other members
 
     def _handle_update(self, peer: str, link: GossipLink, update: messages.MemberUpdate) -> None:
-        """Take what a peer thinks of a member."""
         known, own = self._view.members.get(update.node), update.node == self._own.node
         if known is None or update.identity > known.record.identity:
             if not update.record:
@@ -200,15 +199,14 @@ class GossipProtocol:
             if own:
                 self._refute_suspicion()
             else:
-                self._suspect_member(
-                    update.node, update.suspecters, condemned=update.status is MemberStatus.DEAD, but=peer
-                )
+                is_dead = update.status is MemberStatus.DEAD
+                self._suspect_member(update.node, update.suspecters, declared_dead=is_dead, but=peer)
         suspicion = self._view.suspicions.get(update.node)
-        if suspicion is None or set(suspicion.accusers) <= set(update.suspecters):
+        if suspicion is None or set(suspicion.suspecters) <= set(update.suspecters):
             link.pending.pop(update.node, None)  # the peer knows all that this node knows
 
     def _verify_record(self, update: messages.MemberUpdate) -> SignedRecord:
-        """The record in a rumour; FrameError unless the member has signed it."""
+        """The record in an update; FrameError unless the member has signed it."""
         record = parse_record(update.record)
         if (record.node, record.identity) != (update.node, update.identity):
             raise FrameError(f"invalid gossip about {update.node}: its member record has a different name or identity")
@@ -222,7 +220,6 @@ class GossipProtocol:
         return record
 
     def _merge_record(self, record: SignedRecord, update: messages.MemberUpdate, but: str) -> None:
-        """Take over a newer record."""
         status = MemberStatus.LEFT if record.left else MemberStatus.ALIVE
         if update.status is MemberStatus.DEAD and record.node not in self._view.members:
             status = MemberStatus.DEAD  # long before this node heard of it
@@ -230,7 +227,6 @@ class GossipProtocol:
         self._links.broadcast(record.node, with_record=True, but=but)
 
     def _update_member(self, member: MemberState) -> None:
-        """Change what is known of a member."""
         if self._view.upsert(member):
             self._links.refresh_neighbours()
         self._effects.append(events.MemberChanged(member.record.node, member.status, member.record))
@@ -242,9 +238,9 @@ class GossipProtocol:
         self._suspect_member(node, tuple(ring_key(it) for it in (self._own.node, *helpers)))
 
     def _suspect_member(
-        self, node: str, suspecters: tuple[int, ...], *, condemned: bool = False, but: str = ""
+        self, node: str, suspecters: tuple[int, ...], *, declared_dead: bool = False, but: str = ""
     ) -> None:
-        """Suspect a member, or take further evidence against it."""
+        """Suspect a member, or confirm an existing suspicion."""
         member = self._view.members.get(node)
         if member is None or not member.is_alive_or_suspect:
             return
@@ -253,19 +249,18 @@ class GossipProtocol:
         if suspicion is None:
             suspicion = self._view.suspicions[node] = self._create_suspicion(member)
             self._update_member(member._replace(status=MemberStatus.SUSPECT, since=self._timers.driver_now))
-            self._timers.call_later(
-                suspicion.shortest_s / 2, self._resend_suspicion, suspicion, node, suspicion.shortest_s
-            )
+            shortest_s = suspicion.shortest_s
+            self._timers.call_later(shortest_s / 2, self._resend_suspicion, suspicion, node, shortest_s)
         before = suspicion.expires_at
         new |= suspicion.add_confirmations(suspecters)
         if new and but and node in self._links.neighbours and not suspicion.is_confirmed:
-            self._prober.start_probe(node)  # it takes more witnesses
-        if condemned and not suspicion.condemned:
-            suspicion.condemned = True
+            self._prober.start_probe(node)  # more confirmations are needed
+        if declared_dead and not suspicion.declared_dead:
+            suspicion.declared_dead = True
             if self._isolation.is_isolated or not self._isolation.can_declare_dead:
                 suspicion.began = self._timers.now  # this node could not hear a refutation before
         if new or suspicion.expires_at != before:
-            # Not at once: after a standstill old news wait to be read, and a refutation may be among them.
+            # Not at once: after a stall old updates wait to be read, and a refutation may be among them.
             pause_s = max(self.profile.gossip_interval_s, suspicion.expires_at - self._timers.now)
             self._timers.call_later(pause_s, self._expire_suspicion, suspicion, suspicion.expires_at, node)
         if new:
@@ -278,7 +273,7 @@ class GossipProtocol:
         return SuspicionTimer(self._timers.now, shortest_s, shortest_s * self.profile.suspicion_max_factor, expected)
 
     def _resend_suspicion(self, suspicion: SuspicionTimer, node: str, pause_s: float) -> None:
-        """Tell neighbours again whom this node suspects: a broken connection may have lost the news, or the refutation.
+        """Repeat a suspicion to the neighbours: a broken connection may have lost it, or the refutation.
 
         Ever less often, because after a failure of many machines there are as many suspicions, for minutes.
         """
@@ -288,11 +283,10 @@ class GossipProtocol:
             self._timers.call_later(pause_s, self._resend_suspicion, suspicion, node, backoff_s(pause_s, 1))
 
     def _expire_suspicion(self, suspicion: SuspicionTimer, ends_at: float, node: str) -> None:
-        """The time for a refutation has run out."""
         if self._view.suspicions.get(node) is not suspicion or suspicion.expires_at != ends_at:
-            return  # refuted, or judged at another time
+            return  # refuted, or rescheduled
         self._check_isolation()
-        if not (suspicion.condemned or self._isolation.can_declare_dead):
+        if not (suspicion.declared_dead or self._isolation.can_declare_dead):
             self._timers.call_later(suspicion.shortest_s, self._expire_suspicion, suspicion, ends_at, node)
             return
         self._update_member(self._view.members[node]._replace(status=MemberStatus.DEAD, since=self._timers.driver_now))
@@ -300,7 +294,7 @@ class GossipProtocol:
             self._links.broadcast(node, with_record=False)
 
     def _revive_presumed_dead(self) -> None:
-        """Another node is online after all, so forget which members this node took for dead while it was alone."""
+        """Another node is online after all, so forget which members this node presumed dead while it was alone."""
         presumed, self._isolation.presumed_dead = self._isolation.presumed_dead, {}
         for node in presumed:
             member = self._view.members.get(node)
@@ -308,7 +302,6 @@ class GossipProtocol:
                 self._update_member(member._replace(status=MemberStatus.ALIVE, since=self._timers.driver_now))
 
     def _refute_suspicion(self) -> None:
-        """Others suspect this node: announce that it is alive."""
         if not self._own.left:
             self._prober.adjust_health_score(1)
             self._broadcast_own_record(self._own.metadata)
@@ -316,18 +309,14 @@ class GossipProtocol:
     def _broadcast_own_record(self, metadata: NodeMetadata, *, left: bool = False) -> None:
         """Sign a newer record of this node, and broadcast it."""
         epoch, incarnation = self._own.identity
-        self._own = sign_record(
-            self._own.node, RecordVersion(epoch, incarnation + 1), metadata, self._keys.sign, left=left
-        )
-        self._update_member(
-            MemberState(self._own, MemberStatus.LEFT if left else MemberStatus.ALIVE, self._timers.driver_now)
-        )
+        identity, status = RecordVersion(epoch, incarnation + 1), MemberStatus.LEFT if left else MemberStatus.ALIVE
+        self._own = sign_record(self._own.node, identity, metadata, self._keys.sign, left=left)
+        self._update_member(MemberState(self._own, status, self._timers.driver_now))
         self._links.broadcast(self._own.node, with_record=True)
 
-    # -- in between
+    # -- periodic work
 
     def _run_protocol_period(self) -> None:
-        """Once per probe interval."""
         if self._is_adaptive:
             self._links.adapt_profile()
         self._timers.call_later(self.profile.probe_interval_s * self._rng.uniform(0.9, 1.1), self._run_protocol_period)
@@ -342,7 +331,7 @@ class GossipProtocol:
     def _check_isolation(self) -> None:
         if self._isolation.update_status():
             self._effects.append(events.IsolationChanged(self._isolation.is_isolated))
-            if not self._isolation.is_isolated:  # lets other nodes refute before this node judges again
+            if not self._isolation.is_isolated:  # lets other nodes refute before suspicions expire again
                 for node in self._view.suspicions:
                     self._links.broadcast(node, with_record=False)
 
@@ -359,12 +348,8 @@ class GossipProtocol:
         self._dial_lost_member()
 
     def _dial_lost_member(self) -> None:
-        """Dial a dead member, or any while this node is isolated: whoever answers tells it what it missed."""
-        wanted = (
-            {MemberStatus.DEAD, MemberStatus.SUSPECT, MemberStatus.ALIVE}
-            if self._isolation.is_isolated
-            else {MemberStatus.DEAD}
-        )
+        """Dial a dead member, or any while this node is isolated: any that responds sends what it missed."""
+        wanted = {MemberStatus.ALIVE, *SUSPECT_OR_DEAD} if self._isolation.is_isolated else {MemberStatus.DEAD}
         others = [node for node, it in self._view.members.items() if it.status in wanted and node != self._own.node]
         if others and not self._own.left:
             self._links.dial(self._rng.choice(others))

@@ -7,26 +7,26 @@ from math import log
 class SuspicionTimer:
     """The members that suspect one member, and when the suspicion turns into a verdict."""
 
-    __slots__ = ("_expected", "_longest_s", "accusers", "began", "condemned", "shortest_s")
+    __slots__ = ("_expected", "_longest_s", "began", "declared_dead", "shortest_s", "suspecters")
 
     def __init__(self, began: float, shortest_s: float, longest_s: float, expected: int) -> None:
         """`expected` is the number of confirmations after which the shortest time counts."""
         self.began = began
-        self.accusers: tuple[int, ...] = ()  # keys of members whose probes of it failed
-        self.condemned = False  # another member has judged already
+        self.suspecters: tuple[int, ...] = ()  # keys of members whose probes of it failed
+        self.declared_dead = False  # by another member
         self.shortest_s, self._longest_s, self._expected = shortest_s, longest_s, expected
 
     def add_confirmations(self, suspecters: Iterable[int]) -> bool:
         """Add members that share the suspicion, as many as can matter; return whether any was added."""
-        capacity = self._expected + 1 - len(self.accusers)
-        new = tuple(dict.fromkeys(it for it in suspecters if it not in self.accusers))[: max(0, capacity)]
-        self.accusers += new
+        capacity = self._expected + 1 - len(self.suspecters)
+        new = tuple(dict.fromkeys(it for it in suspecters if it not in self.suspecters))[: max(0, capacity)]
+        self.suspecters += new
         return bool(new)
 
     @property
     def is_confirmed(self) -> bool:
-        """Whether more accusers would change nothing."""
-        return self.condemned or self._confirmations >= self._expected
+        """Whether more suspecters would change nothing."""
+        return self.declared_dead or self._confirmations >= self._expected
 
     @property
     def expires_at(self) -> float:
@@ -38,4 +38,4 @@ class SuspicionTimer:
 
     @property
     def _confirmations(self) -> int:
-        return max(0, len(self.accusers) - 1)
+        return max(0, len(self.suspecters) - 1)

@@ -28,9 +28,9 @@ class TimerQueue:
         return self._timers[0][0] + self._paused_s
 
     def advance_clock(self, now: float) -> bool:
-        """Move to the driver's time; False if it comes so late that the node must have stood still.
+        """Move to the driver's time; False if it comes so late that the node must have been paused.
 
-        Then this node's clock continues from just before the timer that was missed, so answers that arrived in the
+        Then this node's clock continues from just before the timer that was missed, so responses that arrived in the
         meantime and are waiting to be read are not late. Each timer is postponed only once: a node that is always late
         still makes progress.
         """

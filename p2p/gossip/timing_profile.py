@@ -19,7 +19,7 @@ class GossipProfile:
     """
 
     timeout_min_s: float
-    """The shortest time that a probe waits for an answer.
+    """The shortest time that a probe waits for an ack.
 
     Between the two limits it waits for the mean round trip to the neighbour + 4 deviations + 0.2 s. That should cover a
     lost packet, which TCP repeats after 0.2 s or more. Too short: needless requests to other members.
@@ -31,7 +31,7 @@ class GossipProfile:
     indirect_s: float
     """How long other members may then take to probe the neighbour (times the health score + 1) before it is suspect.
 
-    They may have to open a connection, which takes three round trips; the request and its answer take two more.
+    They may have to open a connection, which takes three round trips; the request and its response take two more.
     """
 
     suspicion_max_factor: float
@@ -43,16 +43,16 @@ class GossipProfile:
     """
 
     gossip_interval_s: float
-    """How long news wait, so that several share a frame.
+    """How long updates wait, so that several share a frame.
 
     They are sent once over each connection and reach 1,000 members after about six such steps. Longer: fewer frames,
-    later news.
+    later updates.
     """
 
     sync_interval_s: float
     """The least time between two comparisons of members by neighbours whose digests differ.
 
-    A new connection always allows one. No news are lost while a connection lasts, so a comparison repairs only the
+    A new connection always allows one. No updates are lost while a connection lasts, so a comparison repairs only the
     effects of broken connections and bugs.
     """
 
@@ -72,15 +72,15 @@ class GossipProfile:
     helpers: int = 3
     """How many other members are asked to probe a neighbour that does not respond.
 
-    If p is the chance that the way between two healthy nodes is broken, a false suspicion has the chance
-    p ** (helpers + 1).
+    If p is the probability that the path between two healthy nodes is broken, a false suspicion has the
+    probability p ** (helpers + 1).
     """
 
     confirmations: int = 3
     """How many other neighbours must confirm a suspicion for the shortest timeout; all, if there are fewer."""
 
     score_max: int = 7
-    """The highest health score. The score rises when this node itself seems to be slow, and falls with each answer.
+    """The highest health score. The score rises when this node itself seems to be slow, and falls with each ack.
 
     It rises by 1 when timers run late, when the node has to refute a suspicion, and for each helper that does not
     respond. At 7 the node probes an eighth as often, and waits eight times longer before it suspects a member.
@@ -89,7 +89,7 @@ class GossipProfile:
     lag_s: float = 0.25
     """If a timer runs later than this, the node was overloaded, paused or asleep.
 
-    Its clock for probes and suspicions leaves out that time, so no member is suspected because this node stood still.
+    Its clock for probes and suspicions leaves out that time, so no member is suspected because this node was paused.
     """
 
     idle_s: float = 30.0

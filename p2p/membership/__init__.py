@@ -1,5 +1,5 @@
-"""How a node joins a cluster, and how the leader knows that it is online.
+"""Cluster membership: joining (join/), addresses, liveness, the voters, repair of a stopped node, and upgrades.
 
 A node that is not in a cluster joins one or founds one with its peers. join/bootstrap.py decides, without I/O;
-join/service.py listens and asks. Open first: join/bootstrap.py, join/admission.py.
+join/service.py serves and sends the requests. Open first: join/bootstrap.py, join/admission.py.
 """

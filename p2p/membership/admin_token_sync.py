@@ -1,4 +1,4 @@
-"""AdminTokenSync: the cluster has one admin token, and the replicated state knows its digest (p2p/auth/cluster_tokens.py).
+"""AdminTokenSync: keeps the digest of the cluster's one admin token in the state (p2p/auth/cluster_tokens.py).
 
 The first leader with an admin token sets it, as soon as there is another node. The state also names its holder:
 a node that has this token, preferably the leader. When the nodes get a new token one by one, the cluster's
@@ -50,7 +50,7 @@ class AdminTokenSync:
 
     @property
     def service(self) -> Service:
-        """The service that does it."""
+        """The service that calls `sync_token` periodically."""
         return Service(name="ADMIN_TOKEN", run=self._sync_loop, progress_s=2 * POLL_TIMEOUT_S)
 
     async def _sync_loop(self, beat: Beat) -> None:

@@ -28,9 +28,9 @@ if TYPE_CHECKING:  # commands import the records of this file, and must start qu
 
 PAUSE_S_MAX = 365 * 86_400.0
 PAUSE_ROUTE = "/cluster/pause"  # the leader's call to the node that is paused
-CALL_S = 8.0  # a node answers once its machine is free, which takes up to 5 s
+CALL_S = 8.0  # a node responds once its machine is free, which takes up to 5 s
 RESPONSE_BYTES_MAX = 1 << 14
-JOBS_MAX = 5  # that an answer names
+JOBS_MAX = 5  # that a response names
 MB = 1e6
 
 
@@ -57,18 +57,18 @@ class MemberResponse(StateRecord):
 
     node: Name
     done: bool
-    text: Text  # how the node stands now, for people
+    text: Text  # the node's current state, for people
     waits: tuple[Text, ...] = ()  # what is left until it is done
 
 
 class MemberAdmin:
-    """Carries out orders about members; RequestError for one that is impossible says what to do instead."""
+    """Carries out admin requests about members; RequestError for one that is impossible says what to do instead."""
 
     def __init__(
         self, local: "LocalNode", voters: "VoterMonitor", exchange: "PeerFileExchange", calls: NodeRequester
     ) -> None:
         self._local = local
-        self._view = voters
+        self._voters = voters
         self._exchange = exchange
         self._calls = calls
 
@@ -78,10 +78,8 @@ class MemberAdmin:
         self._check_quorum_survives(node)
         if not member.draining:
             await self._write_command(Drain(node=node))
-        waits = [
-            *self._describe_pending_jobs(node),
-            *self._describe_vote_handover(node),
-        ] or await self._describe_pending_files(node)
+        waits = [*self._describe_pending_jobs(node), *self._describe_vote_handover(node)]
+        waits = waits or await self._describe_pending_files(node)
         if waits:
             return MemberResponse(node=node, done=False, text=f"{node} is draining", waits=tuple(waits))
         text = f"{node} is drained: its machine can be switched off{self._describe_needed_voters(node)}"
@@ -112,14 +110,13 @@ class MemberAdmin:
         state = self._local.state
         is_draining = node not in state.view_tokens and self._require_member(node).draining
         self._check_quorum_survives(node)
-        if node in {*state.voters, *self._view.voting}:
+        if node in {*state.voters, *self._voters.voting}:
             if not is_draining:
                 await self._write_command(Drain(node=node))  # VoterPolicy gives its place to another node then
             elif node in state.voters and not self._replacement_voters(state):
                 await self._write_command(SetVoters(voters=self._other_voters(node)))
-            return MemberResponse(
-                node=node, done=False, text=f"{node} is being removed", waits=(f"{node} is handing over its vote",)
-            )
+            waits = (f"{node} is handing over its vote",)
+            return MemberResponse(node=node, done=False, text=f"{node} is being removed", waits=waits)
         await self._write_command(Leave(node=node))
         return MemberResponse(node=node, done=True, text=f"{node} was removed; its name can be used again")
 
@@ -131,21 +128,19 @@ class MemberAdmin:
             raise RequestError(f"{node} is not a guest: only the games of guests can be deleted", 409, code="no_guest")
         if state.find_node(node) is not None:
             await self._write_command(Leave(node=node))
-        await asyncio.to_thread(
-            self._exchange.withdrawn.set_withdrawal, node, "it was removed manually, with its results"
-        )
+        reason = "it was removed manually, with its results"
+        await asyncio.to_thread(self._exchange.withdrawn.set_withdrawal, node, reason)
         text = f"{node} was removed; all nodes will delete its games within a few minutes"
         return MemberResponse(node=node, done=True, text=text)
 
-    # ---- parts ----
+    # ---- checks and messages ----
 
     def _require_member(self, node: str) -> Member | PendingGuest:
         state = self._local.state
         if (record := state.find_node(node)) is not None:
             return record
-        near = get_close_matches(
-            node, {*state.members, *state.invitations, *state.view_tokens} - {node}, n=1, cutoff=0.5
-        )
+        names = {*state.members, *state.invitations, *state.view_tokens} - {node}
+        near = get_close_matches(node, names, n=1, cutoff=0.5)
         advice = f"; did you mean {near[0]}?" if near else ""
         raise RequestError(f"unknown node {node}{advice}", 404)
 
@@ -193,7 +188,7 @@ class MemberAdmin:
         state = self._local.state
         if node in state.voters:
             return [f"{it} is taking over its vote" for it in self._replacement_voters(state)[:1]]
-        return [f"{node} is handing over its vote"] if node in self._view.voting else []
+        return [f"{node} is handing over its vote"] if node in self._voters.voting else []
 
     def _describe_needed_voters(self, node: str) -> str:
         """Which nodes must stay on while a drained voter that keeps its vote is off."""
@@ -209,9 +204,8 @@ class MemberAdmin:
         if files is None:
             return [f"cannot fetch the file list from {node} yet"]
         size_mb = sum(it.size_bytes for it in files) / MB
-        return (
-            [f"other nodes are copying {len(files)} files that exist nowhere else ({size_mb:.1f} MB)"] if files else []
-        )
+        text = f"other nodes are copying {len(files)} files that exist nowhere else ({size_mb:.1f} MB)"
+        return [text] if files else []
 
     async def _send_pause_request(self, node: str, request: SetPausedRequest) -> MemberResponse:
         body = request.model_dump_json().encode()
@@ -220,16 +214,13 @@ class MemberAdmin:
             content = await self._calls.request(
                 node, "POST", PAUSE_ROUTE, body, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX
             )
-        except CallRefusedError as error:
-            if error.code != "not_found":
+        except CallError as error:
+            if not isinstance(error, CallRefusedError) or error.code != "not_found":
                 raise RequestError(f"{error}; run this on that machine: {here}", 503) from None
             if request.paused:
-                raise RequestError(
-                    f"{node} runs an earlier version, which cannot pause: drain it instead", 409
-                ) from None
+                text = f"{node} runs an earlier version, which cannot pause: drain it instead"
+                raise RequestError(text, 409) from None
             return MemberResponse(node=node, done=True, text=f"{node} is accepting jobs again")
-        except CallError as error:
-            raise RequestError(f"{error}; run this on that machine: {here}", 503) from None
         return MemberResponse.model_validate_json(content)
 
     async def _write_command(self, payload: CommandPayload) -> None:

@@ -46,7 +46,7 @@ class ClusterUpgrade:
         self._probe_slots = asyncio.Semaphore(PROBES_MAX)
 
     def record_node_schema(self, node: str, schema: int) -> None:
-        """Note the newest schema that a node supports."""
+        """Record the newest schema that a node supports."""
         self._support.record(self._local.state, node, schema, time.monotonic())
 
     async def status(self) -> UpgradeStatus:

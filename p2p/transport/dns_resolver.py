@@ -59,11 +59,9 @@ class DnsResolver(AbstractResolver):
     ) -> list[ResolveResult]:
         """`lookup` for aiohttp."""
         return [
-            ResolveResult(
-                hostname=host, host=_format_ip(address), port=port, family=address_family, proto=protocol, flags=NUMERIC
-            )
-            for address_family, _, protocol, _, address in await self.lookup(host, port)
-            if family in {socket.AF_UNSPEC, address_family}
+            ResolveResult(hostname=host, host=_format_ip(address), port=port, family=found, proto=proto, flags=NUMERIC)
+            for found, _, proto, _, address in await self.lookup(host, port)
+            if family in {socket.AF_UNSPEC, found}
         ]
 
     async def close(self) -> None:

@@ -1,8 +1,8 @@
 """MemberSocket: small frames between two members of the cluster over a WebSocket, with or without TLS.
 
-The caller's signed request proves who it is; its query has a fresh X25519 key. The called node answers with a fresh key
-too, signed with its own. Both derive a secret for each direction, and every frame carries a tag made with the sender's
-secret and the number of the frame. So nobody on the network path can change, repeat or add a frame.
+The caller's signed request proves who it is; its query has a fresh X25519 key. The called node responds with a fresh
+key too, signed with its own. Both derive a secret for each direction, and every frame carries a tag made with the
+sender's secret and the number of the frame. So nobody on the network path can change, repeat or add a frame.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ KEY_BYTES = 32
 TAG_BYTES = 16
 WAITING_MAX = 512  # frames that wait to be sent; a peer that reads so slowly is disconnected
 HELLO_S = 3.0  # for the first frame of the called node
-CLOSE_S = 1.0  # for the peer's farewell
+CLOSE_S = 1.0  # for the peer's close frame
 
 WebSocket = web.WebSocketResponse | aiohttp.ClientWebSocketResponse
 
@@ -34,7 +34,7 @@ class MemberSocketError(Exception):
 
 
 class HandshakeParties(NamedTuple):
-    """Who is connected with whom."""
+    """The cluster and the two ends of a connection."""
 
     cluster_id: str
     caller: str
@@ -49,7 +49,7 @@ class EphemeralKey:
         self.public = self._private.public_key().public_bytes_raw()
 
     def derive_shared_secret(self, theirs: bytes) -> bytes:
-        """What only the two ends can compute; ValueError for a key that is none."""
+        """What only the two ends can compute; ValueError for an invalid key."""
         return self._private.exchange(X25519PublicKey.from_public_bytes(theirs))
 
 
@@ -70,10 +70,8 @@ class FrameAuthenticator:
     def verify_frame(self, frame: bytes) -> bytes | None:
         """The content of the next frame; None if the peer has not sent it, or not as the next one."""
         self._received += 1
-        content = frame[TAG_BYTES:]
-        return (
-            content if hmac.compare_digest(frame[:TAG_BYTES], _compute_mac(self._in, self._received, content)) else None
-        )
+        tag, content = frame[:TAG_BYTES], frame[TAG_BYTES:]
+        return content if hmac.compare_digest(tag, _compute_mac(self._in, self._received, content)) else None
 
 
 class MemberSocket:
@@ -129,7 +127,7 @@ class MemberSocket:
 
 
 async def server_handshake(socket: WebSocket, parties: HandshakeParties, key: NodeKey, theirs: bytes) -> MemberSocket:
-    """Prove to a caller who this node is; ValueError if `theirs`, the key in its query, is none."""
+    """Prove to a caller who this node is; ValueError if `theirs`, the key in its query, is invalid."""
     own = EphemeralKey()
     shared, transcript = own.derive_shared_secret(theirs), _build_transcript(parties, theirs, own.public)
     await socket.send_bytes(own.public + key.sign(transcript))
@@ -156,7 +154,7 @@ async def client_handshake(
 
 
 def _build_transcript(parties: HandshakeParties, caller_key: bytes, called_key: bytes) -> bytes:
-    """What the called node signs; every field with its length, so no two greetings have the same bytes."""
+    """What the called node signs; every field with its length, so no two handshakes have the same bytes."""
     fields = (DOMAIN, *(text.encode() for text in parties), caller_key, called_key)
     return b"".join(len(it).to_bytes(2) + it for it in fields)
 

@@ -1,7 +1,7 @@
 """RelayClient: how a node uses others as relays, to call nodes that it cannot dial and to be called itself.
 
-relay_server.py has the part in the middle. A relay is asked in plain HTTP, even in a cluster with TLS: the requests are signed
-and hold no secret, and what is sent through the connection afterwards is encrypted from end to end.
+relay_server.py has the part in the middle. A relay is called in plain HTTP, even in a cluster with TLS: the requests
+are signed and hold no secret, and what is sent through the connection afterwards is encrypted from end to end.
 """
 
 import asyncio
@@ -25,9 +25,9 @@ from p2p.transport.tls.contexts import RelayedNodeVerifier
 PARKED_AT = 3  # own relays, and for a guest as many rented ones
 PARKED_EACH = 2  # connections; a new one takes two round trips
 TRIED_MAX = 8  # relays, in their order: some may be switched off or of an older version
-BUSY_S = 5.0  # before a relay is asked again that is full or did not answer
-OLD_S = 60.0  # before one of an older version is asked again
-POLL_S = 2.0  # between two looks for a relay
+BUSY_S = 5.0  # before a relay that is full or did not respond is tried again
+OLD_S = 60.0  # before one of an older version is tried again
+POLL_S = 2.0  # between two searches for a relay
 REQUEST_S = 5.0
 RANK_CHECK_S = 15.0  # between two checks that callers still try the relay of a parked connection
 UPGRADE = {"Connection": "Upgrade", "Upgrade": "tcp"}
@@ -63,7 +63,7 @@ class RelayClient:
             )
             for lane in Lane
         }
-        self._refused: dict[tuple[str, Lane], float] = {}  # until when a relay is not asked, in the event loop's time
+        self._refused: dict[tuple[str, Lane], float] = {}  # until when a relay is skipped, in the event loop's time
         self._parked_by_relay = Counter[str]()  # connections by relay, also those that are about to be parked
         self.parked = 0  # connections through which others can call this node
         self._last_good_relay: dict[tuple[str, Lane], str] = {}  # the relay that last had a connection, by node
@@ -82,10 +82,8 @@ class RelayClient:
 
         File traffic prefers rented relays, and control traffic the owner's.
         """
-        relays = [
-            *self._list_usable_relays(relay_server.find_own_relays, node, lane),
-            *self._list_usable_relays(relay_server.find_rented_relays, node, lane),
-        ]
+        finders = relay_server.find_own_relays, relay_server.find_rented_relays
+        relays = [relay for find in finders for relay in self._list_usable_relays(find, node, lane)]
         good, prefers_rented = self._last_good_relay.get((node, lane)), lane is Lane.FILE
         is_guest = self._source.state.is_guest
         relays.sort(key=lambda relay: (relay != self._node and is_guest(relay) != prefers_rented, relay != good))
@@ -162,7 +160,7 @@ class RelayClient:
         return [relay for relay in relays if self._refused.get((relay, lane), now) <= now][:TRIED_MAX]
 
     async def _open_tunnel(self, relay: str, path: str, lane: Lane = Lane.CONTROL) -> socket.socket:
-        """Send a request that a relay answers with 101, and take over the connection; CallError."""
+        """Send a request that a relay accepts with status 101, and take over the connection; CallError otherwise."""
         request = signed_calls.NodeRequest(relay, "GET", path, headers=UPGRADE, timeout_s=REQUEST_S)
         try:
             async with self._calls[lane].open_response(request) as response:

@@ -1,6 +1,6 @@
 """RelayServer: connects members of the cluster with nodes that cannot be dialled, such as a laptop behind NAT.
 
-Such a node opens connections to this one and leaves them here, parked. When another member asks for one, this node
+Such a node opens connections to this one and leaves them here, parked. When another member requests one, this node
 copies bytes between the two and does nothing else: over TLS it cannot read them, and it cannot forge signed calls.
 Both connections begin as HTTP requests with `Upgrade` (p2p/api/peer/relay.py); relay_client.py has the other two sides.
 """
@@ -20,7 +20,7 @@ from p2p.transport.server.error_responses import RequestError
 from p2p.transport.tcp_sockets import TcpOption, set_tcp_option
 
 NOT_PARKED = "not_parked"  # error code
-READY = b"\n"  # a node sends it after the answer 101, when it reads the connection itself
+READY = b"\n"  # a node sends it after the 101 response, when it reads the connection itself
 PARKED_MAX = 64  # connections of all nodes
 PARKED_PER_NODE_MAX = 4  # a new one replaces the oldest, which the node may have lost
 STREAMS_MAX = 96  # pairs of connections that are in use, in each lane
@@ -36,10 +36,10 @@ Throttle = Callable[[int], Awaitable[None]]
 
 
 def find_own_relays(node: str, state: ClusterState) -> list[str]:
-    """The members that may relay calls to a node, in the order in which it parks there and others ask them.
+    """The members that may relay calls to a node, in the order in which it parks there and others try them.
 
     Every member computes the same order (rendezvous hashing), so there is no need to announce where a node parks.
-    Machines of strangers are left out.
+    Guests are left out.
     """
     dialled = (it.node for it in state.members.values() if it.addresses and it.node != node and not it.is_guest)
     return _rank_relays(node, dialled)
@@ -76,8 +76,6 @@ def enable_keepalive(connection: socket.socket) -> None:
 
 @dataclass(slots=True)
 class _RelayedNode:
-    """A node that parks here."""
-
     parked: dict[socket.socket, bool] = field(default_factory=dict)  # whether it is ready; the oldest first
     ready: asyncio.Event = field(default_factory=asyncio.Event)
     used_s: float = 0.0  # when a connection was last used, in the event loop's time

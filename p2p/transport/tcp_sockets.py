@@ -1,7 +1,9 @@
 """TCP sockets at the kernel's level: portable options, round-trip times, and the time of the last send.
 
-Python has only the constants of the system that it was built on, and conda's is built on a very old one. The numbers
-are part of the kernel's ABI, so they work there too.
+A Python or a kernel may lack an option. Python has only the constants of the system that it was built on, and conda's
+is built on a very old one. The numbers are part of the kernel's ABI, so they work there too.
+
+Round-trip times come from the kernel, whose figure a busy process does not inflate.
 """
 
 import asyncio
@@ -28,6 +30,15 @@ INFO_BYTES = 256
 NOT_MEASURED = 0xFFFF_FFFF
 
 logger = logging.getLogger(__name__)
+
+
+class TcpOption(IntEnum):
+    """Options of netinet/tcp.h."""
+
+    KEEPIDLE = getattr(socket, "TCP_KEEPIDLE", 0x10 if IS_MACOS else 4)  # macOS calls it TCP_KEEPALIVE
+    KEEPINTVL = getattr(socket, "TCP_KEEPINTVL", 0x101 if IS_MACOS else 5)
+    KEEPCNT = getattr(socket, "TCP_KEEPCNT", 0x102 if IS_MACOS else 6)
+    NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 0x201 if IS_MACOS else 25)
 
 
 class SendTrackingSocket(socket.socket):
@@ -65,15 +76,6 @@ class RelayedSocket(SendTrackingSocket):
         return f"relay {self.relay}", 0
 
 
-class TcpOption(IntEnum):
-    """Options of netinet/tcp.h."""
-
-    KEEPIDLE = getattr(socket, "TCP_KEEPIDLE", 0x10 if IS_MACOS else 4)  # macOS calls it TCP_KEEPALIVE
-    KEEPINTVL = getattr(socket, "TCP_KEEPINTVL", 0x101 if IS_MACOS else 5)
-    KEEPCNT = getattr(socket, "TCP_KEEPCNT", 0x102 if IS_MACOS else 6)
-    NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 0x201 if IS_MACOS else 25)
-
-
 def set_tcp_option(connection: socket.socket, option: TcpOption, value: int) -> None:
     """Set an option, or warn once if the kernel lacks it, as sandboxes that emulate Linux may."""
     try:
@@ -83,11 +85,6 @@ def set_tcp_option(connection: socket.socket, option: TcpOption, value: int) -> 
             _warn_unsupported_once(option)
         else:  # macOS refuses options after a reset by the peer, which the next read reports
             logger.debug("cannot set TCP_%s: %s", option.name, error)
-
-
-@cache
-def _warn_unsupported_once(option: TcpOption) -> None:
-    logger.warning("this system does not support TCP_%s, so slow or idle connections may be dropped", option.name)
 
 
 def read_round_trip_s(transport: asyncio.BaseTransport) -> float | None:
@@ -101,3 +98,8 @@ def read_round_trip_s(transport: asyncio.BaseTransport) -> float | None:
     except (OSError, struct.error):
         return None
     return None if value == NOT_MEASURED else int(value) * unit_s
+
+
+@cache
+def _warn_unsupported_once(option: TcpOption) -> None:
+    logger.warning("this system does not support TCP_%s, so slow or idle connections may be dropped", option.name)

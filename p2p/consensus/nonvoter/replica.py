@@ -4,7 +4,7 @@
 
 It sends long polls to one voter, one at a time, and moves on to the next voter when that fails. A proposal is sent to
 one voter after the other while there is time; commands are numbered, so a repeated one takes effect once. After a lost
-answer the same command is sent again, not a new one. The result is returned once the command is applied here too.
+response the same command is sent again, not a new one. The result is returned once the command is applied here too.
 
 It keeps a copy of the state on the disk, in case the voters are lost, and tells the voters its version.
 """
@@ -49,7 +49,7 @@ WAITING_MAX = 1024  # proposals at once
 APPLY_BATCH = 64  # records, before others have a turn on the loop
 FORBIDDEN = 403  # HTTP status for a command that this node has no right to
 BUSY = "busy"  # error code of a voter that has too much to do
-SILENT_S = 10.0  # time without an answer from any voter before `trouble` reports it
+SILENT_S = 10.0  # time without a response from any voter before `write_problem` reports it
 NAMED_MAX = 8  # voters named in an error message
 COPY_S = 60.0  # at least, between two copies: so much of the latest decisions may be lost with the voters
 COPY_BYTES_PER_S = 50_000  # at most, on average: a state of 10 MB is copied every 200 s, and costs 4 GB a day
@@ -63,7 +63,7 @@ class NodeRequester(Protocol):
     async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
-        """Return the answer; CallError when there is none."""
+        """Return the response; CallError when there is none."""
 
 
 class ProposeResponse(StateRecord):
@@ -77,17 +77,17 @@ class ProposeResponse(StateRecord):
 class NonVoterTiming:
     """Timeouts and intervals in seconds."""
 
-    wait_s: float = 15.0  # of a long poll without news
+    wait_s: float = 15.0  # of a long poll without updates
     first_wait_s: float = 2.0  # the same at a voter that may have been locked out, and would never catch up
-    slack_s: float = 5.0  # for its answer beyond that
+    slack_s: float = 5.0  # for its response beyond that
     snapshot_s: float = 60.0  # for a further part of a snapshot
     interval_min_s: float = 0.1  # between two requests: a voter accepts 34 calls per second from a node
-    polls_per_s: float = 100.0  # of all followers together, as long as each can ask every `interval_max_s`
+    polls_per_s: float = 100.0  # of all non-voters together, as long as each can poll every `interval_max_s`
     interval_max_s: float = 5.0
     pause_min_s: float = 0.2  # after all voters have failed; doubles
     pause_max_s: float = 5.0
     startup_s: float = 15.0  # for the first state, or the next part of it
-    # How long the state here is kept while all voters that answer have an older one.
+    # How long the state here is kept while all voters that respond have an older one.
     behind_s: float = 60.0
 
 
@@ -101,14 +101,12 @@ class NoVoterError(StorageError):
 
 @dataclass(slots=True)
 class _VoterContactState:
-    """Which voters have answered, and which have not."""
-
-    since_s: float  # time of the last answer, or of the start, on the loop's clock
+    since_s: float  # time of the last response, or of the start, on the loop's clock
     failures: dict[str, str] = field(default_factory=dict)  # why requests have failed since then, by node
     codes: frozenset[str] = frozenset()  # of those failures
-    turn: int = 0  # index of the voter to ask
+    turn: int = 0  # index of the voter to poll
     voter: str = ""  # that responded last
-    behind_s: float | None = None  # since when all voters that answer have an older state
+    behind_s: float | None = None  # since when all responding voters have an older state
 
 
 class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsensus[ClusterState, CommandResult]):
@@ -120,13 +118,13 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         calls: NodeRequester,
         contacts: Iterable[str],
         node: str,
-        chance: Callable[[], float],
+        random: Callable[[], float],
         timing: NonVoterTiming | None = None,
         copy: Path | None = None,
         *,
         schema_min: int = 1,
     ) -> None:
-        """`contacts` are asked while the state names no voter; `chance` returns random numbers from 0 to 1.
+        """`contacts` are polled while the state names no voter; `random` returns random numbers from 0 to 1.
 
         `copy` is the file for a copy of the state; None: there is none. `schema_min` is the state schema that the
         cluster had in this node's last run.
@@ -135,7 +133,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         self._calls = calls
         self._contacts = tuple(dict.fromkeys(contacts))
         self._node = node
-        self._random = chance
+        self._random = random
         self._timing = timing or NonVoterTiming()
         self._copy = copy
         self._schema_min = schema_min
@@ -152,7 +150,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         self._offloaded_epoch = 0  # the latest epoch whose leader this node has left for another voter
         self.outdated = DivergedNodes()
         self._limit: asyncio.Timeout | None = None  # deadline for the first state
-        self._poll: tuple[str, asyncio.Timeout] | None = None  # the voter that is asked for news, and the deadline
+        self._poll: tuple[str, asyncio.Timeout] | None = None  # the voter that is being polled, and the deadline
 
     # ---- status ----
 
@@ -165,9 +163,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
     def write_problem(self) -> str:
         """Why the state cannot be written to; "" when no reason is known. For the event loop's thread only."""
         silent_s = asyncio.get_running_loop().time() - self._contact.since_s
-        if (
-            silent_s < SILENT_S or not self._contact.failures
-        ):  # a long poll without news alone takes longer than SILENT_S
+        if silent_s < SILENT_S or not self._contact.failures:  # an idle long poll alone takes longer than SILENT_S
             return ""
         failures = [f"{node} ({reason})" for node, reason in self._contact.failures.items()]
         shown = ", ".join(failures[:NAMED_MAX]) or ", ".join(self.voters[:NAMED_MAX]) or "none is known"
@@ -175,7 +171,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
 
     @property
     def voters(self) -> tuple[str, ...]:
-        """The nodes to ask: the voters, or else the leader, or else the contacts; never this node."""
+        """The nodes to poll: the voters, or else the leader, or else the contacts; never this node."""
         found = self._state.acting_voters
         return tuple(it for it in found if it != self._node) or tuple(it for it in self._contacts if it != self._node)
 
@@ -227,10 +223,10 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
                     return ProposeResponse(result=refused, version=0)
                 busy += error.code == BUSY
                 failures.append(str(error))
-            except (CallError, ValidationError) as error:
-                failures.append(
-                    str(error) if isinstance(error, CallError) else f"{voter}: its response is not a valid result"
-                )
+            except CallError as error:
+                failures.append(str(error))
+            except ValidationError:
+                failures.append(f"{voter}: its response is not a valid result")
         text = f"no voter confirmed the command: {'; '.join(failures[:NAMED_MAX])}"
         raise BusyError(text) if busy == len(failures) else StorageError(text)
 
@@ -240,9 +236,9 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         return ProposeResponse.model_validate_json(content)
 
     def leave_voter(self, node: str) -> None:
-        """Ask another voter for news if `node` is the one currently being followed: it is not responding to others.
+        """Poll another voter if `node` is the one being polled: it is not responding to others.
 
-        A voter without news is silent for `wait_s` anyhow, so one that has vanished would be noticed late.
+        A voter without updates is silent for `wait_s` anyhow, so one that has vanished would be noticed late.
         """
         if self._poll is not None and self._poll[0] == node and not self._poll[1].expired():
             self._poll[1].reschedule(asyncio.get_running_loop().time())
@@ -266,13 +262,9 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
             self._working[0].cancel()
             await exit_task_group(self._tasks, None)
             if isinstance(error, TimeoutError):
-                failures = (
-                    "; ".join(f"{node}: {reason}" for node, reason in self._contact.failures.items())
-                    or "nobody is known"
-                )
-                raise NoVoterError(
-                    f"no voter is sending the cluster's state: {failures}", self._contact.codes
-                ) from None
+                failures = "; ".join(f"{node}: {reason}" for node, reason in self._contact.failures.items())
+                text = f"no voter is sending the cluster's state: {failures or 'nobody is known'}"
+                raise NoVoterError(text, self._contact.codes) from None
             raise
         self._serving = True
         if self._copy is not None:
@@ -287,7 +279,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
             task.cancel()
         await exit_task_group(self._tasks, error)
 
-    # ---- following ----
+    # ---- replication ----
 
     async def _replicate_loop(self) -> None:
         """Follow one voter until it fails, then the next; runs until cancelled."""
@@ -313,7 +305,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
                 failed += 1
 
     def _should_skip_leader(self, voter: str) -> bool:
-        """Whether to turn to the next voter: in a large cluster each follower leaves a new leader once."""
+        """Whether to turn to the next voter: in a large cluster each non-voter leaves a new leader once."""
         leadership = self._state.roles.get(LEADER)
         if leadership is None or leadership.node != voter or self._offloaded_epoch == self._state.epoch:
             return False
@@ -333,7 +325,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
                     await self._hurry.wait()
 
     async def _poll_voter(self, voter: str) -> bool:
-        """Request news from a voter and apply it; False when that fails."""
+        """Request updates from a voter and apply them; False when that fails."""
         timing = self._timing
         since = 0 if self._needs_resync else self._version
         is_untested = voter != self._contact.voter and self._state.schema_version == SCHEMA_NEWEST
@@ -358,19 +350,18 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         except TimeoutError:  # by `leave_voter`
             self._record_failure(voter, "it is not responding")
             return False
-        # Contacts are asked in order, since voters come first among them. Then followers spread over the voters.
+        # Contacts are polled in order, since voters come first among them. Then non-voters spread over the voters.
         turn = self._contact.turn + (0 if self._loaded.is_set() else int(self._random() * len(self.voters)))
         self._contact = _VoterContactState(asyncio.get_running_loop().time(), turn=turn, voter=voter)
         if self._state.schema_version < SCHEMA_NEWEST and isinstance(response, RecordBatch) and not response.payloads:
-            self._contact.turn += 1  # a voter that was locked out by a finalization never has news
+            self._contact.turn += 1  # a voter that was locked out by a finalization never has updates
         self._loaded.set()
         return True
 
     async def _fetch_updates(self, voter: str, path: str, timeout_s: float) -> RecordBatch | WatchSnapshotChunk:
         path += "&zlib=1"  # voters of earlier releases ignore it
-        return decode_response(
-            await self._calls.request(voter, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
-        )
+        content = await self._calls.request(voter, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
+        return decode_response(content)
 
     def _record_failure(self, voter: str, reason: str) -> None:
         if voter not in self._contact.failures:
@@ -418,8 +409,8 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         state = await asyncio.to_thread(self._machine.load, bytes(content))
         if state.schema_version < max(self._schema_min, self._state.schema_version if self._loaded.is_set() else 1):
             raise ValueError("its state is from before the upgrade was finalized; upgrade RingRift there")
-        renews, self._needs_resync = self._needs_resync, False
-        if version < self._version and not renews:
+        is_resync, self._needs_resync = self._needs_resync, False
+        if version < self._version and not is_resync:
             logger.error(
                 "rolled back from version %d to %d: no voter with a newer state has responded for a long time",
                 self._version,
@@ -450,7 +441,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         return write_state_copy(path, version, self._machine.dump(state), state.voters)
 
     def _must_roll_back(self) -> bool:
-        """Return whether all voters that answered in the last `behind_s` had an older state, so that theirs counts."""
+        """Return whether all voters that responded in the last `behind_s` had an older state, so that theirs counts."""
         now = asyncio.get_running_loop().time()
         if self._contact.behind_s is None:
             self._contact.behind_s = now

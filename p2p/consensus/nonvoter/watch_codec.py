@@ -1,8 +1,8 @@
-"""The answers of a voter to nodes that follow its state, as msgpack: records, or a part of a snapshot. Pure.
+"""The responses of a voter to nodes that follow its state, as msgpack: records, or a part of a snapshot. Pure.
 
-An answer is a list: 1, the version of the first record, the records; or 2, the version of the snapshot, its total size
-in bytes, the offset of this part, the part; or 3 and one of these compressed with zlib, for followers that ask for
-that. Invalid or too large data raises ValueError.
+A response is a list: 1, the version of the first record, the records; or 2, the version of the snapshot, its total size
+in bytes, the offset of this part, the part; or 3 and one of these compressed with zlib, for non-voters that request it.
+Invalid or too large data raises ValueError.
 """
 
 import zlib
@@ -13,10 +13,10 @@ import msgpack
 from managers.log.log_format import RECORD_BYTES_MAX, SNAPSHOT_BYTES_MAX
 
 CONTENT_BYTES_MAX = 4 << 20  # of records, or of a part of a snapshot
-SPARE_BYTES = RECORD_BYTES_MAX + (64 << 10)  # room for one record beyond the limit, and the encoding
-RESPONSE_BYTES_MAX = CONTENT_BYTES_MAX + SPARE_BYTES  # longest answer that a follower accepts
+SPARE_BYTES = RECORD_BYTES_MAX + (64 << 10)  # for one record beyond the limit, and the encoding
+RESPONSE_BYTES_MAX = CONTENT_BYTES_MAX + SPARE_BYTES  # longest response that a non-voter accepts
 STATE_BYTES_MAX = SNAPSHOT_BYTES_MAX
-RECORDS_MAX = 100_000  # in an answer: the smallest record has some bytes
+RECORDS_MAX = 100_000  # in a response: the smallest record has some bytes
 VERSION_MAX = (1 << 62) - 1
 RECORDS, SNAPSHOT, COMPRESSED = 1, 2, 3
 
@@ -40,19 +40,19 @@ class WatchSnapshotChunk:
 
 
 def encode_response(response: RecordBatch | WatchSnapshotChunk) -> bytes:
-    """Encode an answer."""
+    """Encode a response."""
     if isinstance(response, RecordBatch):
         return bytes(msgpack.packb([RECORDS, response.first, list(response.payloads)]))
     return bytes(msgpack.packb([SNAPSHOT, response.version, response.total, response.offset, response.content]))
 
 
 def compress_response(content: bytes) -> bytes:
-    """An encoded response in its compressed form, unless that is longer."""
+    """An encoded response compressed, unless that is longer."""
     return min(content, bytes(msgpack.packb([COMPRESSED, zlib.compress(content)])), key=len)
 
 
 def decode_response(content: bytes) -> RecordBatch | WatchSnapshotChunk:
-    """Decode an answer."""
+    """Decode a response."""
     if len(content) > RESPONSE_BYTES_MAX:
         raise ValueError("the voter's response exceeds the size limit")
     fields = msgpack.unpackb(content, strict_map_key=True)
@@ -61,16 +61,10 @@ def decode_response(content: bytes) -> RecordBatch | WatchSnapshotChunk:
             fields = msgpack.unpackb(_decompress(compressed), strict_map_key=True)
     match fields:
         case [1, first, list() as payloads] if len(payloads) <= RECORDS_MAX:
-            return RecordBatch(
-                _expect_uint(first), tuple(_expect_bytes(payload, RECORD_BYTES_MAX) for payload in payloads)
-            )
+            return RecordBatch(_expect_uint(first), tuple(_expect_bytes(it, RECORD_BYTES_MAX) for it in payloads))
         case [2, version, total, offset, chunk]:
-            found = WatchSnapshotChunk(
-                _expect_uint(version),
-                _expect_uint(total),
-                _expect_uint(offset),
-                _expect_bytes(chunk, CONTENT_BYTES_MAX),
-            )
+            position = _expect_uint(version), _expect_uint(total), _expect_uint(offset)
+            found = WatchSnapshotChunk(*position, _expect_bytes(chunk, CONTENT_BYTES_MAX))
             if found.total > STATE_BYTES_MAX or found.offset + len(found.content) > found.total:
                 raise ValueError("invalid response: the snapshot is too large, or a part extends past its end")
             return found

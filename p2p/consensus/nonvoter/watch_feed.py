@@ -1,7 +1,7 @@
-"""WatchFeed: sends the state of a voter to the nodes that follow it; equal requests share one encoded answer.
+"""WatchFeed: sends the state of a voter to the nodes that follow it; equal requests share one encoded response.
 
-The latest records are kept. A follower that is further behind gets a snapshot in parts and the records after it. A long
-poll waits in its own HTTP request, on the replica: no task or copy is needed per follower.
+The latest records are kept. A non-voter that is further behind gets a snapshot in parts and the records after it. A
+long poll waits in its own HTTP request, on the replica: no task or copy is needed per non-voter.
 """
 
 import asyncio
@@ -17,8 +17,8 @@ from p2p.consensus.nonvoter.watch_codec import RecordBatch, WatchSnapshotChunk, 
 
 S_co = TypeVar("S_co", covariant=True)
 S = TypeVar("S")
-FRAMES_MAX = 16  # encoded answers kept for equal requests; a new version discards all
-SNAPSHOTS_MAX = 2  # snapshots kept for followers that have begun to fetch them
+FRAMES_MAX = 16  # encoded responses kept for equal requests; a new version discards all
+SNAPSHOTS_MAX = 2  # snapshots kept for non-voters that have begun to fetch them
 
 
 class WatchedReplica(Protocol[S_co]):
@@ -41,34 +41,32 @@ class WatchedReplica(Protocol[S_co]):
 
 @dataclass(frozen=True, slots=True)
 class WatchFeedLimits:
-    """How much is kept, and for how many followers."""
+    """How much is kept, and for how many non-voters."""
 
     records_max: int = 8192
     bytes_max: int = 16 << 20
-    waiters_max: int = 2000  # a lone voter has all followers, and some have a request left on a lost connection
-    response_bytes_max: int = 1 << 20  # takes 8 s at 1 Mbit/s; a starting follower waits 15 s for it
+    waiters_max: int = 2000  # a lone voter has all non-voters, and some have a request left on a lost connection
+    response_bytes_max: int = 1 << 20  # takes 8 s at 1 Mbit/s; a starting non-voter waits 15 s for it
 
 
 @dataclass(frozen=True, slots=True)
 class WatchRequest:
-    """A follower's request: the records after a version, or the next part of a snapshot."""
+    """A non-voter's request: the records after a version, or the next part of a snapshot."""
 
     since: int
     wait_s: float = 0.0
-    snapshot: tuple[int, int] | None = (
-        None  # the version of a snapshot that is being fetched, and the next offset in it
-    )
+    snapshot: tuple[int, int] | None = None  # the version of a snapshot that is being fetched, and the next offset
 
 
 class WatchFeed(Generic[S]):
     """Serves the records of one replica from now on, and snapshots of its state."""
 
     def __init__(
-        self, replica: WatchedReplica[S], dump: Callable[[S], bytes], settings: WatchFeedLimits | None = None
+        self, replica: WatchedReplica[S], serialize: Callable[[S], bytes], settings: WatchFeedLimits | None = None
     ) -> None:
-        """`dump` makes a snapshot of a state; it runs in a thread."""
+        """`serialize` makes a snapshot of a state; it runs in a thread."""
         self._replica = replica
-        self._serialize = dump
+        self._serialize = serialize
         self._settings = settings or WatchFeedLimits()
         self._records: deque[bytes] = deque()
         self._bytes = 0
@@ -81,7 +79,7 @@ class WatchFeed(Generic[S]):
         replica.on_record(self._append_record)
 
     async def answer(self, wanted: WatchRequest) -> bytes:
-        """Answer a follower; BusyError when too many wait already."""
+        """Respond to a non-voter; BusyError when too many wait already."""
         if wanted.snapshot is not None and (content := self._snapshots.get(wanted.snapshot[0])) is not None:
             return self._encode_chunk(wanted.snapshot[0], content, wanted.snapshot[1])
         if self.waiters >= self._settings.waiters_max:
@@ -89,7 +87,7 @@ class WatchFeed(Generic[S]):
         self.waiters += 1
         try:
             if wanted.since and wanted.since >= self._replica.version:
-                # A follower that comes from another voter may be ahead of this one, which gets time to catch up.
+                # A non-voter that comes from another voter may be ahead of this one, which gets time to catch up.
                 ahead = wanted.since > self._replica.version
                 await self._replica.changed(wanted.since - ahead, wanted.wait_s)
             self._drop_stale_records()
@@ -110,29 +108,29 @@ class WatchFeed(Generic[S]):
             self._records.clear()
             self._bytes, self._last_version = 0, here
 
-    def _append_record(self, version: int, body: bytes) -> None:
+    def _append_record(self, version: int, payload: bytes) -> None:
         self._drop_stale_records(version - 1)
-        self._records.append(body)
+        self._records.append(payload)
         self._last_version = version
-        self._bytes += len(body)
+        self._bytes += len(payload)
         while len(self._records) > self._settings.records_max or self._bytes > self._settings.bytes_max:
             self._bytes -= len(self._records.popleft())
 
     def _encode_records_since(self, since: int) -> bytes:
-        """Return the records after a version, as many as fit; the encoded answer is kept for equal requests."""
+        """Return the records after a version, as many as fit; the encoded response is kept for equal requests."""
         if self._frames_version != self._last_version:
             self._frames.clear()
             self._frames_version = self._last_version
         if (known := self._frames.get(since)) is not None:
             return known
-        bodies: list[bytes] = []
+        payloads: list[bytes] = []
         size = 0
-        for body in islice(self._records, since + 1 - self._first_version, None):
-            size += len(body)
-            if bodies and size > self._settings.response_bytes_max:
+        for payload in islice(self._records, since + 1 - self._first_version, None):
+            size += len(payload)
+            if payloads and size > self._settings.response_bytes_max:
                 break
-            bodies.append(body)
-        frame = self._frames[since] = encode_response(RecordBatch(since + 1, tuple(bodies)))
+            payloads.append(payload)
+        frame = self._frames[since] = encode_response(RecordBatch(since + 1, tuple(payloads)))
         while len(self._frames) > FRAMES_MAX:
             self._frames.popitem(last=False)
         return frame

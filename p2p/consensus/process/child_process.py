@@ -19,7 +19,7 @@ from ringrift_core.errors import StorageError
 COMMAND = (sys.executable, "-P", "-m", "p2p.consensus")  # followed by the file descriptors of its two sockets
 READ_BYTES = 1 << 18
 UNREAD_BYTES_MAX = 64 << 20  # by the raft process
-HANDED = b"\0"  # accompanies a connection, since a file descriptor cannot be sent without data
+FD_MARKER = b"\0"  # accompanies a connection, since a file descriptor cannot be sent without data
 END_S = 5.0  # for a clean end, and again after SIGKILL
 
 
@@ -52,17 +52,17 @@ class RaftChildProcess:
     @classmethod
     async def _start(cls) -> Self:
         mine, theirs = socket.socketpair()
-        dialled, handed = socket.socketpair()
+        dialled, passed = socket.socketpair()
         dialled.setblocking(False)  # noqa: FBT003 - a method of the library
         try:
-            popen = await asyncio.to_thread(_spawn_raft_process, theirs.fileno(), handed.fileno())
+            popen = await asyncio.to_thread(_spawn_raft_process, theirs.fileno(), passed.fileno())
         except OSError as error:
             mine.close()
             dialled.close()
             raise StorageError(f"cannot start the raft process: {error.strerror}; free some memory") from error
         finally:
             theirs.close()
-            handed.close()
+            passed.close()
         return cls(popen, *await asyncio.open_unix_connection(sock=mine), dialled)
 
     @property
@@ -81,7 +81,7 @@ class RaftChildProcess:
     def pass_connection(self, connection: socket.socket) -> None:
         """Pass on a connection that another voter has opened; it is closed here, and lost if the process is busy."""
         with connection, suppress(OSError):  # the process has ended, or has not taken earlier ones
-            socket.send_fds(self._dialled, [HANDED], [connection.fileno()])
+            socket.send_fds(self._dialled, [FD_MARKER], [connection.fileno()])
 
     async def send_and_drain(self, message: ToRaft) -> None:
         """Send a message and wait until most of it is read."""

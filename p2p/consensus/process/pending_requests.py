@@ -1,7 +1,7 @@
 """Tracks what the control process has requested of its raft process: proposals and changes of the group.
 
-A body is sent with a tag in front: random bytes for this process and a counter. The tag connects the applied body with
-its proposer, and it stays the same when a proposal that reached no log is tried again.
+A payload is sent with a tag in front: random bytes for this process and a counter. The tag connects the applied payload
+with its proposer, and it stays the same when a proposal that reached no log is tried again.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ COUNT_BYTES = TAG_BYTES - TAG_PREFIX_BYTES
 WAITING_MAX = 4096  # proposals
 WAITING_BYTES_MAX = 64 << 20
 RETRY_MIN_S, RETRY_MAX_S = 0.02, 0.5  # before a proposal that reached no log is tried again; doubles
-CHANGE_S = 5.0  # for an answer to a change of the group
+CHANGE_S = 5.0  # for a response to a change of the group
 MAYBE = "the change may or may not have been saved"
 
 
@@ -34,8 +34,6 @@ class _NotAppendedError(Exception):
 
 @dataclass(slots=True)
 class _PendingProposal(Generic[R]):
-    """A pending body and the future for its result."""
-
     payload: bytes  # with its tag
     result: asyncio.Future[R]
     reason: str = ""  # why the last attempt failed
@@ -45,12 +43,12 @@ class PendingRequests(Generic[R]):
     """All pending requests; for the event loop's thread only."""
 
     def __init__(
-        self, send: Callable[[pipe_messages.ToRaft], bool], trouble: Callable[[], str], tag_prefix: bytes
+        self, send: Callable[[pipe_messages.ToRaft], bool], problem: Callable[[], str], tag_prefix: bytes
     ) -> None:
-        """`send` sends a message, False when it cannot; `trouble` returns why nothing can be written, "" if unknown."""
+        """`send` sends a message, False when it cannot; `problem` returns why nothing can be written, "" if unknown."""
         assert len(tag_prefix) == TAG_PREFIX_BYTES
         self._send = send
-        self._get_problem = trouble
+        self._get_problem = problem
         self._tag_prefix = tag_prefix
         self._count = 0
         self._waiting: dict[bytes, _PendingProposal[R]] = {}  # by tag
@@ -60,7 +58,7 @@ class PendingRequests(Generic[R]):
         self._retry = asyncio.Event()  # set, and replaced, when another attempt may succeed
 
     async def propose(self, payload: bytes, timeout_s: float) -> R:
-        """Propose a body, again while it is in no log; return its result. Errors as in managers/state/ports.py."""
+        """Propose a payload, again while it is in no log; return its result. Errors as in managers/state/ports.py."""
         if len(payload) > RECORD_BYTES_MAX:
             raise InvalidArgumentError(
                 f"a command of {len(payload)} bytes is too large; the maximum is {RECORD_BYTES_MAX}"
@@ -84,7 +82,7 @@ class PendingRequests(Generic[R]):
             self._waiting_bytes -= len(payload)
 
     async def change_voters(self, action: pipe_messages.VoterChangeAction, node: str | None) -> None:
-        """Request a change of the group; RulesError when it is refused, StorageError without an answer."""
+        """Request a change of the group; PreconditionError when it is refused, StorageError without a response."""
         number = self._next_number()
         if not self._send(pipe_messages.VoterChangeRequest(number, action, node)):
             raise StorageError(self._get_problem() or "the raft process is not accepting requests")
@@ -100,7 +98,7 @@ class PendingRequests(Generic[R]):
             raise PreconditionError(reason)
 
     def on_applied(self, payload: bytes, result: R) -> None:
-        """Pass the result of an applied body, given with its tag, to its proposer."""
+        """Pass the result of an applied payload, given with its tag, to its proposer."""
         proposal = self._waiting.get(payload[:TAG_BYTES])
         if proposal is not None and not proposal.result.done():
             proposal.result.set_result(result)
@@ -113,13 +111,13 @@ class PendingRequests(Generic[R]):
             proposal.result.set_exception(error)
 
     def on_change_response(self, response: pipe_messages.VoterChangeResponse) -> None:
-        """Pass on the answer to a change of the group."""
+        """Pass on the response to a change of the group."""
         future = self._group_changes.get(response.number)
         if future is not None and not future.done():
             future.set_result(response.reason)
 
     def fail_all(self, reason: str) -> None:
-        """Fail all requests that the raft process has received: no more answers will come."""
+        """Fail all requests that the raft process has received: no more responses will come."""
         for proposal in self._in_flight.values():
             if not proposal.result.done():
                 proposal.result.set_exception(StorageError(f"{reason}; {MAYBE}"))
@@ -133,7 +131,6 @@ class PendingRequests(Generic[R]):
         self._retry = asyncio.Event()
 
     async def _send_until_appended(self, proposal: _PendingProposal[R]) -> R:
-        """Send a proposal until it is placed in the log; return its result."""
         pause_s = RETRY_MIN_S
         while True:
             proposal.result = asyncio.get_running_loop().create_future()

@@ -20,7 +20,7 @@ from ringrift_core.errors import RingriftError
 LENGTH = struct.Struct(">I")
 FRAME_BYTES_MAX = 8 << 20
 PART_BYTES = 1 << 20  # of a snapshot, per frame
-PAYLOADS_BYTES_MAX = 4 << 20  # applied bodies in one frame, unless there is only one
+PAYLOADS_BYTES_MAX = 4 << 20  # applied payloads in one frame, unless there is only one
 TEXT_CHARS_MAX = 10_000
 INT_MAX = (1 << 63) - 1
 
@@ -42,7 +42,7 @@ class StartRaft:
     store: str  # the folder of its log
     voters: tuple[str, ...]  # used when the store has none
     profile: str  # timing profile: lan or wan
-    founded: bool  # `InitialSnapshotChunk` messages follow: the snapshot that a new group starts from, used when the store is blank
+    founded: bool  # `InitialSnapshotChunk` messages follow, which are used when the store is empty
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ class InitialSnapshotChunk(SnapshotChunk):
 
 @dataclass(frozen=True, slots=True)
 class RequestedSnapshotChunk(SnapshotChunk):
-    """A part of the snapshot that `SnapshotRequested` requested."""
+    """A part of the snapshot for a `SnapshotRequested`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ class SetRaftPeers:
 
 @dataclass(frozen=True, slots=True)
 class ProposePayload:
-    """A body for the log; if it is refused, `ProposalFailed` has the same number."""
+    """A payload for the log; if it is refused, `ProposalFailed` has the same number."""
 
     number: int
     body: bytes
@@ -105,7 +105,7 @@ class VoterChangeAction(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class VoterChangeRequest:
-    """Requests a change of the group; an `VoterChangeResponse` with the same number follows."""
+    """Requests a change of the group; a `VoterChangeResponse` with the same number follows."""
 
     number: int
     action: VoterChangeAction
@@ -114,7 +114,7 @@ class VoterChangeRequest:
 
 @dataclass(frozen=True, slots=True)
 class ControlHeartbeat:
-    """Answers `RaftProcessHeartbeat`: the control process works."""
+    """The reply to `RaftProcessHeartbeat`: the control process works."""
 
     may_lead: bool  # False: another voter should lead
 
@@ -146,7 +146,7 @@ class InstallSnapshotChunk(SnapshotChunk):
 
 @dataclass(frozen=True, slots=True)
 class VoterChangeResponse:
-    """The answer to a `VoterChangeRequest`: accepted (it may still fail later), or refused for a reason."""
+    """The response to a `VoterChangeRequest`: accepted (it may still fail later), or refused for a reason."""
 
     number: int
     reason: str  # "" when accepted
@@ -275,7 +275,7 @@ def split_snapshot(make: Callable[[int, bytes, bool], P], version: int, snapshot
 
 
 def split_committed(applied: PayloadsCommitted) -> Iterator[PayloadsCommitted]:
-    """Split applied bodies into messages that fit a frame."""
+    """Split applied payloads into messages that fit a frame."""
     payloads: list[bytes] = []
     version, size = applied.version, 0
     for payload in applied.bodies:

@@ -38,7 +38,7 @@ from p2p.consensus.raft.timing import LAN, WAN, choose_timing
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 
 TICK_S = 0.05  # at least, between ticks when nothing arrives
-ALIVE_S = 0.5  # between two `RaftProcessHeartbeat`, which the control process answers
+ALIVE_S = 0.5  # between two `RaftProcessHeartbeat`, to which the control process replies
 MISSED_BEATS_MAX = 10  # in a row; then another voter should lead (docs/design/consensus.md)
 ADAPT_S = 2.0  # between two measurements of the round trips
 READ_BYTES = 1 << 18
@@ -107,7 +107,7 @@ class VoterRunner:
         self._assembler = pipe_messages.SnapshotAssembler()
         self._status: VoterStatus | None = None
         self._behind = False  # the control process has stopped reading and gets no updates
-        self._missed_beats = 0  # `RaftProcessHeartbeat` messages since the latest answer of the control process
+        self._missed_beats = 0  # `RaftProcessHeartbeat` messages since the latest reply of the control process
 
     # ---- events of the connections ----
 
@@ -212,9 +212,9 @@ class VoterRunner:
             await asyncio.sleep(ADAPT_S)
 
     def check_control_alive(self) -> None:
-        """Count a beat without an answer of the control process; after too many another voter should lead.
+        """Count a heartbeat without a reply from the control process; after too many another voter should lead.
 
-        Beats are counted, not seconds: while the whole machine is stalled, no answer is due.
+        Heartbeats are counted, not seconds: while the whole machine is stalled, no reply is due.
         """
         self._missed_beats += 1
         if self._missed_beats > MISSED_BEATS_MAX and self._raft.may_lead:
@@ -247,10 +247,9 @@ class VoterRunner:
             for part in pipe_messages.split_committed(effect):
                 self._pipe.send(part)
         elif isinstance(effect, SnapshotInstalled):
-            for whole in pipe_messages.split_snapshot(
-                pipe_messages.InstallSnapshotChunk, effect.version, effect.content
-            ):
-                self._pipe.send(replace(whole, takes_back=effect.takes_back))
+            chunks = pipe_messages.split_snapshot(pipe_messages.InstallSnapshotChunk, effect.version, effect.content)
+            for chunk in chunks:
+                self._pipe.send(replace(chunk, takes_back=effect.takes_back))
         else:
             self._pipe.send(effect)
 
@@ -283,9 +282,8 @@ async def run_raft_process(control: socket.socket, dialled: socket.socket) -> in
         failed = pipe_messages.RaftProcessFailed(str(error), isinstance(error, FolderInUseError))
     except* Exception as group:
         logger.exception("the raft process is exiting")
-        failed = pipe_messages.RaftProcessFailed(
-            f"{type(first_leaf_exception(group)).__name__}: {first_leaf_exception(group)}"[:1000], passing=False
-        )
+        cause = first_leaf_exception(group)
+        failed = pipe_messages.RaftProcessFailed(f"{type(cause).__name__}: {cause}"[:1000], passing=False)
     if failed is not None:
         pipe.send(failed)
     await pipe.close()
@@ -340,7 +338,7 @@ async def _run_voter(
 async def _read_configuration(
     messages: AsyncGenerator[pipe_messages.ToRaft, None],
 ) -> tuple[pipe_messages.StartRaft, tuple[int, bytes] | None] | None:
-    """Return the configuration and, for a new group, its base; None if the control process ended before that."""
+    """Return the configuration and, for a new group, its base snapshot; None if the control process ended first."""
     config = await anext(messages, None)
     if config is None:
         return None

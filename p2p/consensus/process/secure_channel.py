@@ -31,7 +31,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from p2p.auth.node_key import KEY_BYTES, SIGNATURE_BYTES, NodeKey, verify_signature
 from ringrift_core.errors import RingriftError
 
-# Oldest and newest protocol version that this node supports. From 2 on an idle group sends less (raft/heartbeat_pacer.py).
+# Oldest and newest supported protocol version. From 2 on an idle group sends less (raft/heartbeat_pacer.py).
 VERSIONS = (1, 3)
 VERSION_BY_SCHEMA = {1: 1, 2: 3}  # the oldest protocol version whose nodes support a state schema
 HELLO_DOMAIN = "ringrift-raft/1"  # no other protocol begins with this
@@ -43,7 +43,7 @@ NAME_CHARS_MAX = 64
 HELLO_BYTES_MAX = 4 << 10
 FRAME_BYTES_MAX = 68 << 20  # a leader may send its whole tail in one message
 LENGTH = struct.Struct(">I")
-COUNTER = struct.Struct(">4xQ")  # the nonce of a sealed part
+COUNTER = struct.Struct(">4xQ")  # the nonce of an encrypted part
 LENGTH_SEALED_BYTES = LENGTH.size + TAG_BYTES
 
 PublicKeys = Callable[[str], bytes | None]  # the public key of a voter; None for any other node
@@ -141,9 +141,8 @@ class SecureChannel:
         self._private = X25519PrivateKey.from_private_bytes(random_bytes(KEY_BYTES))
         public = self._private.public_key().public_bytes_raw()
         versions = max(oldest, VERSIONS[0]), VERSIONS[1]
-        self._hello = HandshakeHello(
-            self._side.value, *versions, me.cluster_id, me.node, public, random_bytes(NONCE_BYTES)
-        )
+        nonce = random_bytes(NONCE_BYTES)
+        self._hello = HandshakeHello(self._side.value, *versions, me.cluster_id, me.node, public, nonce)
         self._claimed = ""  # the id that the other side claims, not proven yet
         self._transcript = b""
         self._out: FrameCipher | None = None
@@ -272,28 +271,13 @@ def decode_hello(content: bytes) -> HandshakeHello:
     except (ValueError, TypeError, RecursionError, msgpack.UnpackException):
         found = None
     match found:
-        case (
-            str() as domain,
-            str() as side,
-            int() as oldest,
-            int() as newest,
-            str() as cluster_id,
-            str() as node,
-            bytes() as ephemeral,
-            bytes() as nonce,
-        ):
-            hello = HandshakeHello(side, oldest, newest, cluster_id, node, ephemeral, nonce)
+        case (str(domain), str(side), int(oldest), int(newest), str(cluster_id), str(node), bytes(key), bytes(nonce)):
+            hello = HandshakeHello(side, oldest, newest, cluster_id, node, key, nonce)
             named = all(0 < len(it) <= NAME_CHARS_MAX for it in (cluster_id, node))
-            sized = len(ephemeral) == KEY_BYTES and len(nonce) == NONCE_BYTES
+            sized = len(key) == KEY_BYTES and len(nonce) == NONCE_BYTES
             numbered = type(oldest) is type(newest) is int and 1 <= oldest <= newest
-            if (
-                domain == HELLO_DOMAIN
-                and side in set(HandshakeSide)
-                and named
-                and sized
-                and numbered
-                and encode_hello(hello) == content
-            ):
+            known = domain == HELLO_DOMAIN and side in set(HandshakeSide)
+            if known and named and sized and numbered and encode_hello(hello) == content:
                 return hello
     raise ChannelError("did not start with a voter's handshake")
 

@@ -1,8 +1,8 @@
 """The connections of one voter: it dials every other voter, is dialled by them, and keeps one connection to each.
 
-Either side may dial. If both did, the connection that the smaller node id dialled stays. For each peer, ConnectionListener gets
-`connected` and `on_disconnected` in turn, and frames only in between, each of the connection that was reported last.
-Everything runs on the event loop's thread; nothing here waits for a disk.
+Either side may dial. If both did, the connection that the smaller node id dialled stays. For each peer,
+ConnectionListener gets `on_connected` and `on_disconnected` in turn, and frames only in between, each of the connection
+that was reported last. Everything runs on the event loop's thread; nothing here waits for a disk.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ from ringrift_core.backoff import backoff_s
 
 HANDSHAKES_MAX = 32  # simultaneous handshakes of incoming connections
 CHECK_S = 0.25  # between two checks for silent connections
-# Unsent bytes for one peer: the largest snapshot, which is sent at once, and a leader's whole log, with room.
+# Unsent bytes for one peer: the largest snapshot, which is sent at once, and a leader's whole log, with a margin.
 WRITE_BYTES_MAX = 256 << 20
 STALL_S = 1.0  # between two checks: then it was this process that was stopped
 LINES_BURST = 20.0  # log lines at once
@@ -68,9 +68,7 @@ class VoterConnection(asyncio.Protocol):
         self.dialled = dialled
         self.live = False  # reported as connected, and not yet as disconnected
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.handshake_done: asyncio.Future[None] = (
-            asyncio.get_running_loop().create_future()
-        )  # the handshake succeeded
+        self.handshake_done: asyncio.Future[None] = asyncio.get_running_loop().create_future()  # only on success
         self.received_s = self.sent_s = links.now()
         self._links = links
         self._channel = links.create_channel(dialled)
@@ -106,9 +104,8 @@ class VoterConnection(asyncio.Protocol):
         if not self._links.admit_handshake(self):
             self.abort("")
             return
-        self._deadline = asyncio.get_running_loop().call_later(
-            self._links.timing.handshake_s, self.abort, "did not finish the handshake"
-        )
+        limit_s = self._links.timing.handshake_s
+        self._deadline = asyncio.get_running_loop().call_later(limit_s, self.abort, "did not finish the handshake")
         transport.write(self._channel.start_handshake())
 
     def data_received(self, data: bytes) -> None:
@@ -132,7 +129,7 @@ class VoterConnection(asyncio.Protocol):
             if frame and self.live:
                 self._links.deliver_frame(self, frame)
 
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's form
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
         """Clean up after the connection has closed."""
         if self._deadline is not None:
             self._deadline.cancel()
@@ -156,9 +153,8 @@ class VoterConnection(asyncio.Protocol):
         """Close the connection at once; a reason that is not empty is logged."""
         if self._transport is not None and not self._transport.is_closing():
             if reason:
-                self._links.warn_rate_limited(
-                    f"{self.peer or self.dialled or self._address}: connection ended: {reason}"
-                )
+                name = self.peer or self.dialled or self._address
+                self._links.warn_rate_limited(f"{name}: connection ended: {reason}")
             self._transport.abort()
         self._links.remove(self)
 
@@ -248,7 +244,7 @@ class VoterConnections:
         if (link := self._live.get(peer)) is not None:
             link.abort(reason)
 
-    # ---- called by Link ----
+    # ---- called by VoterConnection ----
 
     def now(self) -> float:
         """Return the time of the event loop in seconds."""
@@ -311,12 +307,8 @@ class VoterConnections:
         if not self._lines.try_acquire(self.now()):
             self._suppressed += 1
             return
-        more = (
-            (f" ({self._suppressed} earlier warnings were not logged because there were too many)")
-            if self._suppressed
-            else ""
-        )
-        logger.warning("%s%s", text, more)
+        more = f" ({self._suppressed} earlier warnings were not logged because there were too many)"
+        logger.warning("%s%s", text, more if self._suppressed else "")
         self._suppressed = 0
 
     # ---- tasks ----
@@ -341,9 +333,8 @@ class VoterConnections:
             try:
                 async with asyncio.timeout(self.timing.handshake_s):
                     dialled = await connect_with_safe_mss(host.strip("[]"), int(port))
-                    _, link = await asyncio.get_running_loop().create_connection(
-                        lambda: VoterConnection(self, node), sock=dialled
-                    )
+                    loop = asyncio.get_running_loop()
+                    _, link = await loop.create_connection(lambda: VoterConnection(self, node), sock=dialled)
             except OSError:  # includes TimeoutError; the peer does not listen there now
                 continue
             await asyncio.wait([link.closed, link.handshake_done], return_when=asyncio.FIRST_COMPLETED)

@@ -1,4 +1,4 @@
-"""Effects that `RaftNode.tick` returns, to be carried out in order; everything that they depend on is already durable."""
+"""Effects that `RaftNode.tick` returns, to be carried out in order; all that they depend on is already durable."""
 
 from dataclasses import dataclass
 from enum import StrEnum
@@ -22,9 +22,9 @@ class SendToPeer:
 
 @dataclass(frozen=True, slots=True)
 class PayloadsCommitted:
-    """Committed bodies in log order. They never change, and only `RaftNode.retell` repeats them."""
+    """Committed payloads in log order. They never change, and only `RaftNode.replay_state` repeats them."""
 
-    version: int  # of the first body: the number of bodies applied in this cluster up to and including it
+    version: int  # of the first payload: the number of payloads applied in this cluster up to and including it
     bodies: tuple[bytes, ...]
 
 
@@ -32,14 +32,14 @@ class PayloadsCommitted:
 class SnapshotInstalled:
     """A snapshot that replaces the whole applied state."""
 
-    version: int  # number of bodies applied to reach this state
+    version: int  # number of payloads applied to reach this state
     content: bytes
     takes_back: bool = False  # a leader sent it: a state of a higher version that was applied before does not count
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotRequested:
-    """Requests a snapshot of the state at this version through `RaftNode.dumped`; until then the log only grows."""
+    """Requests a snapshot of this version through `RaftNode.provide_snapshot`; until then the log grows."""
 
     version: int
 
@@ -48,7 +48,7 @@ class SnapshotRequested:
 class ProposalFailed:
     """A proposal that failed or whose outcome is unknown.
 
-    If `maybe` is true, a later `PayloadsCommitted` may still contain the body; otherwise none ever will.
+    If `maybe` is true, a later `PayloadsCommitted` may still contain the payload; otherwise none ever will.
     """
 
     number: int  # as passed to `RaftNode.propose`

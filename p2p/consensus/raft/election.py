@@ -1,14 +1,15 @@
 """Safeguards of elections: pre-vote (Raft dissertation 9.6), and the vote hold of a voter that has just started.
 
-Raft dissertation 9.6. Pure: time is an argument. A round is won when a majority has not heard from a leader for a while
-and has logs that are no longer than the asking node's. A granted pre-vote is not binding, so nothing here has to be
-durable.
+Pre-vote: a voter first asks whether it could win, so that a hopeless election raises no terms. A round is won when a
+majority has not heard from a leader for a while and has logs that are no longer than the requester's. A granted
+pre-vote is not binding, so nothing here has to be durable.
 
-Such a voter has forgotten entries that it had confirmed, but still votes. Nothing in its folder shows that, so every
-voter doubts its own log at startup. The doubt ends when a leader's message matches its log. Without a leader the voter
-votes only for a node whose log is as long as that of every voter: one of them has what it may have forgotten. If some
-cannot be asked for VOTE_HOLD_S, it continues without them, but only in terms in which it cannot have voted before. So the
-entries of two leaders always differ in their terms, and a voter that returns with other entries is recognised. Pure.
+Vote hold: a voter whose folder was restored from an old copy has forgotten entries that it had confirmed. Nothing in
+its folder shows that, so every voter holds its vote at startup, until a leader's message matches its log. Without a
+leader it votes only for a node whose log is as long as that of every voter: one of them has what it may have forgotten.
+If some cannot be reached for VOTE_HOLD_S, it continues without them, but only in terms in which it cannot have voted
+before. So the entries of two leaders always differ in their terms, and a voter that returns with other entries is
+recognised. Pure: time is an argument.
 """
 
 from collections.abc import Callable, Collection
@@ -43,7 +44,7 @@ class PreVoteTracker:
     """The pre-vote rounds of one voter."""
 
     def __init__(self, node: str, first_round: int, now: float, timeout_s: float) -> None:
-        """`first_round` is random, so that answers to an earlier process of this node do not count.
+        """`first_round` is random, so that responses to an earlier process of this node do not count.
 
         The node grants pre-votes only when it has had no leader for `timeout_s`; its start counts as contact with one.
         """
@@ -65,13 +66,13 @@ class PreVoteTracker:
         return PreVote(self._number, end.index, end.term)
 
     def handle_request(self, request: PreVote, end: LogEnd, term: int, *, leads: bool, now: float) -> PreVoteResponse:
-        """Answer another voter's request; `end`, `term` and `leads` describe this node."""
+        """Respond to another voter's request; `end`, `term` and `leads` describe this node."""
         has_live_leader = leads or now - self._leader_at < self.timeout_s
         granted = not has_live_leader and LogEnd(request.last_term, request.last_index).is_as_up_to_date(end)
         return PreVoteResponse(request.round, term, granted)
 
     def handle_response(self, peer: str, response: PreVoteResponse) -> None:
-        """Count the answer of another voter, unless it belongs to another round."""
+        """Count the response of another voter, unless it belongs to another round."""
         if self._round is not None and response.round == self._round.number and response.granted:
             self._round.granted.add(peer)
             self._round.term = max(self._round.term, response.term)
@@ -86,27 +87,27 @@ class PreVoteTracker:
 
 
 class StartupVoteHold:
-    """The doubt of one voter in its own log."""
+    """Restricts the votes of a voter until its log is known to be complete."""
 
     def __init__(self, node: str, term: int, now: Callable[[], float]) -> None:
         """`term` is the one that the voter remembers."""
         self._node = node
         self._now = now
         self._until: float | None = now() + VOTE_HOLD_S
-        self._ends: dict[str, LogEnd] = {}  # of the logs of other voters, as they have told since this one started
+        self._ends: dict[str, LogEnd] = {}  # of the logs of other voters, as reported since this one started
         self._later_term = term + SKIPPED_TERMS
 
     @property
     def is_active(self) -> bool:
-        """Whether no leader's message has fitted the log yet."""
+        """Whether no leader's message has matched the log yet."""
         return self._until is not None
 
     def release(self) -> None:
-        """A leader's message has fitted the log, which now has everything."""
+        """A leader's message has matched the log, which now has everything."""
         self._until = None
 
     def record_log_end(self, peer: str, end: LogEnd) -> None:
-        """Note where the log of another voter ends."""
+        """Record where the log of another voter ends."""
         if self._until is not None:
             self._ends[peer] = end
 

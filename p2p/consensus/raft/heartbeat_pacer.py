@@ -1,6 +1,6 @@
 """Decides which heartbeats a leader sends, so that an idle group costs little.
 
-While commands are written, every follower gets a heartbeat each `period_s`. Once all connected followers have answered
+While commands are written, every follower gets a heartbeat each `period_s`. Once all connected followers have responded
 and nothing is new, the group is idle: every `idle_s` one follower gets an `IdleHeartbeat`, in turn, and tells the
 others that the leader is alive. Followers of an older release expect every heartbeat, so a group with one of them is
 never idle.
@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from p2p.consensus.raft.messages import AppendEntries, IdleHeartbeat
 
-RESPONSE_S = 0.3  # without an answer for longer, a follower gets every heartbeat again
+RESPONSE_S = 0.3  # without a response for longer, a follower gets every heartbeat again
 
 
 @dataclass(slots=True)
@@ -39,7 +39,7 @@ class HeartbeatPacer:
         self._followers.pop(peer, None)
 
     def record_response(self, peer: str) -> None:
-        """Register that a follower has answered."""
+        """Register that a follower has responded."""
         if peer in self._followers:
             self._followers[peer].unacked_since = None
 

@@ -1,7 +1,7 @@
 """Encodes the entries of the replicated log and their commands as msgpack, never as pickle.
 
-A command is a type byte, as PySyncObj defines it, and its content. PySyncObj calls `dumps_voter_change` and `loads_voter_change` in place of
-pickle, for changes of the membership only. Invalid data raises ValueError.
+A command is a type byte, as PySyncObj defines it, and its content. PySyncObj calls `dumps_voter_change` and
+`loads_voter_change` in place of pickle, for changes of the membership only. Invalid data raises ValueError.
 """
 
 import re
@@ -14,7 +14,7 @@ from ringrift_core.errors import InvariantError
 
 LogEntry = tuple[bytes, int, int]  # command, index, term
 PAYLOADS, NO_OP, MEMBERSHIP = b"\x00", b"\x01", b"\x02"  # as in pysyncobj.syncobj._COMMAND_TYPE
-TAG_BYTES = 16  # a body is the tag of its proposer, followed by a command of the cluster's state
+TAG_BYTES = 16  # a payload is the tag of its proposer, followed by a command of the cluster's state
 PAYLOAD_BYTES_MAX = (1 << 20) + TAG_BYTES
 ENTRY_BYTES_MAX = 4 << 20
 INTEGER_MAX = (1 << 63) - 1
@@ -40,12 +40,12 @@ def unpack_msgpack(content: bytes) -> object:
 
 
 def encode_payloads(payloads: Sequence[bytes]) -> bytes:
-    """Return a command that carries bodies."""
+    """Return a command that carries payloads."""
     return PAYLOADS + pack_msgpack(list(payloads))
 
 
 def decode_payloads(command: bytes) -> tuple[bytes, ...]:
-    """Return the bodies that a command carries; none for other commands."""
+    """Return the payloads that a command carries; none for other commands."""
     if not command.startswith(PAYLOADS):
         return ()
     payloads = expect_list(unpack_msgpack(command[1:]))

@@ -1,8 +1,8 @@
-"""Keeps the durable data of one voter in one log: entries, term, vote, commit index and base.
+"""Keeps the durable data of one voter in one log: entries, term, vote, commit index and base snapshot.
 
 For PySyncObj it is the journal, a list in memory. `sync` writes all changes since the last call with one append; what
-was removed and put back in between is not written at all. A new base is written together with the entries after it, as
-one snapshot of the log: a crash cannot separate the base from the trimmed entries.
+was removed and put back in between is not written at all. A new base snapshot is written together with the entries
+after it, as one snapshot of the log: a crash cannot separate the base from the trimmed entries.
 
 A change that is larger than a frame of the log is split over several, and counts only when the last of them is written.
 """
@@ -29,7 +29,7 @@ LOG_BYTES = 128 << 20  # from this size on the log is compacted even without a n
 
 @dataclass(frozen=True, slots=True)
 class HardState:
-    """The durable values other than the entries and the base."""
+    """The durable values other than the entries and the base snapshot."""
 
     term: int = 0
     vote: str | None = None  # the node that got this node's vote in this term
@@ -46,22 +46,18 @@ class RaftStore:
         self._log = DurableLog(files, random_bytes)
         self._snapshot: RaftSnapshot | None = None
         self._entries: list[log_codec.LogEntry] = []
-        self._changes: list[
-            tuple[int, log_codec.MembershipChange]
-        ] = []  # changes of the voters in the entries, by index
+        self._changes: list[tuple[int, log_codec.MembershipChange]] = []  # in the entries, by index
         self._bytes = 0  # size of all commands
         self._meta = self._durable_meta = HardState()
         self._durable_entries = 0  # number of first entries that are the same on the disk
-        self._removed: deque[log_codec.LogEntry] = (
-            deque()
-        )  # the entries after these on the disk, which are removed here
+        self._removed: deque[log_codec.LogEntry] = deque()  # the entries after these on the disk, removed in memory
         self._needs_full_write = False  # the next sync writes everything
         self._commit_due = False
-        self._added_schema = 1  # the highest that an entry or base has needed since the store was opened
+        self._added_schema = 1  # the highest that an entry or snapshot has needed since `open`
         self.is_new = False  # a group was founded here since the store was opened, so nothing can be forgotten
 
     def open(self) -> None:
-        """Lock the folder and read it; StorageError when it is damaged, FolderInUseError when another process has it."""
+        """Lock the folder and read it; StorageError if it is damaged, FolderInUseError if another process has it."""
         found = self._log.recover()
         try:
             self._restore(found.snapshot, found.records, lost=bool(found.damaged))
@@ -94,7 +90,7 @@ class RaftStore:
 
     @property
     def is_empty(self) -> bool:
-        """Whether the base is missing: the node has no state of its group yet."""
+        """Whether the base snapshot is missing: the node has no state of its group yet."""
         return self._snapshot is None
 
     @property
@@ -124,7 +120,7 @@ class RaftStore:
 
     @property
     def voters(self) -> tuple[str, ...] | None:
-        """The voters as of the latest entry in the log, committed or not, sorted; None while blank."""
+        """The voters as of the latest entry in the log, committed or not, sorted; None while the store is empty."""
         return None if self._snapshot is None else self.voters_at(self._entries[-1][1])
 
     def voters_at(self, index: int) -> tuple[str, ...]:
@@ -141,7 +137,7 @@ class RaftStore:
         return any(at > index for at, _ in self._changes)
 
     def bootstrap_group(self, version: int, content: bytes, voters: Collection[str]) -> None:
-        """Start a group from a snapshot, durably; RulesError when the store has one already, StorageError as `sync`."""
+        """Start a group from a snapshot, durably; PreconditionError if there is one already, StorageError as `sync`."""
         if not self.is_empty:
             raise PreconditionError(f"{self._where} already holds the state of a Raft group; use an empty folder")
         if len(self._entries) > 1:
@@ -155,7 +151,7 @@ class RaftStore:
         self.is_new = True
 
     def replace_snapshot(self, base: RaftSnapshot) -> None:
-        """Set a new base; the entries must begin with the two of the base by the next `sync`."""
+        """Set a new base snapshot; the entries must begin with its two by the next `sync`."""
         self._snapshot = base
         self._added_schema = max(self._added_schema, read_snapshot_schema(base.content))
         self._needs_full_write = True
@@ -174,12 +170,9 @@ class RaftStore:
         if self._needs_full_write:
             self._write_full_image()
         elif self._removed or self._durable_entries < len(self._entries) or self._is_hard_state_dirty():
-            cut = (
-                self._entries[self._durable_entries][1]
-                if self._durable_entries < len(self._entries)
-                else self._entries[-1][1] + 1
-            )
-            change = [FORMAT, cut, self._entries[self._durable_entries :], *astuple(self._meta)]
+            new = self._entries[self._durable_entries :]
+            cut = new[0][1] if new else self._entries[-1][1] + 1
+            change = [FORMAT, cut, new, *astuple(self._meta)]
             for records in _split_into_frames(log_codec.pack_msgpack(change)):
                 self._log.append(records)
             if self._log.wants_compaction(1 << 62, LOG_BYTES):  # also after too many files: each start makes one
@@ -239,9 +232,8 @@ class RaftStore:
         self._meta = _parse_hard_state(meta)
 
     def _index_voter_changes(self, added: Collection[log_codec.LogEntry]) -> None:
-        self._changes += [
-            (it[1], change) for it in added if (change := log_codec.decode_voter_change(it[0])) is not None
-        ]
+        changes = ((index, log_codec.decode_voter_change(command)) for command, index, _ in added)
+        self._changes += [(index, change) for index, change in changes if change is not None]
 
     # The interface that PySyncObj expects of a journal, with PySyncObj's names.
 
@@ -266,9 +258,8 @@ class RaftStore:
         self._bytes += len(command)
         self._index_voter_changes((added,))
         if FINALIZE_KIND in command:
-            schemas = (
-                read_finalized_schema(payload[log_codec.TAG_BYTES :]) for payload in log_codec.decode_payloads(command)
-            )
+            payloads = log_codec.decode_payloads(command)
+            schemas = (read_finalized_schema(payload[log_codec.TAG_BYTES :]) for payload in payloads)
             self._added_schema = max((self._added_schema, *schemas))
 
     def clear(self) -> None:

@@ -59,7 +59,7 @@ class LeaderAlive:
 
 @dataclass(frozen=True, slots=True)
 class InstallSnapshot:
-    """A part of a leader's base. It has no commit index, since the entries in the receiver's log may differ."""
+    """A part of a leader's snapshot. It has no commit index, since the entries in the receiver's log may differ."""
 
     term: int
     offset: int
@@ -69,9 +69,9 @@ class InstallSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class AppendResponse:
-    """A follower's answer to a leader: the entry that it needs next."""
+    """A follower's response to a leader: the entry that it needs next."""
 
-    term: int  # of the sender when it answered
+    term: int  # of the sender when it responded
     next_index: int
     reset: bool  # the logs differ at the leader's `previous_index`: continue at `next_index`
     success: bool  # everything before `next_index` equals the leader's log and is on the disk
@@ -95,7 +95,7 @@ class VoteGranted:
 
 @dataclass(frozen=True, slots=True)
 class ForwardedCommand:
-    """Bodies that a follower forwards to the leader for the log."""
+    """Payloads that a follower forwards to the leader for the log."""
 
     number: int
     command: bytes
@@ -103,7 +103,7 @@ class ForwardedCommand:
 
 @dataclass(frozen=True, slots=True)
 class ForwardResponse:
-    """The position of forwarded bodies in the log, or an error of pysyncobj.FAIL_REASON; 0 is success."""
+    """The position of forwarded payloads in the log, or an error of pysyncobj.FAIL_REASON; 0 is success."""
 
     number: int
     error: int
@@ -129,7 +129,7 @@ class PreVote:
 
 @dataclass(frozen=True, slots=True)
 class PreVoteResponse:
-    """Whether the sender would grant its vote; the term lets the asking node choose a term that is high enough."""
+    """Whether the sender would grant its vote; the term lets the requester choose a term that is high enough."""
 
     round: int
     term: int
@@ -218,7 +218,7 @@ DECODERS: tuple[Callable[[list[object]], RaftMessage], ...] = (
     _make_int_decoder(LeaderAlive, 1),
 )
 KINDS = (
-    AppendEntries, InstallSnapshot, AppendResponse, RequestVote, VoteGranted, ForwardedCommand, ForwardResponse, TimeoutNow, PreVote,
-    PreVoteResponse, IdleHeartbeat, LeaderAlive,
+    AppendEntries, InstallSnapshot, AppendResponse, RequestVote, VoteGranted, ForwardedCommand, ForwardResponse,
+    TimeoutNow, PreVote, PreVoteResponse, IdleHeartbeat, LeaderAlive,
 )  # fmt: skip
 NUMBERS = {kind: number for number, kind in enumerate(KINDS)}  # the index into DECODERS

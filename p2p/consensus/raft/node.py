@@ -1,7 +1,7 @@
 """One Raft voter: PySyncObj without threads, sockets, files or a clock (pysyncobj_adapter.py), driven by `tick`.
 
 Calls from outside change memory only. `tick` lets PySyncObj work, makes all changes durable with one fsync, and only
-then returns the effects: frames to send, committed bodies, failed proposals. Call substitutes.install before creating a
+then returns the effects: frames to send, committed payloads, failed proposals. Call `patch_pysyncobj` before creating a
 voter. docs/design/consensus.md.
 """
 
@@ -36,11 +36,11 @@ from ringrift_core.errors import PreconditionError, RulesError
 
 ROUNDS = 1 << 48  # the first pre-vote round of a process is random below this
 FORWARDED_BYTES_MAX = 8 << 20  # of commands forwarded by other voters, per tick
-# A longer log accepts no new bodies: a follower must get all of it in one message.
+# A longer log accepts no new payloads: a follower must get all of it in one message.
 JOURNAL_BYTES_MAX = messages.TAIL_BYTES_MAX - (24 << 20)
 # Without a leader for this long, a voter that should not lead is elected anyway: perhaps only it has all entries.
 LAST_RESORT_S = 10.0
-RESYNC_INDEX = 1  # next index of a follower whose log does not count: a leader's log begins later, so its base is sent
+RESYNC_INDEX = 1  # next index of a follower whose log is void: a leader's log begins later, so it sends a snapshot
 FULL = "the Raft log is full because the control process has not sent a state snapshot; check that process's log"
 
 
@@ -92,7 +92,7 @@ class RaftNode:
         self.may_lead = True  # False: it hands its leadership over, and is elected only as a last resort
         self._offers = 0  # transfers of the leadership, each to another voter
         self._offer_due = now  # of the next one, while this node should not lead
-        self._needs_resync = False  # the next leader's base is to replace the log and the state here
+        self._needs_resync = False  # the next leader's snapshot is to replace the log and the state here
         self._vote_hold = StartupVoteHold(node, self._core.term, pysyncobj_patch.now)
         if store.is_new:
             self._vote_hold.release()
@@ -143,11 +143,11 @@ class RaftNode:
                 self._deliver_to_syncobj(peer, message)
 
     def propose(self, number: int, payload: bytes) -> None:
-        """Queue a body for the log; RulesError when it is larger than BODY_BYTES_MAX."""
+        """Queue a payload for the log; InvalidArgumentError when it is larger than PAYLOAD_BYTES_MAX."""
         self._proposals.add(number, payload)
 
     def add_voter(self, node: str) -> None:
-        """Make a connected node a voter; RulesError if that is impossible now: not the leader, a change is pending."""
+        """Make a connected node a voter; PreconditionError if this node does not lead or a change is pending."""
         self._check_can_change_voters()
         if node in self._core.voters:
             raise PreconditionError(f"{node} is already a voter")
@@ -156,7 +156,7 @@ class RaftNode:
         self._submit_voter_change("add", node)
 
     def remove_voter(self, node: str) -> None:
-        """Remove a node from the voters; RulesError as in `add_voter`."""
+        """Remove a node from the voters; PreconditionError as in `add_voter`."""
         self._check_can_change_voters()
         if node not in self._core.voters:
             raise PreconditionError(f"{node} is not a voter")
@@ -165,7 +165,7 @@ class RaftNode:
         self._submit_voter_change("rem", node)
 
     def transfer_leadership(self, node: str | None) -> None:
-        """Ask a voter to take over the leadership, each time another one for None; RulesError if impossible now.
+        """Ask a voter to take over the leadership, each time another for None; PreconditionError if impossible now.
 
         A voter that should not lead ignores it.
         """
@@ -185,14 +185,14 @@ class RaftNode:
             self.transfer_leadership(None)
 
     def provide_snapshot(self, version: int, content: bytes | None) -> None:
-        """Answer DumpWanted with the snapshot, or None when that state is gone; then a later one will be requested.
+        """Take the snapshot for `SnapshotRequested`, or None if that state is gone; then a later one is requested.
 
-        An answer for any other version is ignored. RulesError when the snapshot is too large.
+        Any other version is ignored. PreconditionError when the snapshot is too large.
         """
         self._snapshots.provide_snapshot(version, content)
 
     def replay_state(self) -> list[RaftEffect]:
-        """Like `tick`, but the Installed and Applied effects rebuild the whole applied state from the base."""
+        """Like `tick`, but `SnapshotInstalled` and `PayloadsCommitted` rebuild the whole applied state."""
         self._needs_replay = True
         return self.tick()
 
@@ -212,13 +212,13 @@ class RaftNode:
         """Advance the protocol and return the effects; after a StorageError this object must be replaced."""
         if self._store.size_bytes > JOURNAL_BYTES_MAX:
             self._proposals.reject_queued(FULL)
-        self._proposals.submit_batches(lambda command, answer: self._core.submit_command(command[1:], answer))
+        self._proposals.submit_batches(lambda command, on_outcome: self._core.submit_command(command[1:], on_outcome))
         self._tick_election()
         if self._is_snapshot_due():
             self._core.forceLogCompaction()
         self._tick_syncobj()
         if len(self._core.voters) == 1 and self._core.role is RaftRole.LEADER:
-            self._tick_syncobj()  # a single voter needs no answers: commit at once; `sync` below makes it durable
+            self._tick_syncobj()  # a single voter needs no responses: commit at once; `sync` below makes it durable
         self._changing, self._forwarded = False, 0
         self._emit_committed()
         self._emit_status()
@@ -244,7 +244,7 @@ class RaftNode:
         learned about yet.
         """
         core = self._core
-        if message.term < core.term:  # PySyncObj does not answer, so a leader of an old term would never step down
+        if message.term < core.term:  # PySyncObj is silent, so a leader of an old term would never step down
             self._send(peer, messages.AppendResponse(core.term, core.log_end.index + 1, reset=False, success=False))
             return
         self._log_matched = False
@@ -269,7 +269,7 @@ class RaftNode:
             self._send(peer, messages.AppendResponse(core.term, core.log_end.index + 1, reset=False, success=False))
 
     def _request_resync(self, leader: str, term: int) -> None:
-        """Ask the leader for its base, because the log or the state here is not that of the group."""
+        """Request the leader's snapshot, because the log or the state here is not that of the group."""
         if not self._store.must_not_vote:
             self._store.set_must_not_vote(must_not_vote=True)
             self._effects.append(VoterDiverged(self._node, DivergenceKind.OVERRULED))
@@ -277,7 +277,6 @@ class RaftNode:
         self._send(leader, messages.AppendResponse(term, RESYNC_INDEX, reset=True, success=False))
 
     def _relay_leader_alive(self, leader: str, term: int) -> None:
-        """Tell the other voters that the leader is alive."""
         if self._core.leader == leader and self._core.term == term:
             for voter in self._core.voters:
                 if voter not in {self._node, leader}:
@@ -298,7 +297,7 @@ class RaftNode:
             self._sync_election_deadline()
 
     def _should_deliver(self, peer: str, message: messages.RaftMessage) -> bool:
-        """Return whether to pass a message to PySyncObj, which would count any vote, answer or command."""
+        """Return whether to pass a message to PySyncObj, which would count any vote, response or command."""
         core = self._core
         match message:
             case messages.ForwardResponse():
@@ -321,13 +320,13 @@ class RaftNode:
         return peer in core.voters
 
     def _handle_append_response(self, peer: str, message: messages.AppendResponse) -> None:
-        """Process a follower's answer; a later term ends this leadership, an answer from an earlier term is ignored.
+        """Process a follower's response; a later term ends this leadership, an earlier one is ignored.
 
-        A follower with a longer log may ask for an entry after the end of this one. The index is then cut to that end,
+        A follower with a longer log may request an entry after the end of this one. The index is then cut to that end,
         where the search for the first difference begins.
         """
         core = self._core
-        following = core.log_end.index + 1
+        next_free = core.log_end.index + 1
         if peer not in core.voters:
             return
         self._heartbeats.record_response(peer)
@@ -335,11 +334,11 @@ class RaftNode:
             self._detect_divergence(peer, message.next_index)
         if message.term > core.term:
             core.advance_term(message.term)
-        elif message.term == core.term and (message.next_index <= following or not message.success):
-            self._deliver_to_syncobj(peer, replace(message, next_index=min(message.next_index, following)))
+        elif message.term == core.term and (message.next_index <= next_free or not message.success):
+            self._deliver_to_syncobj(peer, replace(message, next_index=min(message.next_index, next_free)))
 
     def _detect_divergence(self, peer: str, next_index: int) -> None:
-        """Report a follower that asks for entries which it had confirmed, or for everything."""
+        """Report a follower that requests entries which it had confirmed, or everything."""
         has_forgotten = next_index <= self._core.match_index(peer)
         if has_forgotten:
             self._core.reset_match_index(peer, next_index - 1)
@@ -353,9 +352,8 @@ class RaftNode:
         core = self._core
         if self._can_vote_for(peer, LogEnd(request.last_term, request.last_index)):
             leads, term = core.role is RaftRole.LEADER, self._vote_hold.min_safe_term(core.term)
-            self._send(
-                peer, self._election.handle_request(request, core.log_end, term, leads=leads, now=pysyncobj_patch.now())
-            )
+            now = pysyncobj_patch.now()
+            self._send(peer, self._election.handle_request(request, core.log_end, term, leads=leads, now=now))
 
     def _can_vote_for(self, peer: str, end: LogEnd) -> bool:
         """Return whether this voter is sure enough of its own log to vote for a voter whose log ends there."""
@@ -415,17 +413,14 @@ class RaftNode:
         return pysyncobj_patch.now() + timing.timeout_min_s + spread_s * pysyncobj_patch.random_unit()
 
     def _check_can_change_voters(self) -> None:
-        """Raise RulesError unless the voters may be changed now.
+        """Raise PreconditionError unless the voters may be changed now.
 
         PySyncObj would accept any number of changes at once, each of which may still be undone.
         """
-        if self._core.role is not RaftRole.LEADER:
+        core = self._core
+        if core.role is not RaftRole.LEADER:
             raise PreconditionError("only the leader can change the voters")
-        if (
-            self._changing
-            or not self._core.has_applied_own_term
-            or self._store.has_voter_change_after(self._core.applied_index)
-        ):
+        if self._changing or not core.has_applied_own_term or self._store.has_voter_change_after(core.applied_index):
             raise PreconditionError("an earlier voter change has not been committed yet; try again")
 
     def _submit_voter_change(self, kind: str, node: str) -> None:
@@ -496,7 +491,6 @@ class RaftNode:
         return [*updates, *sends]
 
     def _replay_effects(self) -> list[RaftEffect]:
-        """Return the effects that rebuild the applied state from the base."""
         base = self._store.snapshot
         if base is None:
             return []
@@ -521,8 +515,6 @@ class RaftNode:
         if self._store.is_empty:
             return "this node has not received the cluster's state from the other voters yet"
         if len(voters) - len(missing) <= len(voters) / 2:
-            return (
-                f"no leader: the voters are {', '.join(voters)}, and this node has no connection to "
-                f"{', '.join(missing)}"
-            )
+            names = ", ".join(missing)
+            return f"no leader: the voters are {', '.join(voters)}, and this node has no connection to {names}"
         return "no leader has been elected yet; try again"

@@ -1,4 +1,4 @@
-"""Groups the bodies proposed since the last tick into as few log entries as possible, and reports those that fail."""
+"""Groups the payloads proposed since the last tick into as few log entries as possible, and reports failures."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -9,9 +9,9 @@ from p2p.consensus.raft.effects import ProposalFailed
 from p2p.consensus.raft.log_codec import ENTRY_BYTES_MAX, PAYLOAD_BYTES_MAX, encode_payloads
 from ringrift_core.errors import InvalidArgumentError
 
-WAITING_MAX = 4096  # proposals without an answer
+WAITING_MAX = 4096  # proposals without an outcome
 WAITING_BYTES_MAX = 8 << 20
-OVERHEAD_BYTES = 8  # allowance per body for its encoding
+OVERHEAD_BYTES = 8  # allowance per payload for its encoding
 ENTRY_CAPACITY_BYTES = ENTRY_BYTES_MAX - 64
 REASONS: dict[int, tuple[str, bool]] = {  # why a proposal has failed, and whether it may be in the log nevertheless
     FAIL_REASON.QUEUE_FULL: ("too many commands are waiting at the leader; try again", False),
@@ -26,40 +26,39 @@ OnOutcome = Callable[[object, int], None]
 
 @dataclass(frozen=True, slots=True)
 class QueuedProposal:
-    """A body and the number that its proposer gave it."""
+    """A payload and the number that its proposer gave it."""
 
     number: int
     payload: bytes
 
 
 class ProposalBatcher:
-    """The unanswered proposals of one voter."""
+    """The pending proposals of one voter."""
 
-    def __init__(self, refused: Callable[[ProposalFailed], None], no_leader: Callable[[], str]) -> None:
-        """`refused` is called for each failed proposal; `no_leader` returns why there is no leader."""
-        self._refused = refused
+    def __init__(self, on_failed: Callable[[ProposalFailed], None], no_leader: Callable[[], str]) -> None:
+        """`on_failed` is called for each failed proposal; `no_leader` returns why there is no leader."""
+        self._on_failed = on_failed
         self._no_leader = no_leader
         self._new: list[QueuedProposal] = []
         self._count = 0
         self._bytes = 0
 
     def add(self, number: int, payload: bytes) -> None:
-        """Queue a body for the next entry; RulesError when it is too large, `ProposalFailed` when too many wait."""
+        """Queue a payload for the next entry; InvalidArgumentError if too large, `ProposalFailed` if too many wait."""
         if len(payload) > PAYLOAD_BYTES_MAX:
             raise InvalidArgumentError(
                 f"a command of {len(payload)} bytes is too large; the maximum is {PAYLOAD_BYTES_MAX}"
             )
         if self._count >= WAITING_MAX or self._bytes + len(payload) > WAITING_BYTES_MAX:
-            self._refused(
-                ProposalFailed(number, f"{self._count} commands are waiting for a response; try again", maybe=False)
-            )
+            reason = f"{self._count} commands are waiting for a response; try again"
+            self._on_failed(ProposalFailed(number, reason, maybe=False))
             return
         self._new.append(QueuedProposal(number, payload))
         self._count += 1
         self._bytes += len(payload)
 
     def submit_batches(self, submit: Callable[[bytes, OnOutcome], None]) -> None:
-        """Pass the queued bodies to `submit` in as few commands as possible, each with a callback for its outcome."""
+        """Pass the queued payloads to `submit` in as few commands as possible, each with an outcome callback."""
         group: list[QueuedProposal] = []
         free_bytes = ENTRY_CAPACITY_BYTES
         for proposal in self._new:
@@ -74,14 +73,14 @@ class ProposalBatcher:
         self._new = []
 
     def reject_queued(self, reason: str) -> None:
-        """Refuse all bodies that were not passed to `submit_batches` yet."""
+        """Refuse all payloads that were not passed to `submit_batches` yet."""
         self._release_capacity(self._new)
         for proposal in self._new:
-            self._refused(ProposalFailed(proposal.number, reason, maybe=False))
+            self._on_failed(ProposalFailed(proposal.number, reason, maybe=False))
         self._new = []
 
     def _outcome_callback(self, group: Sequence[QueuedProposal]) -> OnOutcome:
-        def answer(_result: object, error: int) -> None:
+        def on_outcome(_result: object, error: int) -> None:
             self._release_capacity(group)
             if error == FAIL_REASON.SUCCESS:
                 return
@@ -89,9 +88,9 @@ class ProposalBatcher:
             if error == FAIL_REASON.MISSING_LEADER:
                 reason, maybe = self._no_leader(), False
             for proposal in group:
-                self._refused(ProposalFailed(proposal.number, reason, maybe=maybe))
+                self._on_failed(ProposalFailed(proposal.number, reason, maybe=maybe))
 
-        return answer
+        return on_outcome
 
     def _release_capacity(self, group: Sequence[QueuedProposal]) -> None:
         self._count -= len(group)

@@ -1,7 +1,7 @@
 """Wraps PySyncObj and corrects its behaviour; only this module touches the private parts of its objects.
 
-PySyncObj runs here without threads, sockets, files or a clock of its own (pysyncobj_patch.py). The private names are those
-of version 0.3.17; tests/unit/p2p/consensus/raft/test_pysyncobj_internals.py checks that they exist.
+PySyncObj runs here without threads, sockets, files or a clock of its own (pysyncobj_patch.py). The private names are
+those of version 0.3.17; tests/unit/p2p/consensus/raft/test_pysyncobj_internals.py checks that they exist.
 """
 
 import math
@@ -23,7 +23,7 @@ from p2p.consensus.raft.timing import RaftTiming
 from ringrift_core.errors import InvariantError
 
 COMMANDS_MAX = 128  # commands queued for the next tick; each becomes one entry
-# Request numbers of a process begin at random below this, so answers to an earlier process do not match.
+# Request numbers of a process begin at random below this, so responses to an earlier process do not match.
 REQUEST_NUMBERS = 1 << 48
 NEVER = math.inf
 FOLLOWER = 0  # as in pysyncobj.syncobj._RAFT_STATE
@@ -48,7 +48,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         node: str,
         voters: Collection[str],
         store: RaftStore,
-        dumps: SnapshotSerializer,
+        serializer: SnapshotSerializer,
         timing: RaftTiming,
         callbacks: SyncObjCallbacks,
     ) -> None:
@@ -58,14 +58,13 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         self._store = store
         self._links = _CallbackTransport(self)
         others = [Node(voter) for voter in sorted(voters) if voter != node]
-        super().__init__(
-            Node(node), others, _build_syncobj_conf(store, dumps, timing), nodeClass=Node, transport=self._links
-        )
+        conf = _build_syncobj_conf(store, serializer, timing)
+        super().__init__(Node(node), others, conf, nodeClass=Node, transport=self._links)
         self._poller = _NullPoller()
         self._SyncObj__needLoadDumpFile = False  # otherwise PySyncObj looks for a dump file
         self._SyncObj__commandsLocalCounter = int(pysyncobj_patch.random_unit() * REQUEST_NUMBERS)
         if store.snapshot is not None:
-            self._SyncObj__loadDumpFile(False)  # noqa: FBT003 - clearJournal: keep the entries after the base
+            self._SyncObj__loadDumpFile(False)  # noqa: FBT003 - clearJournal: keep the entries after the snapshot
             self._check_snapshot_loaded()
             self.sync_voter_config()
 
@@ -216,10 +215,9 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         return errors == [FAIL_REASON.SUCCESS]
 
     def on_snapshot_installed(self) -> None:
-        """Mark everything up to a newly installed base as committed.
+        """Mark everything up to a newly installed snapshot as committed.
 
-        Commands that wait for entries covered by the base get UNKNOWN_OUTCOME, since PySyncObj did not apply these
-        entries.
+        Commands that wait for entries that it covers get UNKNOWN_OUTCOME, since PySyncObj did not apply them.
         """
         self._check_snapshot_loaded()
         self._SyncObj__raftCommitIndex = max(self.raftCommitIndex, self.applied_index)
@@ -245,7 +243,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
             self._SyncObj__lastResponseTime.setdefault(node, pysyncobj_patch.now())
 
     def _check_snapshot_loaded(self) -> None:
-        """Raise InvariantError if PySyncObj failed to load the dump, an error that it only logs."""
+        """Raise InvariantError if PySyncObj failed to load the snapshot, an error that it only logs."""
         base = self._store.snapshot
         if base is None or self.applied_index != base.last[1]:
             raise InvariantError("pysyncobj did not load the dump")
@@ -273,8 +271,6 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
 
 
 class _CallbackTransport(Transport):  # type: ignore[misc]
-    """The transport through which PySyncObj sends."""
-
     def __init__(self, core: SyncObjAdapter) -> None:
         super().__init__(None, None, ())
         self._core = core
@@ -292,7 +288,7 @@ class _NullPoller:
         """Return at once."""
 
 
-def _build_syncobj_conf(store: RaftStore, dumps: SnapshotSerializer, timing: RaftTiming) -> SyncObjConf:
+def _build_syncobj_conf(store: RaftStore, serializer: SnapshotSerializer, timing: RaftTiming) -> SyncObjConf:
     return SyncObjConf(
         autoTick=False,
         commandsQueueSize=COMMANDS_MAX,
@@ -311,8 +307,8 @@ def _build_syncobj_conf(store: RaftStore, dumps: SnapshotSerializer, timing: Raf
         dynamicMembershipChange=True,
         journalFile=store,
         fullDumpFile="none",  # never read; PySyncObj requires a name
-        serializer=dumps,
-        deserializer=dumps,
+        serializer=serializer,
+        deserializer=serializer,
         useFork=False,
         pollerType="select",
     )

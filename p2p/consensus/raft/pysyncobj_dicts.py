@@ -25,12 +25,12 @@ def to_syncobj_message(message: RaftMessage) -> SyncObjMessage:
     match message:
         case AppendEntries(term, commit, index, before, entries):
             return _build_dict("append_entries", term=term, commit_index=commit, prevLogIdx=index, prevLogTerm=before,
-                         entries=entries)  # fmt: skip
+                               entries=entries)  # fmt: skip
         case InstallSnapshot(term, offset, last, content):
             # With a commit index, PySyncObj would treat its own entries up to there as committed, whatever they hold.
             return _build_dict("append_entries", term=term, commit_index=0, serialized=(content, offset, last))
-        case AppendResponse(_, following, reset, success):
-            return _build_dict("next_node_idx", next_node_idx=following, reset=reset, success=success)
+        case AppendResponse(_, next_index, reset, success):
+            return _build_dict("next_node_idx", next_node_idx=next_index, reset=reset, success=success)
         case RequestVote(term, index, last_term):
             return _build_dict("request_vote", term=term, last_log_index=index, last_log_term=last_term)
         case VoteGranted(term):
@@ -47,7 +47,7 @@ def to_syncobj_message(message: RaftMessage) -> SyncObjMessage:
 
 
 def from_syncobj_message(message: SyncObjMessage, term: int, next_index: int) -> RaftMessage:
-    """Convert a dict of PySyncObj; `term` is the sender's, `next_index` the entry that a AppendResponse asks for."""
+    """Convert a PySyncObj dict; `term` is the sender's, `next_index` the entry that an AppendResponse requests."""
     fields = cast("dict[str, Any]", message)
     match message:
         case {"type": "append_entries", "serialized": _}:

@@ -2,11 +2,11 @@
 
 | name in pysyncobj.syncobj | replaced by | because |
 |---|---|---|
-| pickle | `codec.dumps`, `codec.loads` | pickle runs code; the library encodes only changes of the membership |
+| pickle | functions of log_codec.py | pickle runs code; the library encodes only changes of the membership |
 | createJournal | returns the journal that it is given | the library's is a file without checks that is never flushed |
-| Serializer | returns the dump object that it is given | the library's forks, never syncs, and replaces newer state |
-| monotonicTime | a clock passed to `install` | tests control the time |
-| random | a source of randomness passed to `install` | a seed replays a run |
+| Serializer | returns the serializer that it is given | the library's forks, never syncs, and replaces newer state |
+| monotonicTime | a clock passed to `patch_pysyncobj` | tests control the time |
+| random | a source of randomness passed to `patch_pysyncobj` | a seed replays a run |
 | PIPE_NOTIFIER_ENABLED | False | the pipe would wake a thread that does not exist here |
 
 `SyncObjAdapter` (pysyncobj_adapter.py) replaces what can be replaced per object.
@@ -40,7 +40,7 @@ def patch_pysyncobj(clock: Callable[[], float], rng: RandomSource) -> None:
 
 
 def check_patched() -> None:
-    """InvariantError unless `install` was called."""
+    """InvariantError unless `patch_pysyncobj` was called."""
     if syncobj.createJournal is not _pass_through_journal:
         raise InvariantError("call p2p.consensus.raft.pysyncobj_patch.patch_pysyncobj before a voter is made")
 
@@ -59,5 +59,5 @@ def _pass_through_journal(journal: object) -> object:
     return journal
 
 
-def _pass_through_serializer(_file: object, _batch: object, _fork: object, dumps: object, *_rest: object) -> object:
-    return dumps
+def _pass_through_serializer(_file: object, _batch: object, _fork: object, given: object, *_rest: object) -> object:
+    return given

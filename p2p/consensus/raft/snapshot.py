@@ -14,18 +14,18 @@ FORMAT = 1
 class RaftSnapshot:
     """A snapshot of the state after a log entry."""
 
-    version: int  # number of bodies applied to reach this state
+    version: int  # number of payloads applied to reach this state
     content: bytes
-    before: log_codec.LogEntry  # the second-to-last entry that the dump includes; PySyncObj keeps two
+    before: log_codec.LogEntry  # the second-to-last entry that the snapshot includes; PySyncObj keeps two
     last: log_codec.LogEntry
     voters: tuple[str, ...]  # after `last`, sorted
 
     @classmethod
     def for_new_group(cls, version: int, content: bytes, voters: tuple[str, ...]) -> "RaftSnapshot":
-        """Return the base of a new group.
+        """Return the base snapshot of a new group.
 
-        A node that joins has only entry 1. This base begins after it, so the leader's log does not reach back to entry
-        1 and the leader sends the snapshot.
+        A node that joins has only entry 1. This snapshot begins after it, so the leader's log does not reach back to
+        entry 1 and the leader sends the snapshot.
         """
         return cls(version, content, (log_codec.NO_OP, 2, 0), (log_codec.NO_OP, 3, 0), voters)
 
@@ -34,26 +34,21 @@ class RaftSnapshot:
         return [FORMAT, self.version, self.content, self.before, self.last, self.voters]
 
     def encode(self) -> bytes:
-        """Encode the base, with a digest, for another voter."""
+        """Encode the snapshot, with a digest, for another voter."""
         content = log_codec.pack_msgpack(self.to_list())
         return blake2b(content, digest_size=DIGEST_BYTES).digest() + content
 
 
 def parse_snapshot(values: object) -> RaftSnapshot:
-    """Build a base from plain values; ValueError when they are invalid."""
+    """Build a snapshot from plain values; ValueError when they are invalid."""
     format_version, version, content, before, last, voters = log_codec.expect_list(values, 6)
     if format_version != FORMAT:
         raise ValueError("the Raft log's base snapshot has an unknown format")
     first, second = log_codec.parse_entry(before), log_codec.parse_entry(last)
     if second[1] != first[1] + 1 or second[2] < first[2]:
         raise ValueError("the entries in the Raft log's base snapshot are not consecutive")
-    return RaftSnapshot(
-        log_codec.expect_uint(version),
-        log_codec.expect_bytes(content, STATE_BYTES_MAX),
-        first,
-        second,
-        log_codec.expect_node_ids(voters),
-    )
+    number, state = log_codec.expect_uint(version), log_codec.expect_bytes(content, STATE_BYTES_MAX)
+    return RaftSnapshot(number, state, first, second, log_codec.expect_node_ids(voters))
 
 
 def decode_snapshot(content: bytes) -> RaftSnapshot:

@@ -16,7 +16,7 @@ from p2p.consensus.raft.snapshot import STATE_BYTES_MAX, RaftSnapshot, decode_sn
 from ringrift_core.errors import PreconditionError
 
 PART_BYTES = 512 << 10
-RECEIVED_BYTES_MAX = STATE_BYTES_MAX + (16 << 20)  # a base: the dump and two entries
+RECEIVED_BYTES_MAX = STATE_BYTES_MAX + (16 << 20)  # an encoded snapshot: the state and two entries
 
 Part = tuple[bytes, int, bool]  # content, offset, whether it is the last; PySyncObj reads the third
 
@@ -33,21 +33,18 @@ class SnapshotRequest:
 class SnapshotSerializer:
     """The snapshots of one voter."""
 
-    def __init__(self, store: RaftStore, version: Callable[[], int], wanted: Callable[[int], None]) -> None:
-        """`version` returns the version of the current state.
-
-        `awaited_version` is called to request a snapshot of a version.
-        """
+    def __init__(self, store: RaftStore, version: Callable[[], int], request: Callable[[int], None]) -> None:
+        """`version` returns the version of the current state; `request` is called to request its snapshot."""
         self._store = store
         self._version = version
-        self._request = wanted
+        self._request = request
         self._requested: SnapshotRequest | None = None
         self._content: bytes | None = None  # of the requested snapshot
         self._failed = False  # the requested snapshot will not come
         self._sent: dict[str, int] = {}  # bytes sent, by peer
-        self._encoded: bytes | None = None  # the base, while it is being sent
+        self._encoded: bytes | None = None  # the base snapshot, while it is being sent
         self._received: bytearray | None = None
-        self.installed = False  # a leader's base was installed; the reader resets this
+        self.installed = False  # a leader's snapshot was installed; the reader resets this
 
     @property
     def is_serializing(self) -> bool:
@@ -85,15 +82,15 @@ class SnapshotSerializer:
         """
         if self._requested is None:
             return SERIALIZER_STATE.NOT_SERIALIZING, None
-        wanted, content = self._requested, self._content
+        requested, content = self._requested, self._content
         if self._failed:
             self._requested, self._failed = None, False
             return SERIALIZER_STATE.FAILED, None
         if content is None:
-            return SERIALIZER_STATE.SERIALIZING, wanted.before[1]
-        voters = self._store.voters_at(wanted.last[1])
-        self._install_snapshot(RaftSnapshot(wanted.version, content, wanted.before, wanted.last, voters))
-        return SERIALIZER_STATE.SUCCESS, wanted.before[1]
+            return SERIALIZER_STATE.SERIALIZING, requested.before[1]
+        voters = self._store.voters_at(requested.last[1])
+        self._install_snapshot(RaftSnapshot(requested.version, content, requested.before, requested.last, voters))
+        return SERIALIZER_STATE.SUCCESS, requested.before[1]
 
     def serialize(self, data: tuple[object, LogEntry, LogEntry, Collection[Node]], _id: int) -> None:
         """Request a snapshot of the current state.
@@ -106,15 +103,15 @@ class SnapshotSerializer:
         self._request(self._requested.version)
 
     def deserialize(self) -> tuple[None, LogEntry, LogEntry, list[Node]]:
-        """Return what PySyncObj needs of the base."""
+        """Return what PySyncObj needs of the base snapshot."""
         base = self._store.snapshot
         assert base is not None
         return None, base.last, base.before, [Node(voter) for voter in base.voters]
 
     def getTransmissionData(self, node: Node) -> Part:  # noqa: N802
-        """Return the next part of the base for a peer.
+        """Return the next part of the base snapshot for a peer.
 
-        There always is one: without a part, PySyncObj would ask again at once.
+        There always is one: without a part, PySyncObj would call again at once.
         """
         if self._encoded is None:
             assert self._store.snapshot is not None
@@ -128,9 +125,9 @@ class SnapshotSerializer:
         return part, start, last
 
     def setTransmissionData(self, part: Part) -> bool:  # noqa: N802
-        """Take a part of a leader's base; True when this part completes it and it is to replace the log here.
+        """Take a part of a leader's snapshot; True when this part completes it and it is to replace the log here.
 
-        A base that the log already contains is dropped. Installing it would remove the entries after it, which the
+        A snapshot that the log already contains is dropped. Installing it would remove the entries after it, which the
         leader may count as acknowledged, and go back behind applied ones. The leader counts none of a voter that must
         not vote.
         """
@@ -157,7 +154,6 @@ class SnapshotSerializer:
         self.reset_transfer(node.id)
 
     def _is_covered_by_log(self, base: RaftSnapshot) -> bool:
-        """Return whether the log here contains everything that a base covers."""
         index = base.last[1]
         if index <= self._store.getRaftCommitIndex():
             return True

@@ -11,7 +11,7 @@ class RaftTiming:
     idle_s: float = 0.35  # between those of an idle leader, each to one follower (heartbeat_pacer.py)
     timeout_min_s: float = 0.9  # shortest time without a heartbeat until a follower starts a pre-vote
     timeout_max_s: float = 1.5
-    fallback_s: float = 1.5  # without answers from a majority, until a leader steps down
+    fallback_s: float = 1.5  # without responses from a majority, until a leader steps down
 
     @property
     def leader_lease_s(self) -> float:

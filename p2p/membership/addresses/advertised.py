@@ -21,9 +21,8 @@ def own_addresses(node: NodeSettings) -> frozenset[str]:
         hosts.update(LOOPBACK)
     if not _bracket_ipv6(node.host).startswith("127."):
         hosts.add(default_node_id())
-    return frozenset(
-        {f"{name}:{node.port}" for name in hosts} | {str(node.advertise), str(provider_public_address(node.port))}
-    )
+    public = {str(node.advertise), str(provider_public_address(node.port))}
+    return frozenset({f"{name}:{node.port}" for name in hosts} | public)
 
 
 def exclude_own_addresses(peers: Iterable[str], own: frozenset[str]) -> list[str]:
@@ -46,9 +45,7 @@ def candidate_addresses(node: NodeSettings, own: Iterable[str]) -> tuple[str, ..
     """
     known = {*own_addresses(node), *own}
     listed = [peer for peer in node.peers if peer in known]
-    configured = [
-        address for address in (configured_address(node), provider_public_address(node.port)) if address is not None
-    ]
+    configured = [it for it in (configured_address(node), provider_public_address(node.port)) if it is not None]
     return tuple(dict.fromkeys([*configured, *listed]))[:PUBLISHED_MAX]
 
 
@@ -56,7 +53,7 @@ def advertised_addresses(node: NodeSettings, reached: Sequence[str] | None) -> t
     """The addresses in the member record of a node, the best first; none for a node without a port.
 
     `reached` are those at which others have reached it. None: no node could try yet, so it is the one that the provider
-    says, or the host name.
+    reports, or the host name.
     """
     if not node.port:
         return ()
@@ -72,7 +69,7 @@ def own_raft_address(node: NodeSettings, addresses: Sequence[str]) -> str:
 
 
 def member_raft_addresses(member: Member, found: str | None) -> tuple[str, ...]:
-    """Where other voters may reach a member, the best first; `found` is an address at which it has just answered.
+    """Where other voters may reach a member, the best first; `found` is an address at which it has just responded.
 
     Nodes of release 4229e15 use a separate port for this, the next one after the node's.
     """

@@ -1,9 +1,9 @@
 """Keeps a copied data folder from running alongside its original, for example after a machine was cloned.
 
 Two processes with one key vote twice and cancel each other's jobs, and the folder's lock only protects against this on
-a single machine. So a node calls the addresses of its last run, before it starts and for a minute after: only a twin
-can answer there with its key. If they cannot reach each other, the leader notices it (managers/cluster/heartbeats.py) and
-refuses the later one.
+a single machine. So a node calls the addresses of its last run, before it starts and for a minute after: only a clone
+can respond there with its key. If they cannot reach each other, the leader notices it (managers/cluster/heartbeats.py)
+and refuses the later one.
 """
 
 from collections.abc import Iterable, Mapping
@@ -27,6 +27,6 @@ def last_run_addresses(facts: Mapping[str, Json]) -> list[str]:
 async def require_no_running_clone(
     addresses: Iterable[str], public_key: str, prover: KeyProver, data_dir: Path
 ) -> None:
-    """Raise a RingriftError if another process with the key of this node answers at one of these addresses."""
+    """Raise a RingriftError if another process with the key of this node responds at one of these addresses."""
     if found := await find_proven_addresses(prover, public_key, addresses, OWN_NONCE_PREFIX):
         raise RingriftError(f"{data_dir} is a copy: its node is already running at {found[0]}; {CLONE_ADVICE}")

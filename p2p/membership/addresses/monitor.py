@@ -20,11 +20,11 @@ from p2p.transport.client.signed_calls import CallError
 from p2p.transport.relay_client import RelayClient
 from ringrift_core.config.node_section import NodeSettings
 
-POLL_S = 5.0  # between two looks while anything is in doubt
-HEALTHY_SKIPS = 12  # that are left out after one that found nothing wrong
+POLL_S = 5.0  # between two checks while the addresses are unconfirmed
+HEALTHY_SKIPS = 12  # checks that are skipped after one that found nothing wrong
 POLL_TIMEOUT_S = 60.0
-FAILURES_NEEDED = 2  # looks in a row that must find the same fault
-QUERIED_MAX = 3  # members at once; one while nothing is in doubt
+FAILURES_NEEDED = 2  # checks in a row that must find the same mismatch
+QUERIED_MAX = 3  # members at once; one while the addresses are confirmed
 REQUEST_S = 5.0
 RESPONSE_BYTES_MAX = 1 << 14
 
@@ -34,7 +34,7 @@ logger = logging.getLogger(__name__)
 
 
 class AddressMonitor:
-    """Checks the addresses of one node; call `check` every POLL_S."""
+    """Checks the addresses of one node; call `check_addresses` every POLL_S."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class AddressMonitor:
         save_addresses: SaveAddresses,
         relays: RelayClient,
     ) -> None:
-        """`save_addresses` stores the new addresses for the next member record; they are on the disk when it returns."""
+        """`save_addresses` stores the new addresses for the next member record, durably by the time it returns."""
         self._node = node
         self._public_key = public_key
         self._calls = calls
@@ -53,10 +53,10 @@ class AddressMonitor:
         self._save_addresses = save_addresses
         self._relays = relays
         self._turn = 0
-        self._pause = 0  # looks that are left out
-        self._faults = 0  # looks in a row that found one
+        self._skips_left = 0  # checks that are skipped
+        self._mismatches = 0  # checks in a row that found a mismatch
         self._silence = 0  # checks in a row in which no peer could run the test
-        self._is_confirmed = False  # whether the latest answer found nothing wrong
+        self._is_confirmed = False  # whether the latest response found nothing wrong
         self.moved = asyncio.Event()
         self._unreached = set[str]()  # members that could not reach this node when they last tried
         self.conditions: tuple[Condition, ...] = ()
@@ -70,23 +70,22 @@ class AddressMonitor:
         """Ask some members at which addresses they reach this node, and compare them with its record."""
         state, name = self._source.state, self._node.node_id
         own, others = state.members.get(name), sorted(state.members.keys() - {name})
-        if self._pause or own is None or not others or not self._node.port:
-            self._pause = max(0, self._pause - 1)
+        if self._skips_left or own is None or not others or not self._node.port:
+            self._skips_left = max(0, self._skips_left - 1)
             return
         names = tuple(dict.fromkeys((*own.addresses, *candidate_addresses(self._node, ()))))[:NAMED_MAX]
         request = DialBackRequest(public_key=self._public_key, port=self._node.port, addresses=names)
-        reached = await gather_reached_addresses(
-            self._request_dial_back(member, request) for member in self._choose_members(others)
-        )
+        members = self._choose_members(others)
+        reached = await gather_reached_addresses(self._request_dial_back(member, request) for member in members)
         self._is_confirmed = bool(set(reached or ()) & set(own.addresses))
-        if reached is None:  # they begin, or are of a version that cannot try: they are asked less and less often
-            self._silence = self._pause = min(HEALTHY_SKIPS, self._silence + 1)
+        if reached is None:  # they are starting, or of a version that cannot try: back off
+            self._silence = self._skips_left = min(HEALTHY_SKIPS, self._silence + 1)
             return
         if self._is_confirmed:
-            self._faults, self._silence, self._pause, self.conditions = 0, 0, HEALTHY_SKIPS, ()
+            self._mismatches, self._silence, self._skips_left, self.conditions = 0, 0, HEALTHY_SKIPS, ()
             return
-        self._faults += 1
-        if self._faults >= FAILURES_NEEDED:
+        self._mismatches += 1
+        if self._mismatches >= FAILURES_NEEDED:
             await self._handle_mismatch(own.addresses, reached, names)
 
     async def _handle_mismatch(self, recorded: Sequence[str], reached: tuple[str, ...], names: Sequence[str]) -> None:
@@ -96,7 +95,7 @@ class AddressMonitor:
             if condition not in self.conditions:
                 logger.warning("%s", condition.summary)
             self.conditions = (condition,)
-            self._pause = HEALTHY_SKIPS if is_relayed else 0
+            self._skips_left = HEALTHY_SKIPS if is_relayed else 0
             return
         known = ", ".join(recorded) or "none"
         logger.warning(
@@ -117,13 +116,9 @@ class AddressMonitor:
         return some
 
     async def _request_dial_back(self, member: str, request: DialBackRequest) -> DialBackResponse:
+        path, body = "/cluster/reach", request.model_dump_json().encode()
         content = await self._calls.request(
-            member,
-            "POST",
-            "/cluster/reach",
-            request.model_dump_json().encode(),
-            timeout_s=REQUEST_S,
-            bytes_max=RESPONSE_BYTES_MAX,
+            member, "POST", path, body, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX
         )
         try:
             reached = DialBackResponse.model_validate_json(content)

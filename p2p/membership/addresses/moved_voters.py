@@ -13,11 +13,11 @@ from managers.state.records.members import Member
 from p2p.membership.addresses.reachability import NONCE_BYTES, KeyProofRequest, KeyProver, is_valid_proof
 from ringrift_core.errors import RingriftError
 
-CONCURRENCY_MAX = 16  # addresses that are asked at once
+CONCURRENCY_MAX = 16  # addresses that are probed at once
 
 
 class MovedVoterFinder:
-    """Finds moved voters for one node; call `find` often."""
+    """Finds moved voters for one node; call `locate_voters` often."""
 
     def __init__(self, peers: Sequence[str], prover: KeyProver, source: StateSource) -> None:
         """`peers` are the addresses in the settings."""
@@ -46,13 +46,13 @@ class MovedVoterFinder:
             return
         semaphore = asyncio.Semaphore(CONCURRENCY_MAX)
 
-        async def ask(address: str) -> None:
+        async def probe(address: str) -> None:
             async with semaphore:
                 member = await self._identify_member_at(address, wanted)
             if member is not None:
                 self._found[member.node] = member.addresses, address
 
-        await asyncio.gather(*(ask(address) for address in unknown))
+        await asyncio.gather(*(probe(address) for address in unknown))
 
     async def _identify_member_at(self, address: str, wanted: Sequence[Member]) -> Member | None:
         request = KeyProofRequest(nonce=secrets.token_hex(NONCE_BYTES))

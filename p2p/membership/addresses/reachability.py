@@ -1,4 +1,4 @@
-"""Reach: finds out at which addresses others reach a node; the node proves with its key that it is really there.
+"""Finds out at which addresses others reach a node; the node proves with its key that it is really there.
 
 A node asks others to try its addresses, and puts those that work into its member record. The others dial only the host
 that the request comes from, and addresses that they know for that key or have in their own list of peers, so a request
@@ -25,12 +25,10 @@ from ringrift_core.errors import RingriftError
 
 DOMAIN = b"ringrift-reach/1"  # no signature for anything else is a proof of an address
 NONCE_BYTES = 16
-OWN_NONCE_PREFIX = secrets.token_hex(
-    NONCE_BYTES // 2
-)  # begins the nonces with which this process looks for a twin of itself
-NAMED_MAX = 8  # addresses that a question names
+OWN_NONCE_PREFIX = secrets.token_hex(NONCE_BYTES // 2)  # of the nonces with which this process searches for its clone
+NAMED_MAX = 8  # addresses that a request names
 UNSUPPORTED_CODES = frozenset({"not_found", "no_credential"})  # error codes of nodes that know no such request
-PEER_RATE = RateLimit(burst=20.0, per_s=0.5)  # questions of one peer
+PEER_RATE = RateLimit(burst=20.0, per_s=0.5)  # requests of one peer
 TOTAL_RATE = RateLimit(burst=100.0, per_s=5.0)
 
 Nonce = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]
@@ -66,7 +64,7 @@ class KeyProver(Protocol):
     """Calls by address without a credential (join/peer_client.py)."""
 
     async def request_key_proof(self, address: str, request: KeyProofRequest, public_key: str = "") -> KeyProof:
-        """Ask the node at an address, which should have this key, to sign a nonce; PeerError without a valid answer."""
+        """Ask the node at an address, which should have this key, to sign a nonce; PeerError if that fails."""
 
 
 def sign_key_proof(key: NodeKey, request: KeyProofRequest) -> KeyProof:
@@ -77,9 +75,8 @@ def sign_key_proof(key: NodeKey, request: KeyProofRequest) -> KeyProof:
 def is_valid_proof(public_key: str, request: KeyProofRequest, proof: KeyProof) -> bool:
     """Whether a proof is the signature of this nonce by this key."""
     try:
-        return verify_signature(
-            decode_base64url(public_key), _build_signed_bytes(request.nonce), decode_base64url(proof.signature)
-        )
+        content = _build_signed_bytes(request.nonce)
+        return verify_signature(decode_base64url(public_key), content, decode_base64url(proof.signature))
     except ValueError:
         return False
 
@@ -108,7 +105,7 @@ class DialBackService:
         self._budget = PeerRateLimiter(PEER_RATE, TOTAL_RATE, monotonic())
 
     async def dial_back(self, request: DialBackRequest, caller: str) -> DialBackResponse:
-        """The addresses at which the caller answers with its key; BusyError when it has asked too often."""
+        """The addresses at which the caller proves its key; BusyError after too many requests."""
         if not self._budget.try_acquire(caller, self._monotonic()):
             raise BusyError("too many address checks; try again later")
         tried = list_dial_candidates(request, caller, {*self._known(request.public_key)})
@@ -118,9 +115,9 @@ class DialBackService:
 async def find_proven_addresses(
     prover: KeyProver, public_key: str, addresses: Iterable[str], nonce_prefix: str = ""
 ) -> tuple[str, ...]:
-    """The addresses at which the node with a key answers now; all are tried at once, with nonces that begin so."""
+    """The addresses at which the node proves its key now; all are tried at once, each nonce with this prefix."""
 
-    async def answers(address: str) -> bool:
+    async def is_proven(address: str) -> bool:
         request = KeyProofRequest(nonce=nonce_prefix + secrets.token_hex(NONCE_BYTES)[len(nonce_prefix) :])
         try:
             return is_valid_proof(public_key, request, await prover.request_key_proof(address, request, public_key))
@@ -128,23 +125,22 @@ async def find_proven_addresses(
             return False
 
     tried = tuple(addresses)
-    found = await asyncio.gather(*map(answers, tried))
+    found = await asyncio.gather(*map(is_proven, tried))
     return tuple(address for address, it in zip(tried, found, strict=True) if it)
 
 
 async def is_member_at_address(prover: KeyProver, member: Member, address: str) -> bool:
-    """Whether a member answers at an address with its key, or a node of 0.1.0, which signs no nonces."""
+    """Whether a member proves its key at an address, or is a node of 0.1.0, which signs no nonces."""
     request = KeyProofRequest(nonce=secrets.token_hex(NONCE_BYTES))
     try:
-        return is_valid_proof(
-            member.public_key, request, await prover.request_key_proof(address, request, member.public_key)
-        )
+        proof = await prover.request_key_proof(address, request, member.public_key)
+        return is_valid_proof(member.public_key, request, proof)
     except RingriftError as error:
         return getattr(error, "code", "") in UNSUPPORTED_CODES and not member.is_guest
 
 
 async def gather_reached_addresses(requests: Iterable[Awaitable[DialBackResponse]]) -> tuple[str, ...] | None:
-    """Combine the answers of several nodes, the address that most have reached first; None if no node could try."""
+    """Combine the responses of several nodes, the address that most have reached first; None if no node could try."""
     responses = await asyncio.gather(*(_await_or_none(it) for it in requests))
     tried = [it.addresses for it in responses if it is not None]
     return rank_by_frequency(tried) if tried else None

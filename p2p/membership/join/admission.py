@@ -8,7 +8,7 @@ import hashlib
 import secrets
 import struct
 from collections import OrderedDict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Annotated
 
 from pydantic import Field, ValidationError
@@ -18,7 +18,7 @@ from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
 from managers.state.records.base import Address, ClusterId, Count, PublicKey, StateRecord, Text
-from managers.state.records.members import MEMBERS_MAX, Member
+from managers.state.records.members import MEMBERS_MAX
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.envelope import NONCE_BYTES, TIMESTAMP
 from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
@@ -35,7 +35,7 @@ if TYPE_CHECKING:  # commands import the records of this file, and must start qu
 
 DOMAIN = b"ringrift-join/1"  # no signature for anything else is one for a request to join
 SKEW_S = 60.0
-NONCES_MAX = 4096  # that are remembered for as long as they are good
+NONCES_MAX = 4096  # that are remembered for as long as they are valid
 RECORD_CHARS_MAX = 8192
 PEER_RATE = RateLimit(burst=20.0, per_s=0.5)  # requests of one peer
 TOTAL_RATE = RateLimit(burst=200.0, per_s=5.0)
@@ -65,7 +65,7 @@ class MemberInfo(StateRecord):
 class JoinResponse(StateRecord):
     """The answer to an admitted node: its session, the cluster's state version, voters and members."""
 
-    node: NodeName  # who says so
+    node: NodeName  # that responds
     cluster_id: ClusterId
     epoch: Count
     version: Count
@@ -119,9 +119,8 @@ class JoinAdmission:
     def node_info(self) -> NodeInfo:
         """This node's name and cluster id, and the members that admit nodes, with addresses."""
         name, state = self._node.name, self._node.state
-        return NodeInfo(
-            node=name, life=self._process_id, cluster_id=state.cluster_id or None, contacts=list_voter_contacts(state)
-        )
+        contacts = list_voter_contacts(state)
+        return NodeInfo(node=name, life=self._process_id, cluster_id=state.cluster_id or None, contacts=contacts)
 
     async def admit(self, request: JoinRequest, address: str, schema: int = SCHEMA_NEWEST) -> JoinResponse:
         """Check a request that came from `address` and add the node to the cluster; JoinRefusedError if that fails.
@@ -136,6 +135,7 @@ class JoinAdmission:
         if not result.accepted:
             raise JoinRefusedError(self._check_conflicts(record) or Refusal("refused", 409, result.reason))
         state = self._node.state
+        warning = f"{record.node} runs another version of the game rules, so it gets no jobs"
         return JoinResponse(
             node=self._node.name,
             cluster_id=state.cluster_id or "",
@@ -145,9 +145,7 @@ class JoinAdmission:
             voters=state.voters,
             members=tuple(_list_member_infos(state)),
             wall=self._wall(),
-            remarks=()
-            if record.rules == RULES_DIGEST
-            else (f"{record.node} runs another version of the game rules, so it gets no jobs",),
+            remarks=() if record.rules == RULES_DIGEST else (warning,),
         )
 
     # ---- checks ----
@@ -166,9 +164,8 @@ class JoinAdmission:
         if not key or len(nonce) != NONCE_BYTES or not verify_signature(key, _build_signed_bytes(request), signature):
             return Refusal("bad_signature", 401, f"the record of {record.node} is not signed with its key")
         if request.audience != self._node.name:
-            return Refusal(
-                "other_audience", 401, f"this node is {self._node.name}, but the request is for {request.audience}"
-            )
+            text = f"this node is {self._node.name}, but the request is for {request.audience}"
+            return Refusal("other_audience", 401, text)
         if excess := find_violation(record):
             return Refusal(OUT_OF_BOUNDS, 403, f"the record of {record.node} is implausible: {excess}")
         return self._check_replay(request) or _check_protocol_version(record) or self._check_conflicts(record)
@@ -215,32 +212,23 @@ class JoinAdmission:
 
 
 def _check_protocol_version(record: Join) -> Refusal | None:
-    if record.protocol < PROTOCOL_OLDEST:
-        text = (
-            f"{record.node} uses protocol {record.protocol}, but this cluster needs at least {PROTOCOL_OLDEST}: "
-            "update the node"
-        )
+    node, protocol = record.node, record.protocol
+    if protocol < PROTOCOL_OLDEST:
+        text = f"{node} uses protocol {protocol}, but this cluster needs at least {PROTOCOL_OLDEST}: update the node"
         return Refusal("protocol_too_old", 409, text)
-    if record.protocol > PROTOCOL:
-        text = (
-            f"{record.node} uses protocol {record.protocol}, but this cluster uses {PROTOCOL}: update the cluster first"
-        )
+    if protocol > PROTOCOL:
+        text = f"{node} uses protocol {protocol}, but this cluster uses {PROTOCOL}: update the cluster first"
         return Refusal("protocol_too_new", 409, text)
     return None
 
 
 def _list_member_infos(state: ClusterState) -> list[MemberInfo]:
     first = admitting_nodes(state)
-    names = [*first, *(node for node in state.members if node not in first and not state.is_guest(node))][
-        :MEMBERS_LISTED_MAX
-    ]
-    members: Mapping[str, Member] = state.members
+    names = [*first, *(node for node in state.members if node not in first and not state.is_guest(node))]
     return [
-        MemberInfo(
-            node=node, addresses=members[node].addresses, public_key=members[node].public_key, voter=node in first
-        )
-        for node in names
-        if node in members
+        MemberInfo(node=node, addresses=member.addresses, public_key=member.public_key, voter=node in first)
+        for node in names[:MEMBERS_LISTED_MAX]
+        if (member := state.members.get(node)) is not None
     ]
 
 

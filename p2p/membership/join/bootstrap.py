@@ -1,15 +1,15 @@
-"""ClusterBootstrap: decides which cluster a node without one joins, or whether it founds one. Pure: events in, effects out.
+"""ClusterBootstrap: decides which cluster a new node joins, or whether it founds one. Pure: events in, effects out.
 
-A node adopts one cluster id at a time, and stores it before it answers anyone. The node that proposes an id adopts it
-first. It founds the cluster once enough nodes of its list of peers, itself included, have adopted the id; no other node
-may found it. So two ids can never both have a majority of one list, whatever is lost, late or restarted.
+A node adopts one cluster id at a time, and stores it before it responds to anyone. The node that proposes an id adopts
+it first. It founds the cluster once enough nodes of its list of peers, itself included, have adopted the id; no other
+node may found it. So two ids can never both have a majority of one list, whatever is lost, late or restarted.
 
 Before it founds the cluster, a proposer may give up its id for that of an existing cluster, or of a proposer with a
-smaller name. Then the id is never founded, and nodes that had adopted it may adopt another one once the proposer's card
-shows this. The weak spot: if a proposer disappears permanently before it founds the cluster, the user must remove the
-adopted id from the other nodes (`ringrift-p2p voters forget-id`).
+smaller name. Then the id is never founded, and nodes that had adopted it may adopt another one once the proposer's
+`NodeInfo` shows this. The weak spot: if a proposer disappears permanently before it founds the cluster, the user must
+remove the adopted id from the other nodes (`ringrift-p2p voters forget-id`).
 
-Among the nodes that reach each other, the one with the smallest name proposes: at once if all peers have answered,
+Among the nodes that reach each other, the one with the smallest name proposes: at once if all peers have responded,
 otherwise after a delay. The others follow in turn. If a peer is in a cluster already, the node joins that one.
 
 A node that no other one reaches (behind NAT) founds no cluster, since nobody could follow it. When it is its turn, it
@@ -29,7 +29,7 @@ from ringrift_core.config.node_section import NODE_NAME, PEERS_MAX
 
 NodeName = Annotated[str, Field(pattern=f"^{NODE_NAME}$")]
 CONTACTS_MAX = 64
-PROCESS_ID_BYTES = 8  # of the random name that a process shows on its card
+PROCESS_ID_BYTES = 8  # of the random id of a process in its `NodeInfo`
 NOBODY_REACHED = (
     "start the other nodes; if they are running, open the port on one of them, or start that node with "
     "--advertise HOST:PORT"
@@ -87,7 +87,7 @@ class BootstrapTick:
 
 @dataclass(frozen=True, slots=True)
 class PeerResponded:
-    """A peer has answered an `QueryPeer` with its card."""
+    """A peer has responded to a `QueryPeer`."""
 
     address: str
     info: NodeInfo
@@ -95,7 +95,7 @@ class PeerResponded:
 
 @dataclass(frozen=True, slots=True)
 class PeerQueryFailed:
-    """A peer has not answered an `QueryPeer`; `why` is a message with its address."""
+    """A peer has not responded to a `QueryPeer`; `reason` is a message with its address."""
 
     address: str
     reason: str
@@ -103,7 +103,7 @@ class PeerQueryFailed:
 
 @dataclass(frozen=True, slots=True)
 class ProposalReceived:
-    """A node that has adopted a cluster id proposes it to this one; the answer, `SendNodeInfo`, has the same `ticket`."""
+    """Another node proposes the cluster id that it has adopted; the response, `SendNodeInfo`, has the same `ticket`."""
 
     adoption: AdoptedClusterId
     ticket: int
@@ -134,7 +134,7 @@ BootstrapEvent = (
 
 @dataclass(frozen=True, slots=True)
 class QueryPeer:
-    """Request a peer's card; with an adoption, also propose it to the peer."""
+    """Request a peer's node info; with an adoption, also propose it to the peer."""
 
     address: str
     adoption: AdoptedClusterId | None = None
@@ -142,14 +142,14 @@ class QueryPeer:
 
 @dataclass(frozen=True, slots=True)
 class SaveAdoption:
-    """Write the adoption to the disk, then answer with the event `AdoptionSaved`."""
+    """Write the adoption to the disk, then send the event `AdoptionSaved`."""
 
     adoption: AdoptedClusterId
 
 
 @dataclass(frozen=True, slots=True)
 class SendNodeInfo:
-    """Send this node's card to the node that proposed an id with this ticket."""
+    """Send this node's info to the node that proposed an id with this ticket."""
 
     ticket: int
     info: NodeInfo
@@ -157,7 +157,7 @@ class SendNodeInfo:
 
 @dataclass(frozen=True, slots=True)
 class CheckReachability:
-    """Have peers try whether they reach this node, then say `ReachabilityChecked`."""
+    """Have peers try whether they reach this node, then send `ReachabilityChecked`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,8 +174,8 @@ BootstrapEffect = QueryPeer | SaveAdoption | SendNodeInfo | CheckReachability | 
 class BootstrapTiming:
     """The intervals of the bootstrap, in seconds."""
 
-    round_s: float = 1.0  # between two questions to a peer
-    fresh_s: float = 5.0  # as long as an answer counts
+    round_s: float = 1.0  # between two queries to a peer
+    fresh_s: float = 5.0  # as long as a response counts
     turn_s: float = 5.0  # between the turns of two nodes to propose
 
 
@@ -189,7 +189,7 @@ class BootstrapInput:
     expect: int | None  # nodes that must adopt an id to found it, itself included; None: a majority; 0: only joins
     new_id: str  # random: what it would propose
     jitter: float  # from 0 to 1, drawn once: keeps turns apart
-    contacts: tuple[str, ...] = ()  # further addresses, of an earlier life, which count for no majority
+    contacts: tuple[str, ...] = ()  # further addresses, of an earlier run, which count for no majority
     address: str = ""  # at which the lists of peers name this node; "" if they do not, or it cannot tell
 
 
@@ -200,7 +200,7 @@ def bootstrap_quorum(peers: int, wanted: int | None) -> int:
 
 @dataclass(slots=True)
 class _PeerState:
-    """The latest answer or failure at an address."""
+    """The latest response or failure at an address."""
 
     queried_s: float | None = None
     heard_s: float | None = None
@@ -209,29 +209,22 @@ class _PeerState:
 
 
 @dataclass(slots=True)
-class _ProposalTimer:
-    """Since when enough nodes reach each other."""
-
-    since_s: float | None = None
-
-
-@dataclass(slots=True)
 class ClusterBootstrap:
     """Decides which cluster a node founds or joins; `now` is monotonic seconds."""
 
     inputs: BootstrapInput
-    adopted: AdoptedClusterId | None  # that an earlier life has kept
+    adopted: AdoptedClusterId | None  # stored by an earlier run
     timing: BootstrapTiming = field(default_factory=BootstrapTiming)
     waits_for: str = "for its peers to respond"
     result: BootstrapResult | None = None
-    own: set[str] = field(default_factory=set)  # addresses of the list at which this node has answered itself
+    own: set[str] = field(default_factory=set)  # addresses of the list at which this node has reached itself
     reached: bool | None = None  # by other nodes; None: not tried yet
-    _locating: bool = False
-    _adopters: set[str] = field(default_factory=set)  # peers that have asked for what this node has adopted
+    _reach_requested: bool = False
+    _adopters: set[str] = field(default_factory=set)  # peers that have proposed what this node has adopted
     _peers: dict[str, _PeerState] = field(default_factory=dict)
     _saving: AdoptedClusterId | None = None
-    _tickets: list[int] = field(default_factory=list)  # who is answered when what is being kept is kept
-    _turn: _ProposalTimer = field(default_factory=_ProposalTimer)
+    _tickets: list[int] = field(default_factory=list)  # of proposals that get their response once `_saving` is stored
+    _quorum_since_s: float | None = None  # since when enough nodes reach each other
 
     def __post_init__(self) -> None:
         if len(self.inputs.peers) > PEERS_MAX:
@@ -248,12 +241,12 @@ class ClusterBootstrap:
 
     @property
     def responsive_peers(self) -> tuple[str, ...]:
-        """Addresses at which other nodes have answered."""
+        """Addresses at which other nodes have responded."""
         return tuple(address for address, peer in self._peers.items() if peer.info is not None)
 
     @property
     def node_info(self) -> NodeInfo:
-        """This node's card; an adoption is on it only once it is on the disk."""
+        """This node's info; it has an adoption only once it is on the disk."""
         return NodeInfo(node=self.inputs.node, life=self.inputs.process_id, adopted=self.adopted)
 
     def step(self, now: float, event: BootstrapEvent) -> list[BootstrapEffect]:
@@ -284,7 +277,7 @@ class ClusterBootstrap:
         return effects
 
     def _handle_proposal(self, adoption: AdoptedClusterId, ticket: int) -> list[BootstrapEffect]:
-        """Adopt a proposed id if this node has none yet; answer once the adoption is on the disk."""
+        """Adopt a proposed id if this node has none yet; respond once the adoption is on the disk."""
         if self._saving is not None:
             self._tickets.append(ticket)
             return []
@@ -305,11 +298,8 @@ class ClusterBootstrap:
         if clusters:
             return self._try_join(clusters, infos, now) or self._query_due_peers(now, None)
         if self.adopted is not None and self.adopted.proposer == self.inputs.node:
-            return (
-                self._try_found_cluster(self.adopted)
-                or self._yield_to_proposer(infos)
-                or self._query_due_peers(now, self.adopted)
-            )
+            effects = self._try_found_cluster(self.adopted) or self._yield_to_proposer(infos)
+            return effects or self._query_due_peers(now, self.adopted)
         if self.adopted is not None and self._is_abandoned(self.adopted, infos):
             theirs = infos[self.adopted.proposer].adopted
             return self._query_due_peers(now, None) if theirs is None else self._save_adoption(theirs)
@@ -325,7 +315,7 @@ class ClusterBootstrap:
         return self._query_due_peers(now, self.adopted)
 
     def _fresh_peer_infos(self, now: float) -> Mapping[str, NodeInfo]:
-        """The latest cards of other nodes, by name."""
+        """The latest infos of other nodes, by name."""
         found: dict[str, tuple[float, NodeInfo]] = {}
         for peer in self._peers.values():
             if peer.info is None or peer.heard_s is None or now - peer.heard_s > self.timing.fresh_s:
@@ -338,16 +328,11 @@ class ClusterBootstrap:
     @property
     def name_conflict_address(self) -> str | None:
         """The address of another node with the same name as this one; None if there is none."""
-        return next(
-            (
-                address
-                for address, peer in self._peers.items()
-                if peer.info is not None
-                and peer.info.node == self.inputs.node
-                and peer.info.life != self.inputs.process_id
-            ),
-            None,
-        )
+        node, process_id = self.inputs.node, self.inputs.process_id
+        for address, peer in self._peers.items():
+            if peer.info is not None and peer.info.node == node and peer.info.life != process_id:
+                return address
+        return None
 
     def _yield_to_proposer(self, infos: Mapping[str, NodeInfo]) -> list[BootstrapEffect]:
         """Adopt the id of the proposer with the smallest name and give up the own one, unless this node is first."""
@@ -368,16 +353,15 @@ class ClusterBootstrap:
 
     def _try_join(self, clusters: set[str], infos: Mapping[str, NodeInfo], now: float) -> list[BootstrapEffect]:
         """Join the cluster of a peer, unless peers are in two, or this node's adopted id may still be founded."""
-        free = self.adopted is None or (
-            self.adopted.cluster_id not in clusters and self._is_abandoned(self.adopted, infos)
-        )
-        wanted = sorted(clusters) if free or self.adopted is None else [self.adopted.cluster_id]
+        adopted = self.adopted
+        free = adopted is None or (adopted.cluster_id not in clusters and self._is_abandoned(adopted, infos))
+        wanted = sorted(clusters) if free or adopted is None else [adopted.cluster_id]
         if len(wanted) > 1 or wanted[0] not in clusters:
             found = ", ".join(sorted(clusters))
-            reason = "this one has adopted " + wanted[0] if self.adopted is not None else "they are never merged"
+            reason = "this one has adopted " + wanted[0] if adopted is not None else "they are never merged"
             self.waits_for = f"for you to choose a cluster: the peers are in {found}; {reason} (ringrift-p2p doctor)"
             return []
-        if free and self._has_pending_peers:  # who has not answered yet may be in another cluster
+        if free and self._has_pending_peers:  # a peer that has not responded yet may be in another cluster
             self.waits_for = "for its peers to respond"
             return []
         if free:
@@ -406,31 +390,30 @@ class ClusterBootstrap:
         return []
 
     def _is_turn_to_propose(self, infos: Mapping[str, NodeInfo], now: float) -> bool:
-        """Whether it is this node's turn to propose an id."""
         blank = sorted({self.inputs.node} | {node for node, info in infos.items() if info.adopted is None})
         if len(blank) < self.quorum or self._has_pending_peers:
-            self._turn.since_s = None
+            self._quorum_since_s = None
             self.waits_for = (
                 f"for {self.quorum} nodes that are not in a cluster yet; found {len(blank)}: "
                 f"{', '.join(blank)}{self._describe_unreached()}"
             )
             return False
-        if self._turn.since_s is None:
-            self._turn.since_s = now
+        if self._quorum_since_s is None:
+            self._quorum_since_s = now
         rank = blank.index(self.inputs.node)
         if any(info.adopted is not None for info in infos.values()):
             rank += 1  # another node is already proposing
         self.waits_for = f"for {blank[0]} to propose a cluster"
         rank += any(peer.heard_s is None for peer in self._peers.values())  # it may be about to come
         turn_s = 0.0 if rank == 0 else (rank + self.inputs.jitter / 2) * self.timing.turn_s
-        return now - self._turn.since_s >= turn_s
+        return now - self._quorum_since_s >= turn_s
 
     def _propose_cluster_id(self, infos: Mapping[str, NodeInfo]) -> list[BootstrapEffect]:
         """Propose an id, on behalf of a peer if no other node reaches this one."""
         proposer = self.inputs.node
         if infos and self.reached is None:
-            located, self._locating = self._locating, True
-            return [] if located else [CheckReachability()]
+            was_requested, self._reach_requested = self._reach_requested, True
+            return [] if was_requested else [CheckReachability()]
         if infos and not self.reached:
             blank = [node for node, info in infos.items() if info.adopted is None]
             if not blank:
@@ -440,7 +423,7 @@ class ClusterBootstrap:
 
     @property
     def _has_pending_peers(self) -> bool:
-        """Whether there are peers that have neither answered nor been missed."""
+        """Whether there are peers that have neither responded nor failed."""
         return any(peer.heard_s is None and not peer.error for peer in self._peers.values())
 
     def _finish(self, result: BootstrapResult) -> list[BootstrapEffect]:
@@ -448,7 +431,7 @@ class ClusterBootstrap:
         return [FinishBootstrap(result)]
 
     def _query_due_peers(self, now: float, adoption: AdoptedClusterId | None) -> list[BootstrapEffect]:
-        """Ask every peer once per round, and have it adopt an id that this node or that peer proposes."""
+        """Query every peer once per round, and have it adopt an id that this node or that peer proposes."""
         due = [
             (address, peer) for address, peer in self._peers.items()
             if peer.queried_s is None or now - peer.queried_s >= self.timing.round_s

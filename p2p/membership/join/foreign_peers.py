@@ -18,9 +18,9 @@ from p2p.membership.join.peer_client import PeerError
 from p2p.transport.client.failure_reasons import TLS_ERROR_CODES
 
 POLL_S = 20.0
-SETTLED_POLLS = 15  # a peer that is in this cluster is asked only once in this many checks
+SETTLED_POLLS = 15  # a peer that is in this cluster is queried only once in this many checks
 POLL_TIMEOUT_S = 60.0
-CONCURRENCY_MAX = 16  # peers that are asked at once
+CONCURRENCY_MAX = 16  # peers that are queried at once
 REMEDY = "remove that node from the peers, or correct its settings (ringrift-p2p doctor)"
 
 logger = logging.getLogger(__name__)
@@ -30,7 +30,7 @@ class NodeInfoClient(Protocol):
     """Calls by address (peer_client.py)."""
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
-        """Request a peer's card; PeerError if it does not respond."""
+        """Request a peer's node info; PeerError if it does not respond."""
 
 
 class ForeignPeerMonitor:
@@ -42,21 +42,17 @@ class ForeignPeerMonitor:
         self._peers = tuple(peers)
         self._source = source
         self.conditions: tuple[Condition, ...] = ()
-        self._skips_left: dict[str, int] = {}  # looks that leave out a peer which is in this cluster, by address
+        self._skips_left: dict[str, int] = {}  # checks that skip a peer which is in this cluster, by address
 
     async def run(self, client: NodeInfoClient, beat: Beat) -> None:
         """Check all peers at intervals until cancelled."""
-
-        async def run_pass() -> None:
-            await self.check_peers(client)
-
-        await every(POLL_S, run_pass, timeout_s=POLL_TIMEOUT_S, beat=beat)
+        await every(POLL_S, lambda: self.check_peers(client), timeout_s=POLL_TIMEOUT_S, beat=beat)
 
     async def check_peers(self, client: NodeInfoClient) -> None:
         """Ask peers for their cluster; one that does not respond causes no warning."""
         semaphore = asyncio.Semaphore(CONCURRENCY_MAX)
 
-        async def one(address: str) -> str:
+        async def check_peer(address: str) -> str:
             if skips := self._skips_left.pop(address, 0):
                 self._skips_left[address] = skips - 1
                 return ""
@@ -69,11 +65,10 @@ class ForeignPeerMonitor:
                 except PeerError as error:
                     return str(error) if error.code in TLS_ERROR_CODES else ""
 
-        messages = await asyncio.gather(*(one(address) for address in self._peers))
+        messages = await asyncio.gather(*(check_peer(address) for address in self._peers))
+        kind = ConditionType.PEER_MISCONFIGURED
         conditions = tuple(
-            Condition(
-                type=ConditionType.PEER_MISCONFIGURED, message=message, remedy=REMEDY, node=self._node, subject=address
-            )
+            Condition(type=kind, message=message, remedy=REMEDY, node=self._node, subject=address)
             for address, message in zip(self._peers, messages, strict=True)
             if message
         )

@@ -1,4 +1,4 @@
-"""Invitations: guest machines join with their own token, without the cluster token.
+"""Join tokens: guest machines join with their own token, without the cluster token.
 
 The leader generates a name and a key and adds them to the invitations in the state. The token holds both, and addresses
 of the cluster. Anyone who has it can use the key for calls like any member, so it is good for one node.
@@ -13,6 +13,7 @@ from typing import Annotated
 from pydantic import Field, ValidationError
 
 from managers.machine.node_folder import NodeFolder
+from managers.machine.node_store import Json
 from managers.state.cluster_state import ClusterState
 from managers.state.codec import new_guest_name
 from managers.state.commands import Invite
@@ -20,7 +21,7 @@ from managers.state.records.base import ClusterId, Name, PublicKey, StateRecord,
 from managers.state.records.members import NodeOrigin
 from managers.state.records.tokens import Expiry, GuestOrigin
 from p2p.auth import node_key
-from p2p.auth.cluster_tokens import VIEW_TOKEN_PREFIX as VIEW_HEAD
+from p2p.auth.cluster_tokens import VIEW_TOKEN_PREFIX
 from p2p.auth.expiry_warnings import format_utc_time
 from p2p.auth.private_files import create_private_file, make_private_folder
 from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact, NodeName
@@ -54,7 +55,7 @@ class CreateTokensRequest(StateRecord):
 class TokenRow(StateRecord):
     """A token to look, or one to join that was not used yet; only the answer that creates it has its text."""
 
-    node: Name  # that joins with it; a token to look has such a name too
+    node: Name  # that joins with it; a view token has such a name too
     until: Time
     token: Text = ""
     look: bool = False
@@ -118,17 +119,16 @@ def redeem_join_token(
 ) -> str:
     """Make a new data folder, or that of a stopped guest, the folder of the invited node; returns its name.
 
-    `note` is told where the files of the previous guest are. RingriftError if the folder cannot be used, or the token
-    is invalid or has expired by `now` (unix seconds).
+    `note` gets a message that says where the files of the previous guest are. RingriftError if the folder cannot be
+    used, or the token is invalid or has expired by `now` (unix seconds).
     """
-    if token.strip().startswith(VIEW_HEAD):
+    if token.strip().startswith(VIEW_TOKEN_PREFIX):
         raise RingriftError(
             "this token only opens the dashboard; create one for a machine with `ringrift-p2p tokens create`"
         )
     try:
-        found = JoinTokenContent.model_validate_json(
-            node_key.decode_base64url(token.strip().removeprefix(JOIN_TOKEN_PREFIX))
-        )
+        content = node_key.decode_base64url(token.strip().removeprefix(JOIN_TOKEN_PREFIX))
+        found = JoinTokenContent.model_validate_json(content)
         key = node_key.encode_key(node_key.decode_base64url(found.key))
     except (ValidationError, ValueError):
         raise RingriftError(
@@ -149,9 +149,8 @@ def redeem_join_token(
                         f"{root}: this token's node has already used this folder; start it, or ask for a new token if "
                         "it was removed"
                     )
-                note(
-                    f"the files of {facts.get(NAME_FACT)} were moved to {_archive_guest_data(folder)}; you can delete them"
-                )
+                archive = _archive_guest_data(folder)
+                note(f"the files of {facts.get(NAME_FACT)} were moved to {archive}; you can delete them")
     if folder.node_state.exists() or (root / node_key.IDENTITY_FOLDER / node_key.KEY_FILE).exists():
         raise RingriftError(f"{root}: a node has already used this folder; choose a new one with --data-dir")
     make_writable_folder(root)
@@ -159,13 +158,9 @@ def redeem_join_token(
     create_private_file(root / node_key.IDENTITY_FOLDER / node_key.KEY_FILE, key)
     if found.pins is not None:
         save_pins(root, found.pins)
-    write_node_facts(
-        folder,
-        {
-            NAME_FACT: found.node, CLUSTER_ID_FACT: found.cluster_id, NON_VOTER_FACT: True, GUEST_FACT: True,
-            CONTACTS_FACT: [it.model_dump(mode="json") for it in found.contacts],
-        },
-    )  # fmt: skip
+    contacts: Json = [it.model_dump(mode="json") for it in found.contacts]
+    identity: dict[str, Json] = {NAME_FACT: found.node, CLUSTER_ID_FACT: found.cluster_id}
+    write_node_facts(folder, {**identity, NON_VOTER_FACT: True, GUEST_FACT: True, CONTACTS_FACT: contacts})
     return found.node
 
 

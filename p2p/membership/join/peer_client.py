@@ -23,9 +23,9 @@ from p2p.transport.tls.key_pins import FindPin, KeyPin, no_pin
 from ringrift_core.errors import RingriftError
 
 CONNECT_S = 3.0
-RESPONSE_S = 5.0  # to a question
+RESPONSE_S = 5.0  # to a query
 PROVE_S = 3.0  # of that, to one address that is tried
-FAULTS_MAX = 1024  # addresses whose TLS fault is remembered
+TLS_FAILURES_MAX = 1024  # addresses whose TLS failure is remembered
 JOIN_S = 20.0  # a record has to be brought into the log
 RESPONSE_BYTES_MAX = 1 << 20
 
@@ -42,12 +42,12 @@ class PeerError(RingriftError):
 
 
 class PreJoinClient:
-    """Asks peers; `async with` opens and closes the session."""
+    """Sends requests to peers; `async with` opens and closes the session."""
 
     def __init__(
         self, credentials: Credentials | None, tls: ssl.SSLContext | None = None, prove_s: float = PROVE_S
     ) -> None:
-        """`tls`: peers are asked over https. `prove_s` is the time for a proof."""
+        """`tls`: peers are called over https. `prove_s` is the time for a proof."""
         self._http = HttpClient(tls)
         self._credentials = credentials or Credentials()
         self._prove_s = prove_s
@@ -60,11 +60,11 @@ class PreJoinClient:
         await self._http.__aexit__()
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
-        """Request a peer's card: its name and its cluster."""
+        """Request a peer's node info: its name and its cluster."""
         return await self._request("GET", address, "/cluster/who", None, NodeInfo, RESPONSE_S)
 
     async def propose_cluster_id(self, address: str, adoption: AdoptedClusterId, own: str) -> NodeInfo:
-        """Propose a cluster id to a peer; the card in its answer has the id that it has adopted.
+        """Propose a cluster id to a peer; its response has the id that it has adopted.
 
         `own` is the address by which lists of peers name this node.
         """
@@ -131,7 +131,7 @@ class PreJoinClient:
 
 
 class KeyProofClient:
-    """Asks for proofs at addresses that may belong to strangers: without a token, each over a new connection."""
+    """Requests proofs at addresses that may belong to anyone: without a token, each over a new connection."""
 
     def __init__(self, tls: ssl.SSLContext | None = None, prove_s: float = PROVE_S, find_pin: FindPin = no_pin) -> None:
         """`find_pin` takes a public key."""
@@ -141,7 +141,7 @@ class KeyProofClient:
         self._prove_s = prove_s
 
     async def request_key_proof(self, address: str, request: KeyProofRequest, public_key: str = "") -> KeyProof:
-        """Ask the node at an address to sign a nonce; PeerError without a valid answer."""
+        """Ask the node at an address to sign a nonce; PeerError without a valid response."""
         async with PreJoinClient(None, self._tls, self._prove_s) as calls:
             self._tls_failures.pop(address, None)
             try:
@@ -149,7 +149,7 @@ class KeyProofClient:
             except PeerError as error:
                 if error.code in TLS_ERROR_CODES:
                     self._tls_failures[address] = TlsFailure(error.code, str(error))
-                if len(self._tls_failures) > FAULTS_MAX:
+                if len(self._tls_failures) > TLS_FAILURES_MAX:
                     del self._tls_failures[next(iter(self._tls_failures))]
                 raise
 

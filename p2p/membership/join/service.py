@@ -1,10 +1,10 @@
-"""JoinService: runs the bootstrap of a node and its admission, and answers requests until the node is in a cluster.
+"""JoinService: runs the bootstrap of a node and its admission, and serves requests until the node is in a cluster.
 
-    async with listening(ServerDependencies(service.handlers(), ...), ...):
-        entry = await service.run()
+    async with open_listeners(ServerDependencies(service.handlers(), ...), ...):
+        result = await service.run()
 
 bootstrap.py decides; this module does the I/O: one queue of events, and a task for each request to a peer. An adopted
-id is on the disk before any answer contains it.
+id is on the disk before any response contains it.
 """
 
 import asyncio
@@ -52,8 +52,8 @@ from ringrift_core.errors import RingriftError
 TICK_S = 0.25
 EVENTS_MAX = 1024  # pending at most; further proposals are told to retry
 TICKETS_MAX = 64
-RESPONSE_S = 8.0  # for a proposal to be kept and answered
-RETRY_AFTER_FAILURE_S = 5.0  # after a way in has come to nothing
+RESPONSE_S = 8.0  # for a proposal to be stored and get its response
+RETRY_AFTER_FAILURE_S = 5.0  # after an admission with which the node could not start
 JOIN_PAUSE_S = 2.0  # between two rounds of requests to join
 SESSIONS_TRIED_MAX = 3  # at one member
 RETRYABLE_CODES = frozenset(
@@ -67,7 +67,7 @@ class BootstrapClient(Protocol):
     """Calls by address (peer_client.py)."""
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
-        """Request a peer's card; PeerError if it does not respond."""
+        """Request a peer's node info; PeerError if it does not respond."""
 
     async def propose_cluster_id(self, address: str, adoption: AdoptedClusterId, own: str) -> NodeInfo:
         """Propose a cluster id to a peer; `own` is the address by which lists of peers name this node."""
@@ -96,7 +96,7 @@ class JoiningStatus(StateRecord):
     role: str = "none"
     cluster_id: str | None  # that it has adopted
     waits_for: str
-    peers: tuple[str, ...]  # addresses that it asks
+    peers: tuple[str, ...]  # addresses that it queries
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,9 +107,7 @@ class JoiningNode:
     build_record: Callable[[int], Awaitable[Join]]  # its record for a session
     session: int  # the first that it tries
     save_adoption: Callable[[AdoptedClusterId], Awaitable[None]]  # on the disk when it returns
-    save_admission: Callable[
-        [tuple[NodeContact, ...], int], Awaitable[None]
-    ]  # the same: contacts and the session are kept
+    save_admission: Callable[[tuple[NodeContact, ...], int], Awaitable[None]]  # likewise: contacts and session
     # finds out where others reach this node; False if they tried and failed
     check_reachability: Callable[[Iterable[str], Sequence[str]], Awaitable[bool]]
     wall: Callable[[], float]  # unix seconds
@@ -123,7 +121,7 @@ class JoinService:
     def __init__(
         self, core: ClusterBootstrap, peers: BootstrapClient, newcomer: JoiningNode, last_error: str = ""
     ) -> None:
-        """`last_error` is why the node could not start after its last admission; then `run` first waits RETRY_AFTER_FAILURE_S."""
+        """`last_error` is why the start after the last admission failed; `run` then waits RETRY_AFTER_FAILURE_S."""
         self._core = core
         self._peers = peers
         self._newcomer = newcomer
@@ -134,43 +132,32 @@ class JoinService:
         self._group = asyncio.TaskGroup()
         self._tasks: set[asyncio.Task[None]] = set()
         self._shown = ""
-        self._joining = last_error  # why no member has let it in yet
+        self._admission_wait = last_error  # why no member has admitted it yet
         self._since_s = 0.0
 
     @property
     def waits_for(self) -> str:
         """What this node is waiting for."""
-        return self._joining or self._core.waits_for
+        return self._admission_wait or self._core.waits_for
 
     def handlers(self) -> Handlers:
-        """The handlers of a node that is waiting to join: health, status, its card, and proposals of a cluster id."""
+        """The handlers of a node that is waiting to join: health, status, node info, and cluster id proposals."""
+        node, peers = self._core.inputs.node, self._core.inputs.peers
 
         async def health(_request: web.Request) -> web.Response:
             uptime_s = asyncio.get_running_loop().time() - self._since_s
-            return json_response(
-                JoiningHealth(node_id=self._core.inputs.node, uptime_s=uptime_s, waits_for=self.waits_for)
-            )
+            return json_response(JoiningHealth(node_id=node, uptime_s=uptime_s, waits_for=self.waits_for))
 
         async def status(_request: web.Request) -> web.Response:
-            adopted = self._core.adopted
-            return json_response(
-                JoiningStatus(
-                    node_id=self._core.inputs.node,
-                    cluster_id=None if adopted is None else adopted.cluster_id,
-                    waits_for=self.waits_for,
-                    peers=self._core.inputs.peers,
-                )
-            )
+            adopted = None if self._core.adopted is None else self._core.adopted.cluster_id
+            return json_response(JoiningStatus(node_id=node, cluster_id=adopted, waits_for=self.waits_for, peers=peers))
 
         async def who(_request: web.Request) -> web.Response:
             return json_response(self._core.node_info)
 
         async def adopt(request: web.Request) -> web.Response:
-            return json_response(
-                await self.handle_proposal(
-                    await parse_request_body(request, AdoptedClusterId), request.query.get("from", "")
-                )
-            )
+            adoption = await parse_request_body(request, AdoptedClusterId)
+            return json_response(await self.handle_proposal(adoption, request.query.get("from", "")))
 
         return {
             "GET /health": health,
@@ -181,7 +168,7 @@ class JoinService:
         }
 
     async def handle_proposal(self, adoption: AdoptedClusterId, address: str = "") -> NodeInfo:
-        """Process a cluster id that another node proposes; return this node's card once its content is on the disk.
+        """Process a cluster id that another node proposes; return this node's info once that is on the disk.
 
         `address` is that by which lists of peers name the other node; "" if it does not know.
         """
@@ -205,10 +192,10 @@ class JoinService:
         """
         loop = asyncio.get_running_loop()
         self._since_s, entered = loop.time(), loop.create_future()
-        if self._joining:
+        if self._admission_wait:
             self._report_wait_reason()
             await asyncio.sleep(RETRY_AFTER_FAILURE_S)
-            self._joining = ""
+            self._admission_wait = ""
         await self._group.__aenter__()
         error: BaseException | None = None
         self._spawn_task(self._tick_loop())
@@ -286,16 +273,14 @@ class JoinService:
     def _report_wait_reason(self) -> None:
         text = self.waits_for
         if (namesake := self._core.name_conflict_address) is not None:
-            text = (
-                f"for you to rename this node: another node at {namesake} is also called "
-                f"{self._core.inputs.node}: use --node-id"
-            )
+            node = self._core.inputs.node
+            text = f"for you to rename this node: another node at {namesake} is also called {node}: use --node-id"
         if text != self._shown:
             self._shown = text
             logger.info("waiting %s", text)
             self._newcomer.on_waiting(text)
 
-    # ---- a member lets this node in ----
+    # ---- admission ----
 
     async def _join_via_contacts(self, result: BootstrapResult) -> BootstrapResult:
         """Ask one contact after the other to admit this node, until one does."""
@@ -307,7 +292,7 @@ class JoinService:
                 except PeerError as error:
                     if error.code and error.code not in TEMPORARY_CODES | RETRYABLE_CODES:
                         raise
-                    self._joining = f"for a member to admit it: {error}"
+                    self._admission_wait = f"for a member to admit it: {error}"
                     self._report_wait_reason()
                     continue
                 for warning in admitted.remarks:
@@ -337,7 +322,7 @@ class JoinService:
         raise PeerError(f"{contact.address} keeps rejecting this node's session number as outdated", "busy")
 
     async def _discover_contacts(self, contacts: tuple[NodeContact, ...]) -> tuple[NodeContact, ...]:
-        """The contacts, and further ones from their cards."""
+        """The contacts, and further ones from their node infos."""
         found = {contact.node: contact for contact in contacts}
         for contact in contacts:
             try:

@@ -1,7 +1,7 @@
 """What a node stores about its membership for its next start: cluster id, contacts, session, addresses.
 
-A node that finds none in either place founds a single-node cluster. The id is on the disk before the node answers
-requests.
+A node adopts at most one cluster id. It is stored in the replicated state and outside it, and both must agree. A node
+that finds none in either place founds a single-node cluster. The id is on the disk before the node serves requests.
 """
 
 import logging
@@ -22,8 +22,8 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.membership.join.bootstrap import CONTACTS_MAX, AdoptedClusterId, NodeContact
 from ringrift_core.errors import RingriftError, StorageError
 
-CLUSTER_ID_FACT = "cluster_id"  # under which the id is kept
-ADOPTED_FACT = "adopted"  # facts of the StateManager
+CLUSTER_ID_FACT = "cluster_id"  # facts of the StateManager
+ADOPTED_FACT = "adopted"
 CONTACTS_FACT = "contacts"
 SESSION_FACT = "session"
 REACHED_FACT = "reached"
@@ -33,6 +33,16 @@ _SESSION = TypeAdapter(Count)
 _REACHED = TypeAdapter(tuple[Address, ...])
 
 logger = logging.getLogger(__name__)
+
+
+class FactStore(Protocol):
+    """The facts of a node (managers/machine/state_manager.py)."""
+
+    async def load_state(self) -> dict[str, Json]:
+        """All stored facts, by name."""
+
+    async def save_state(self, facts: Mapping[str, Json]) -> None:
+        """Store facts by name; None deletes one."""
 
 
 async def load_or_found_cluster(
@@ -66,16 +76,6 @@ async def load_or_found_cluster(
     if known is None:
         await store.save_state({CLUSTER_ID_FACT: found})
     return found
-
-
-class FactStore(Protocol):
-    """The facts of a node (managers/machine/state_manager.py)."""
-
-    async def load_state(self) -> dict[str, Json]:
-        """All stored facts, by name."""
-
-    async def save_state(self, facts: Mapping[str, Json]) -> None:
-        """Store facts by name; None deletes one."""
 
 
 async def load_adoption(facts: FactStore) -> AdoptedClusterId | None:

@@ -1,11 +1,11 @@
 """EventBroadcaster: passes the events that programs publish on to every node of the cluster.
 
-Each node tells the members that it gossips with, and they tell theirs. Event ids are delivered once, so no node passes
-an event on twice. Nodes that are away miss it: events inform, and nothing that must happen depends on them.
+Each node sends them to the members that it gossips with, and they to theirs. Event ids are delivered once, so no node
+passes an event on twice. Nodes that are away miss it: events inform, and nothing that must happen depends on them.
 
-A node speaks only for itself: an event counts if the node in its id has signed it (event_signing.py), names no other node
-as its source, and has a current timestamp. The number of events per node is limited, so that one node cannot crowd out
-the others.
+A node speaks only for itself: an event counts if the node in its id has signed it (event_signing.py), names no other
+node as its source, and has a current timestamp. The number of events per node is limited, so that one node cannot crowd
+out the others.
 """
 
 import asyncio
@@ -36,27 +36,21 @@ WAITING_MAX = 1000  # events that are not passed on yet; further ones stay on th
 SEND_S = 5.0  # for one member
 RETRY_S = 1.0  # before the second and last try
 RESPONSE_BYTES_MAX = 1024
-EVENT_SKEW_MAX_S = (
-    120.0  # between an event's date and this node's clock: clocks may be 60 s apart, and passing on takes time
-)
+EVENT_SKEW_MAX_S = 120.0  # between an event's time and this node's: clocks may be 60 s apart, and forwarding takes time
 EVENTS_PER_NODE_MAX = 500  # events of each other node that this one keeps; of all nodes it keeps 4,000
-NODE_RATE, TOTAL_RATE = (
-    RateLimit(burst=500.0, per_s=17.0),
-    RateLimit(burst=5000.0, per_s=200.0),
-)  # events that are taken from other nodes
-FIND_EACH, FIND_ALL = (
-    RateLimit(burst=50.0, per_s=1.0),
-    RateLimit(burst=200.0, per_s=5.0),
-)  # questions to nodes that sign none
-FIND_S = 2.0  # for one to say whether an event is its own
+NODE_RATE = RateLimit(burst=500.0, per_s=17.0)  # events that are accepted from another node
+TOTAL_RATE = RateLimit(burst=5000.0, per_s=200.0)
+LOOKUP_NODE_RATE = RateLimit(burst=50.0, per_s=1.0)  # queries to nodes that sign no events
+LOOKUP_TOTAL_RATE = RateLimit(burst=200.0, per_s=5.0)
+FIND_S = 2.0  # for such a node to confirm that an event is its own
 FIND_BYTES_MAX = 4 << 20
-FIND_SEQS = 100  # transitions since which it is asked for its events
+FIND_SEQS = 100  # transitions since which its events are requested
 
 logger = logging.getLogger(__name__)
 
 
 class _EventsPage(StateRecord):
-    """The part of an answer to `GET /events` that matters here."""
+    """The part of a response to `GET /events` that matters here."""
 
     events: tuple[EventRow, ...]
 
@@ -81,7 +75,7 @@ class EventBroadcaster:
         self._signer = signer
         self._wall = wall
         self._budget = PeerRateLimiter(NODE_RATE, TOTAL_RATE, time.monotonic())
-        self._finds = PeerRateLimiter(FIND_EACH, FIND_ALL, time.monotonic())
+        self._lookups = PeerRateLimiter(LOOKUP_NODE_RATE, LOOKUP_TOTAL_RATE, time.monotonic())
         self._waiting: asyncio.Queue[tuple[BroadcastEvent, str]] = asyncio.Queue(WAITING_MAX)
         self._loop = asyncio.get_running_loop()
         router.spread = self.broadcast
@@ -94,20 +88,19 @@ class EventBroadcaster:
     async def handle_remote_event(self, sender: str, shared: BroadcastEvent) -> None:
         """Publish an event of another node here and pass it on, unless it is known.
 
-        RulesError for an invalid one and one that its node has not published, BusyError for too many.
+        InvalidPeerDataError or InvalidArgumentError for an invalid one, PreconditionError if its node has no record of
+        it, BusyError for too many.
         """
         if self._router.is_known(shared.unsigned_id):
             return
-        if not shared.signature and shared.publisher != sender:
+        publisher = shared.publisher
+        if not shared.signature and publisher != sender:
             shared = await self._fetch_from_publisher(sender, shared)
         elif shared.signature and not self._signer.has_valid_signature(shared):
-            raise InvalidPeerDataError(
-                f"invalid signature: {shared.publisher} did not publish the event {shared.unsigned_id[:100]}"
-            )
-        if shared.source == SOURCE or (
-            shared.source != shared.publisher and shared.source in self._source.state.members
-        ):
-            raise InvalidPeerDataError(f"{shared.publisher} published an event that claims to be from {shared.source}")
+            text = f"invalid signature: {publisher} did not publish the event {shared.unsigned_id[:100]}"
+            raise InvalidPeerDataError(text)
+        if shared.source == SOURCE or (shared.source != publisher and shared.source in self._source.state.members):
+            raise InvalidPeerDataError(f"{publisher} published an event that claims to be from {shared.source}")
         if abs(shared.at - self._wall()) > EVENT_SKEW_MAX_S:
             raise InvalidPeerDataError(
                 f"the event {shared.unsigned_id} from {shared.publisher} is too old or dated in the future; check that "
@@ -126,14 +119,13 @@ class EventBroadcaster:
         while True:
             shared, sender = await self._waiting.get()
             content = shared.model_dump_json().encode()
-            await asyncio.gather(
-                *(self._forward_to_peer(peer, content) for peer in self._gossip.connected_peers() if peer != sender)
-            )
+            peers = [peer for peer in self._gossip.connected_peers() if peer != sender]
+            await asyncio.gather(*(self._forward_to_peer(peer, content) for peer in peers))
             beat()
 
     async def _fetch_from_publisher(self, sender: str, shared: BroadcastEvent) -> BroadcastEvent:
-        """An event that is passed on for a node of an earlier version, as that has it; RulesError if it has not."""
-        if not self._finds.try_acquire(sender, time.monotonic()):
+        """An unsigned event as its publisher, of an earlier version, has it; PreconditionError if it has not."""
+        if not self._lookups.try_acquire(sender, time.monotonic()):
             raise BusyError(f"{sender} is forwarding too many events")
         since = max(0, self._router.journal.end[0] - FIND_SEQS)
         path = f"/events?since={since}&limit=1000&types={quote(shared.type, safe='')}"
@@ -146,9 +138,8 @@ class EventBroadcaster:
             rows = ()
         for row in rows:
             if row.event_id == shared.event_id:
-                return shared.model_copy(
-                    update={"payload": dict(row.payload), "source": row.source, "at": row.timestamp}
-                )
+                fields = {"payload": dict(row.payload), "source": row.source, "at": row.timestamp}
+                return shared.model_copy(update=fields)
         raise PreconditionError(f"{shared.publisher[:100]} has no record of the event {shared.event_id}")
 
     def _enqueue(self, shared: BroadcastEvent, sender: str) -> None:

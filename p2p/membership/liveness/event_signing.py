@@ -73,12 +73,6 @@ class EventSigner:
         return known is not None and verify_signature(known.public, self._build_signed_bytes(shared), signature)
 
     def _build_signed_bytes(self, shared: BroadcastEvent) -> bytes:
-        content = [
-            self._source.state.cluster_id,
-            shared.unsigned_id,
-            shared.type,
-            shared.payload,
-            shared.source,
-            shared.at,
-        ]
+        cluster_id = self._source.state.cluster_id
+        content = [cluster_id, shared.unsigned_id, shared.type, shared.payload, shared.source, shared.at]
         return DOMAIN + json.dumps(content, sort_keys=True).encode()

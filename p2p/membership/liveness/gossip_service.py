@@ -1,11 +1,11 @@
 """GossipService: runs the gossip of this node: its clock, its connections to other members, and its own record.
 
-    gossip = GossipService(own, key, seat, calls, describe)
-    Service(name="GOSSIP", run=gossip.run)
+    gossip = GossipService(own, key, source, calls)
+    Service(name="GOSSIP", run=partial(gossip.run, describe))
     gossip.observations()               # what this node knows of every member
 
 The protocol itself is p2p/gossip (docs/design/gossip.md). A node that knows nobody yet, or has not heard from some
-members of the replicated state, connects to one of them at a time; the members then tell each other the rest.
+members of the replicated state, connects to one of them at a time; the members then exchange the rest.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ ROUTE = "/cluster/gossip"
 MESSAGE_BYTES_MAX = FRAME_BYTES_MAX + member_websocket.TAG_BYTES
 DOMAIN = b"ringrift-gossip/1\0"  # signed too, so that no signature made for another purpose is valid here
 DIAL_S = 4.0  # to open a connection
-POLL_S = 2.0  # between two looks at what this node says of itself, and at members that it misses
+POLL_S = 2.0  # between two checks of this node's metadata, and for missing members
 RETRY_S = 30.0  # before a missing member is tried again
 SOCKETS_PER_MEMBER_MAX = 3
 LEAVE_GRACE_S = 0.3  # for the last frames of a node that ends
@@ -54,12 +54,7 @@ class GossipService:
     """The gossip of one node."""
 
     def __init__(
-        self,
-        own: NodeIdentity,
-        key: NodeKey,
-        source: StateSource,
-        calls: SignedClient,
-        profile: GossipProfile = LAN,
+        self, own: NodeIdentity, key: NodeKey, source: StateSource, calls: SignedClient, profile: GossipProfile = LAN
     ) -> None:
         self._own = own
         self._key = key
@@ -126,12 +121,10 @@ class GossipService:
             await self._leave_and_close()
 
     def _create_protocol(self, metadata: NodeMetadata) -> GossipProtocol:
-        own = sign_record(
-            self._own.node, RecordVersion(self._own.session, self._incarnation), metadata, self._sign_record
-        )
-        return GossipProtocol(
-            own, RecordSigner(self._sign_record, self._verify_record), seconds_since_boot(), self._rng, self._profile
-        )
+        identity = RecordVersion(self._own.session, self._incarnation)
+        own = sign_record(self._own.node, identity, metadata, self._sign_record)
+        signer = RecordSigner(self._sign_record, self._verify_record)
+        return GossipProtocol(own, signer, seconds_since_boot(), self._rng, self._profile)
 
     async def _leave_and_close(self) -> None:
         self._dispatch_event(events.LeaveRequested())
@@ -151,7 +144,7 @@ class GossipService:
             await asyncio.wait(self._tasks)
 
     async def _refresh_membership(self, metadata: NodeMetadata) -> None:
-        """Tell the others what is new here, leave those that were removed, and connect to a member that is missing."""
+        """Publish this node's metadata, disconnect removed members, and connect to a missing one."""
         self._dispatch_event(events.MetadataChanged(metadata))
         for peer in [it for it in self._sockets if self._keys.known(it) is None]:
             self._execute_effect(events.DisconnectPeer(peer))
@@ -180,7 +173,7 @@ class GossipService:
     # ---- events and effects ----
 
     def _dispatch_event(self, event: events.GossipEvent) -> None:
-        """Pass an event to the protocol, do what it wants, and set the timer."""
+        """Pass an event to the protocol, execute its effects, and set the timer."""
         if self._core is None:
             return
         before = self._core.profile
@@ -204,12 +197,8 @@ class GossipService:
                 for socket in self._sockets.pop(peer, ()):
                     socket.close()
             case events.IsolationChanged(isolated):
-                logger.warning(
-                    "this node %s",
-                    "has lost contact with many members at once"
-                    if isolated
-                    else "is in contact with the other members again",
-                )
+                lost, back = "has lost contact with many members at once", "is in contact with the other members again"
+                logger.warning("this node %s", lost if isolated else back)
             case events.SessionSuperseded(epoch):
                 self._duplicate = Condition(
                     type=ConditionType.NODE_DUPLICATED,
@@ -234,7 +223,7 @@ class GossipService:
     # ---- connections ----
 
     async def _dial_peer(self, peer: str, *, wanted: bool) -> None:
-        """Open a connection and serve it; `wanted`: by the protocol, which then expects an answer."""
+        """Open a connection and serve it; `wanted`: by the protocol, which then expects the outcome."""
         try:
             found = await self._open_socket(peer)
         except (CallError, member_websocket.MemberSocketError) as error:
@@ -250,19 +239,14 @@ class GossipService:
             raise CallError(peer, "its key is not known")
         target = f"{ROUTE}?key={encode_base64url(own.public)}"
         socket = await self._calls.open_websocket(peer, target, timeout_s=DIAL_S, bytes_max=MESSAGE_BYTES_MAX)
-        return await member_websocket.client_handshake(
-            socket, self._handshake_parties(self._own.node, peer), own, known.public
-        )
+        parties = self._handshake_parties(self._own.node, peer)
+        return await member_websocket.client_handshake(socket, parties, own, known.public)
 
     async def accept_connection(self, peer: str, socket: member_websocket.WebSocket, theirs: bytes) -> None:
-        """Serve a connection that a member has opened, until it ends; ValueError if its key is none."""
+        """Serve a connection that a member has opened, until it ends; ValueError if its key is invalid."""
         if self._core is not None:
-            await self._serve_socket(
-                peer,
-                await member_websocket.server_handshake(
-                    socket, self._handshake_parties(peer, self._own.node), self._key, theirs
-                ),
-            )
+            parties = self._handshake_parties(peer, self._own.node)
+            await self._serve_socket(peer, await member_websocket.server_handshake(socket, parties, self._key, theirs))
 
     async def _serve_socket(self, peer: str, socket: member_websocket.MemberSocket) -> None:
         if self._core is None:

@@ -1,13 +1,13 @@
-"""HeartbeatSender: nodes tell the leader about their machines and the progress of their jobs.
+"""HeartbeatSender: nodes report to the leader on their machines and the progress of their jobs.
 
-    heartbeat = Heartbeat(node, calls, consensus, report, clocks, lease_s, hear=..., can_skip_heartbeat=...)
+    heartbeat = HeartbeatSender(node, calls, consensus, report, clocks, lease_s, hear=..., is_calm=...)
     Service(name="HEARTBEAT", run=heartbeat.run)
 
-They do so four times per lease, at once when the leader changes, and only twice per lease while they are calm, that is,
-while they have no jobs and gossip tells all nodes who is online.
+They do so four times per lease, at once when the leader changes, and only twice per lease while they are idle, that is,
+while they have no jobs and gossip shows all nodes who is online.
 
-Older nodes refuse the gauges of jobs. So a node asks for them in its query, which older leaders ignore, and sends its
-own once the leader has answered that it reads them. The EXTENDED_FIELDS fields are negotiated in the same way.
+Older nodes refuse the gauges of jobs. So a node requests them in its query, which older leaders ignore, and sends its
+own once the leader has responded that it reads them. The EXTENDED_FIELDS fields are negotiated in the same way.
 """
 
 import asyncio
@@ -31,8 +31,8 @@ from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 
 BEATS_PER_LEASE = 4
-IDLE_SKIPS = 1  # heartbeats that a calm node leaves out after each
-RESPONSE_BYTES_MAX = 1 << 19  # with the word on the most nodes and jobs
+IDLE_SKIPS = 1  # heartbeats that an idle node skips after each
+RESPONSE_BYTES_MAX = 1 << 19  # with the summary of the most nodes and jobs
 CALL_MAX_S = 60.0  # for one request, however long the lease is
 INTERVAL_MIN_S = 0.2  # between two, however often the leader changes
 BAD_BODY = 400  # status with which a leader refuses a report that it cannot read
@@ -52,7 +52,7 @@ class HeartbeatResponse(StateRecord):
     wall: float  # unix seconds, by the leader's machine
     known: bool  # whether the node is a member in that session
     word: LeaderSummary = LeaderSummary()
-    reads_gauges: bool = Field(default=False, exclude_if=lambda it: not it)  # only for nodes that ask for gauges
+    reads_gauges: bool = Field(default=False, exclude_if=lambda it: not it)  # only for nodes that request gauges
     reads_extended: bool = Field(default=False, exclude_if=lambda reads: not reads)  # likewise
 
 
@@ -87,7 +87,7 @@ class HeartbeatTimes:
 
 
 class HeartbeatSender:
-    """Sends the heartbeats of one node and keeps the leader's latest answer."""
+    """Sends the heartbeats of one node and keeps the leader's latest response."""
 
     def __init__(
         self,
@@ -101,7 +101,7 @@ class HeartbeatSender:
         hear: Callable[[str, LeaderSummary | None, float], None] = lambda _leader, _summary, _at: None,
         is_calm: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`report` makes the content of a heartbeat. `hear` gets the leader, its summary and the time of the answer.
+        """`report` makes the content of a heartbeat. `hear` gets the leader, its summary and the time of the response.
 
         The summary is None if the leader refused the heartbeat. `is_calm`: whether the leader can do without most of
         them. All three run on the event loop's thread, so they must be quick.
@@ -112,8 +112,8 @@ class HeartbeatSender:
         self._report = report
         self._clocks = clocks
         self._on_response = hear
-        self._is_calm = is_calm
-        self._pause = 0  # turns that are left out while this node is calm
+        self._is_idle = is_calm
+        self._skips_left = 0  # heartbeats to skip while this node is idle
         self._get_lease_s = lease_s if callable(lease_s) else lambda: lease_s
         self._measured = HeartbeatTimes()
         self._wake = asyncio.Event()
@@ -121,14 +121,14 @@ class HeartbeatSender:
         self._minimal_leader = ("", 0)  # node and session of the leader that has refused a whole report
         self._reads_gauges = ("", 0)  # the same of the leader that reads the gauges of jobs
         self._reads_extended = ("", 0)  # and of the one that reads the EXTENDED_FIELDS fields
-        self.trouble = ""  # why the leader did not hear the latest one
+        self.trouble = ""  # why the latest heartbeat did not reach the leader
         self.refusals: frozenset[str] = frozenset()  # codes with which that one was refused
         consensus.on_applied(self._on_applied)
         consensus.on_snapshot(self._on_snapshot)
 
     @property
     def answer(self) -> HeartbeatResponse | None:
-        """The leader's latest answer; None before the first one, and while this node leads."""
+        """The leader's latest response; None before the first one, and while this node leads."""
         return self._response
 
     @property
@@ -137,7 +137,7 @@ class HeartbeatSender:
 
     def wake(self) -> None:
         """Send a heartbeat soon, because something has changed that the leader acts on."""
-        self._pause = 0
+        self._skips_left = 0
         self._wake.set()
 
     async def run(self, beat: Beat) -> None:
@@ -152,11 +152,10 @@ class HeartbeatSender:
         )
 
     async def _send_if_due(self) -> None:
-        """Tell the leader, unless that can wait."""
-        if self._pause and self._is_calm():
-            self._pause -= 1
+        if self._skips_left and self._is_idle():
+            self._skips_left -= 1
             return
-        self._pause = IDLE_SKIPS if self._is_calm() else 0
+        self._skips_left = IDLE_SKIPS if self._is_idle() else 0
         await self.send()
 
     async def send(self) -> None:
@@ -170,9 +169,8 @@ class HeartbeatSender:
         except (CallError, ValidationError) as error:
             if isinstance(error, CallRefusedError):  # it is online nevertheless
                 self._on_response(leadership.node, None, self._clocks.monotonic())
-            self._record_failure(
-                str(error) if isinstance(error, CallError) else f"{leadership.node}: its response is invalid"
-            )
+            reason = str(error) if isinstance(error, CallError) else f"{leadership.node}: its response is invalid"
+            self._record_failure(reason)
             self.refusals = error.codes if isinstance(error, CallError) else frozenset()
             return
         self._response, self.trouble, self.refusals = response, "", frozenset()
@@ -214,7 +212,7 @@ class HeartbeatSender:
         return response
 
     def _record_failure(self, reason: str) -> None:
-        self._pause = 0
+        self._skips_left = 0
         if not self.trouble:
             logger.warning("%s: %s", UNHEARD, reason)
         self.trouble = reason

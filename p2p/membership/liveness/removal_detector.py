@@ -4,8 +4,8 @@ Either a user has removed it, or the leader has forgotten it after a long silenc
 that. A node that was cut off at that moment never gets this state, because the voters no longer know its key. So a node
 without a leader asks the voters, and has left the cluster if a majority does not know it.
 
-A removed node stops, and joins no cluster until the user makes it leave this one (repair/leave_cluster.py). A forgotten one joins
-again.
+A removed node stops, and joins no cluster until the user makes it leave this one (repair/leave_cluster.py). A forgotten
+one joins again.
 """
 
 from collections.abc import Callable, Mapping
@@ -33,7 +33,7 @@ class MembershipStatus(Enum):
 
 
 class RemovalDetector:
-    """Watches the membership of one node; call `check` every few seconds."""
+    """Watches the membership of one node; call `check_membership` every few seconds."""
 
     def __init__(
         self, node: str, calls: NodeRequester, forget_after_s: Callable[[], float], wall: Callable[[], float]
@@ -69,10 +69,8 @@ class RemovalDetector:
         leadership = state.roles.get(LEADER)
         voters = {*state.voters, *(() if leadership is None else (leadership.node,))} - {self._node}
         found = await fetch_voter_reports(self._calls, sorted(voters))
-        unknown = [
-            node for node, response in found.items() if isinstance(response, CallError) and UNKNOWN in response.codes
-        ]
-        return 2 * len(unknown) > len(voters)
+        unknown = sum(isinstance(response, CallError) and UNKNOWN in response.codes for response in found.values())
+        return 2 * unknown > len(voters)
 
 
 def describe_removed_node(node: str, data_dir: Path) -> str:

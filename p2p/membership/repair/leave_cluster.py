@@ -1,7 +1,7 @@
 """Makes a stopped node leave its cluster, or forget an adopted id (`voters leave`, `voters forget-id`).
 
-Cluster id and contacts are deleted; name, key, nets and games stay. The log is renamed and never deleted, because it
-may be the last copy of the cluster's state.
+Leaving lets its next start join another cluster. Cluster id and contacts are deleted; name, key, nets and games stay.
+The log is renamed and never deleted, because it may be the last copy of the cluster's state.
 """
 
 from collections.abc import Iterator
@@ -38,31 +38,6 @@ class PendingAdoption:
     adoption: AdoptedClusterId
 
 
-@contextmanager
-def lock_pending_adoption(root: Path) -> Iterator[PendingAdoption | None]:
-    """The cluster id that a node has adopted, None without one; no node starts in the folder until the block ends.
-
-    RingriftError if a node is running there, if none ever ran there, or if the cluster was founded: then its id is
-    final.
-    """
-    if read_socket_record(root) is not None:
-        raise RingriftError(f"a node is running in {root}: stop it first")
-    with lock_stopped_node(root) as folder:
-        facts = read_node_facts(folder)
-        if CLUSTER_ID_FACT in facts or (folder.log.exists() and any(folder.log.iterdir())):
-            raise RingriftError(
-                f"{folder.log} holds the log of a cluster that has already started, so its id cannot be "
-                f"forgotten; to leave that cluster permanently: ringrift-p2p voters leave --data-dir {folder.root}"
-            )
-        found = parse_adoption(facts)
-        yield None if found is None else PendingAdoption(folder, found)
-
-
-def forget_cluster_id(found: PendingAdoption) -> None:
-    """Remove the adopted id and the stored contacts; durable when this returns."""
-    write_node_facts(found.folder, {ADOPTED_FACT: None, CONTACTS_FACT: None})
-
-
 @dataclass(frozen=True, slots=True)
 class LeavePlan:
     """A stopped node that can leave its cluster; its folder is locked."""
@@ -70,7 +45,7 @@ class LeavePlan:
     folder: NodeFolder
     node: str
     cluster_id: str
-    logs: tuple[str, ...]  # what the folder holds of the state, in words
+    logs: tuple[str, ...]  # what the folder holds of the state, as text
 
     def summary_lines(self) -> list[str]:
         """What the user should know before the node leaves."""
@@ -113,3 +88,28 @@ def leave_cluster(found: LeavePlan, at: datetime) -> Path | None:
     archived = archive_folder(log, "left", at) if log.exists() else None
     write_node_facts(found.folder, dict.fromkeys(CLUSTER_FACTS))
     return archived
+
+
+@contextmanager
+def lock_pending_adoption(root: Path) -> Iterator[PendingAdoption | None]:
+    """The cluster id that a node has adopted, None without one; no node starts in the folder until the block ends.
+
+    RingriftError if a node is running there, if none ever ran there, or if the cluster was founded: then its id is
+    final.
+    """
+    if read_socket_record(root) is not None:
+        raise RingriftError(f"a node is running in {root}: stop it first")
+    with lock_stopped_node(root) as folder:
+        facts = read_node_facts(folder)
+        if CLUSTER_ID_FACT in facts or (folder.log.exists() and any(folder.log.iterdir())):
+            raise RingriftError(
+                f"{folder.log} holds the log of a cluster that has already started, so its id cannot be "
+                f"forgotten; to leave that cluster permanently: ringrift-p2p voters leave --data-dir {folder.root}"
+            )
+        found = parse_adoption(facts)
+        yield None if found is None else PendingAdoption(folder, found)
+
+
+def forget_cluster_id(found: PendingAdoption) -> None:
+    """Remove the adopted id and the stored contacts; durable when this returns."""
+    write_node_facts(found.folder, {ADOPTED_FACT: None, CONTACTS_FACT: None})

@@ -1,10 +1,12 @@
 """Continues a cluster that lost its quorum as a new one (`voters recover`), and records its lineage.
 
-A voter has the state that its log leads to, any other node the latest copy that it made while it followed the voters.
+One stopped node continues alone with its state. A voter has the state that its log leads to, any other node the latest
+copy that it made while it followed the voters.
 
 It becomes a *new* cluster with a new id. If the old voters come back they have the old id, and both sides refuse each
 other, so one cluster never has two leaders. All commands in the voter's log are applied, even those not known to be
 committed. The seq jumps ahead, so that fences, epochs and job names of lost commands are never used again.
+Its lineage records which clusters a recovered or restored one continues, so that it may use their backup folders.
 
     write group.recovered -> rename group -> store the facts -> rename group.recovered to group
 
@@ -58,24 +60,6 @@ class ClusterLineage(BaseModel):
     predecessors: tuple[str, ...]
 
 
-def write_lineage(folder: NodeFolder, cluster_id: str, predecessors: Iterable[str]) -> None:
-    """Record the ids of the clusters that a new one continues; StorageError if the disk fails."""
-    lineage = ClusterLineage(cluster_id=cluster_id, predecessors=tuple(sorted(predecessors)))
-    make_folder(folder.cluster_lineage.parent)
-    write_atomic(folder.cluster_lineage, lineage.model_dump_json().encode())
-
-
-def read_predecessors(folder: NodeFolder, cluster_id: str) -> tuple[str, ...]:
-    """The ids of the clusters that a cluster continues, if it was founded in this folder; StorageError if damaged."""
-    if not exists(folder.cluster_lineage):
-        return ()
-    try:
-        lineage = ClusterLineage.model_validate_json(read_bounded(folder.cluster_lineage, LINEAGE_BYTES_MAX))
-    except ValidationError:
-        raise StorageError(f"{folder.cluster_lineage}: damaged, or written by a newer version; delete it") from None
-    return lineage.predecessors if lineage.cluster_id == cluster_id else ()
-
-
 @dataclass(frozen=True, slots=True)
 class RecoveryPlan:
     """A stopped node that can be recovered, with its state; its folder is locked."""
@@ -94,9 +78,8 @@ class RecoveryPlan:
         """What the user should know before the recovery."""
         state = self.state
         at = datetime.fromtimestamp(state.now, UTC)
-        champions = [
-            f"{game} {it.champion[:DIGEST_CHARS]}" for game, it in sorted(state.learners.items()) if it.champion
-        ]
+        learners = sorted(state.learners.items())
+        champions = [f"{game} {it.champion[:DIGEST_CHARS]}" for game, it in learners if it.champion]
         members = [*sorted(state.members)]
         more = f" and {len(members) - NAMED_MAX} more" if len(members) > NAMED_MAX else ""
         voters = ", ".join(self.voters) or "the leader alone"
@@ -180,7 +163,7 @@ def replay_log(store: RaftStore) -> tuple[ClusterState, int, int]:
     machine, base = StateMachine(), store.snapshot
     assert base is not None
     state, version, uncertain = machine.load(base.content), base.version, 0
-    for command, index, _term in store[2:]:  # the first two are in the dump
+    for command, index, _term in store[2:]:  # the first two are in the snapshot
         for payload in decode_payloads(command):
             state, _ = machine.apply(state, payload[TAG_BYTES:])
             version += 1
@@ -207,6 +190,24 @@ def recover_as_new_cluster(found: RecoveryPlan, at: datetime) -> RecoveryResult:
     fresh.rename(folder.group)
     fsync_folder(folder.log)
     return RecoveryResult(cluster_id, archived)
+
+
+def write_lineage(folder: NodeFolder, cluster_id: str, predecessors: Iterable[str]) -> None:
+    """Record the ids of the clusters that a new one continues; StorageError if the disk fails."""
+    lineage = ClusterLineage(cluster_id=cluster_id, predecessors=tuple(sorted(predecessors)))
+    make_folder(folder.cluster_lineage.parent)
+    write_atomic(folder.cluster_lineage, lineage.model_dump_json().encode())
+
+
+def read_predecessors(folder: NodeFolder, cluster_id: str) -> tuple[str, ...]:
+    """The ids of the clusters that a cluster continues, if it was founded in this folder; StorageError if damaged."""
+    if not exists(folder.cluster_lineage):
+        return ()
+    try:
+        lineage = ClusterLineage.model_validate_json(read_bounded(folder.cluster_lineage, LINEAGE_BYTES_MAX))
+    except ValidationError:
+        raise StorageError(f"{folder.cluster_lineage}: damaged, or written by a newer version; delete it") from None
+    return lineage.predecessors if lineage.cluster_id == cluster_id else ()
 
 
 def _write_new_cluster_log(path: Path, found: RecoveryPlan, cluster_id: str) -> None:

@@ -31,9 +31,9 @@ def lock_stopped_node(root: Path) -> Iterator[NodeFolder]:
     if not folder.node_state.exists():
         raise RingriftError(f"{root}: no node has run in this folder; specify the node's folder with --data-dir")
     with ExitStack() as stack:
-        for place in (folder.lock_folder, folder.group):  # a raft process may outlive its node for a moment
-            if place.exists():
-                files = DiskFolder(place)
+        for path in (folder.lock_folder, folder.group):  # a raft process may outlive its node for a moment
+            if path.exists():
+                files = DiskFolder(path)
                 files.lock()
                 stack.callback(files.unlock)
         yield folder
@@ -62,7 +62,7 @@ def write_node_facts(
 
 
 def archive_folder(path: Path, label: str, at: datetime) -> Path:
-    """Rename a folder so that it is kept with a word and a date in its name; return the new path."""
+    """Rename a folder so that it is kept with a label and a date in its name; return the new path."""
     archived = path.with_name(f"{path.name}.{label}-{at:%Y%m%dT%H%M%SZ}")
     path.rename(archived)
     fsync_folder(path.parent)

@@ -17,15 +17,15 @@ from p2p.membership.voters.reports import VoterReport
 from p2p.transport.client.signed_calls import CallError
 
 LEADERLESS_S = 3.0  # without a leader; an election is over before that
-PAUSE_S = 5.0  # between two rounds of questions
-NAMED_MAX = 4  # nodes that a remark names
+PAUSE_S = 5.0  # between two rounds of queries
+NAMED_MAX = 4  # nodes that a message names
 OTHER_CLUSTER = "other_cluster"  # code of a refusal
 
 logger = logging.getLogger(__name__)
 
 
 class DemotionDetector:
-    """Checks whether one voter was replaced; call `check` often. `remark` has the latest finding, for the user."""
+    """Checks whether one voter was replaced; call `check_demoted` often. `message` has the latest finding."""
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class DemotionDetector:
         self._on_contacts = on_contacts
         self._monotonic = monotonic
         self._leaderless_since: float | None = None
-        self._next = 0.0
+        self._next_query_at = 0.0
         self._turn = 0
         self.message = ""
 
@@ -54,12 +54,12 @@ class DemotionDetector:
             return False
         if self._leaderless_since is None:
             self._leaderless_since = now
-        if now - self._leaderless_since < LEADERLESS_S or now < self._next:
+        if now - self._leaderless_since < LEADERLESS_S or now < self._next_query_at:
             return False
         own = self._voters.own_report()
         found = await fetch_voter_reports(self._calls, self._choose_nodes_to_query(own, state))
         found |= await fetch_voter_reports(self._calls, self._discover_voters(found))
-        self._next = self._monotonic() + PAUSE_S
+        self._next_query_at = self._monotonic() + PAUSE_S
         reports = [it for it in found.values() if isinstance(it, VoterReport)]
         without = [it for it in reports if proves_demotion(own, it)]
         if reports or find_foreign_nodes(found):
@@ -79,7 +79,7 @@ class DemotionDetector:
         return [*voters, *some]
 
     def _discover_voters(self, found: Mapping[str, VoterReport | CallError]) -> list[str]:
-        """The voters that are named in the answers and were not asked yet; passes their addresses to `learned`."""
+        """The voters that are named in the responses and were not queried yet; reports their addresses."""
         reports = [it for it in found.values() if isinstance(it, VoterReport)]
         self._on_contacts(collect_contacts(reports))
         return sorted({node for it in reports for node in it.wanted} - {self._node, *found})
@@ -117,5 +117,5 @@ def describe_demotion(found: Mapping[str, VoterReport | CallError], without: lis
 
 
 def find_foreign_nodes(found: Mapping[str, VoterReport | CallError]) -> list[str]:
-    """The nodes at whose addresses another cluster answers."""
+    """The nodes at whose addresses another cluster responds."""
     return [node for node, it in found.items() if isinstance(it, CallError) and OTHER_CLUSTER in it.codes]

@@ -1,9 +1,9 @@
-"""DivergenceChecker: finds out whether this node has the same replicated state as most voters, and adopts theirs if not.
+"""DivergenceChecker: checks that this node has the same replicated state as most voters, and adopts theirs if not.
 
-Raft keeps the logs equal, and equal logs give equal states. A state can still differ: if a node
-followed a voter whose latest commands the others had forgotten (p2p/consensus/raft/election.py), after a voter of an earlier
-release was restored from an old copy, or through a fault in a machine's memory. So all nodes take digests of their
-states at the same versions.
+Raft keeps the logs equal, and equal logs give equal states. A state can still differ: if a node followed a voter whose
+latest commands the others had forgotten (p2p/consensus/raft/election.py), after a voter of an earlier release was
+restored from an old copy, or through a fault in a machine's memory. So all nodes take digests of their states at the
+same versions.
 """
 
 import asyncio
@@ -29,9 +29,7 @@ LARGE_BYTES = 1 << 20  # for states from this size on both are twice as long, fr
 DIGESTS_MAX = 8  # kept
 RESPONSE_BYTES_MAX = 4096
 REQUEST_S = 3.0
-RESYNC_INTERVAL_S = (
-    60.0  # at least, between two replacements: the voter that sends the state may be in the wrong itself
-)
+RESYNC_INTERVAL_S = 60.0  # at least, between two replacements: the voter that sends the state may be wrong itself
 
 
 class StateDigests(StateRecord):
@@ -43,7 +41,7 @@ class StateDigests(StateRecord):
 
 
 class DivergenceChecker:
-    """The check of one node; call `look` every few seconds."""
+    """The check of one node; call `compare_with_voters` every few seconds."""
 
     def __init__(
         self,

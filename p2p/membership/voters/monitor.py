@@ -1,6 +1,6 @@
-"""VoterMonitor: the status of the voters as this node sees it; asks the other voters when a user requests it.
+"""VoterMonitor: the status of the voters as this node sees it; queries the other voters when a user requests it.
 
-They are asked at the same time with a short timeout, so there is an answer even if most of them are gone.
+They are queried at the same time with a short timeout, so there is a response even if most of them are gone.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ REPORT_ROUTE = "/cluster/standing"
 
 
 class VoterMonitor:
-    """The voters as one node sees them; call `update_disconnected` each second, so it knows how long a voter has been missing."""
+    """The voters as one node sees them; call `update_disconnected` each second, to track how long one is missing."""
 
     def __init__(
         self,
@@ -44,14 +44,13 @@ class VoterMonitor:
         self._calls = calls
         self._monotonic = monotonic
         self._missing: dict[str, float] = {}  # since when, by voter
-        self.copy_holders: set[str] = set()  # nodes that do not vote and have told of a copy of the state on their disk
+        self.copy_holders: set[str] = set()  # nodes that do not vote and have reported a copy of the state on disk
 
     @property
     def is_voter(self) -> bool:
-        """Whether this node votes now, so that it may admit nodes and serve the state to followers."""
-        return not isinstance(self._consensus.engine, NonVoterConsensus) and is_acting_voter(
-            self._consensus.state, self._node.name
-        )
+        """Whether this node votes now, so that it may admit nodes and serve the state to non-voters."""
+        is_non_voter = isinstance(self._consensus.engine, NonVoterConsensus)
+        return not is_non_voter and is_acting_voter(self._consensus.state, self._node.name)
 
     @property
     def voting(self) -> tuple[str, ...]:
@@ -86,7 +85,7 @@ class VoterMonitor:
         return tuple(self._missing)
 
     def update_disconnected(self) -> None:
-        """Note which voters this node is not connected to."""
+        """Record which voters this node is not connected to."""
         engine, now = self._consensus.engine, self._monotonic()
         missing: set[str] = set()
         if isinstance(engine, RaftConsensus) and engine.voter_status is not None:
@@ -124,7 +123,7 @@ class VoterMonitor:
         )
 
     async def collect_status(self) -> VotersResponse:
-        """The status of all voters, from this node and from those that answer it now."""
+        """The status of all voters, from this node and from those that respond now."""
         own, now = self.own_report(), self._monotonic()
         others = await fetch_voter_reports(self._calls, sorted({*own.voters, *own.wanted} - {self._node.name}))
         return merge_voter_reports(own, others, {node: now - since for node, since in self._missing.items()})
@@ -152,11 +151,9 @@ async def _fetch_report(calls: NodeRequester, node: str) -> VoterReport | CallEr
         return error
     except ValidationError:
         return CallError(node, "it appears to run another version of RingRift")
-    return (
-        found
-        if found.node == node
-        else CallError(node, f"a different node ({found.node}) is responding at its address")
-    )
+    if found.node != node:
+        return CallError(node, f"a different node ({found.node}) is responding at its address")
+    return found
 
 
 def _consensus_mode(engine: object) -> Literal["alone", "voter", "follower"]:

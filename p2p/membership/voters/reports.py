@@ -1,4 +1,4 @@
-"""The status of voters: what each node reports about itself, and the answer of `/cluster/voters` made from it. Pure."""
+"""The status of voters: what each node reports about itself, and the `/cluster/voters` response made from it. Pure."""
 
 from collections.abc import Mapping
 from typing import Annotated, Literal
@@ -11,7 +11,7 @@ from managers.state.records.members import MEMBERS_MAX
 from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.transport.client.signed_calls import CallError
 
-VOTERS_MAX = 64  # that are told of; there are never more than five, and those that are on their way
+VOTERS_MAX = 64  # in a report; there are never more than five, and those that are on their way
 Seconds = Annotated[float, Field(ge=0, le=1e9)]
 Voters = Annotated[tuple[Name, ...], Field(max_length=VOTERS_MAX)]
 
@@ -41,18 +41,18 @@ class VoterRow(StateRecord):
 
     node: Name
     place: Literal["leader", "voter", "coming in", "leaving"]
-    connected: bool | None  # with the node that says so; None where that does not vote either
+    connected: bool | None  # with the reporting node; None where that does not vote either
     missing_s: Seconds | None  # how long it has been silent; None if it is in contact
     epoch: Count | None  # this and the next two as it reports them; None if it does not respond
     seq: Count | None
     version: Count | None
-    trouble: Line  # why it cannot write, or cannot be asked
+    trouble: Line  # why it cannot write, or cannot be queried
 
 
 class VotersResponse(StateRecord):
     """The voters and the leader, as one node sees them."""
 
-    node_id: Name  # who says so
+    node_id: Name  # that reports
     cluster_id: ClusterId | Literal[""]
     leader_id: Name | None
     term: Count | None  # None in a cluster of one, and at a node that does not vote
@@ -60,14 +60,14 @@ class VotersResponse(StateRecord):
     seq: Count
     version: Count
     trouble: Line  # why the state cannot be written to from here; "" when it can
-    waits_for: Line  # what the choice of voters waits for, by the leader's word; "" for nothing, or where none answers
+    waits_for: Line  # what the choice of voters waits for, per the leader; "" for nothing, or where none responds
     voters: Annotated[tuple[VoterRow, ...], Field(max_length=VOTERS_MAX)]
 
 
 def merge_voter_reports(
     own: VoterReport, others: Mapping[str, VoterReport | CallError], missing_s: dict[str, float]
 ) -> VotersResponse:
-    """Combine this node's own status with those of other voters, or the reasons why they could not be asked.
+    """Combine this node's own status with those of other voters, or the reasons why they could not be queried.
 
     `missing_s` has the voters that this node is not connected to, and for how long. Those that the leader reports as
     silent are added.

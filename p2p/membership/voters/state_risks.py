@@ -26,11 +26,8 @@ def find_state_risks(state: ClusterState, node: str, copies: Set[str], peers: Se
         remedy = "start a node on another machine, or update the other nodes, so that each keeps a copy of the state"
         if len(members) == 1:
             remedy = f"start the node at {peers[0]} too, and let it join"
-        yield Condition(
-            type=ConditionType.STATE_NOT_REPLICATED,
-            message=f"the cluster state is stored only on {node}",
-            remedy=remedy,
-        )
+        text = f"the cluster state is stored only on {node}"
+        yield Condition(type=ConditionType.STATE_NOT_REPLICATED, message=text, remedy=remedy)
     spot = [it.node for it in voters if it.spot]
     if 2 * len(spot) >= len(voters):
         text = f"the cluster will stop when its spot instances are reclaimed ({', '.join(spot)})"
@@ -48,14 +45,11 @@ def find_state_risks(state: ClusterState, node: str, copies: Set[str], peers: Se
 
 
 def check_state_limits(state: ClusterState) -> Iterator[Condition]:
-    """What the state will soon have no room for."""
+    """The size limits that the state is about to reach."""
     if (count := state.used_name_count) > WARNING_SHARE * MEMBERS_MAX:
         text = f"the cluster has {count:,} members and invitations, and the maximum is {MEMBERS_MAX:,}"
-        yield Condition(
-            type=ConditionType.MEMBER_LIMIT_NEAR,
-            message=text,
-            remedy="remove nodes that no longer exist (ringrift-p2p nodes remove)",
-        )
+        remedy = "remove nodes that no longer exist (ringrift-p2p nodes remove)"
+        yield Condition(type=ConditionType.MEMBER_LIMIT_NEAR, message=text, remedy=remedy)
     for game, learner in state.learners.items():
         if (count := len(learner.data)) > WARNING_SHARE * COUNTED_MAX:
             text = (

@@ -18,11 +18,11 @@ OTHER_NAME = {62, 64}  # X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MIS
 
 
 class NodeUnreachable(RingriftError):  # noqa: N818 - an expected condition, which callers handle
-    """No node answers at an address: nothing does, or another program; the message names the address."""
+    """No node responds at an address: nothing does, or another program; the message names the address."""
 
 
 class NodeRefusal(RingriftError):  # noqa: N818
-    """The node answered with an error; the message is the node's own."""
+    """The node responded with an error; the message is the node's own."""
 
     def __init__(self, message: str, status: int, code: str = "") -> None:
         super().__init__(message)
@@ -31,7 +31,7 @@ class NodeRefusal(RingriftError):  # noqa: N818
 
 
 class ErrorBody(NamedTuple):
-    """The error in the answer of a node: `{"error": {"code": ..., "message": ..., "details": ...}}`."""
+    """The error in the response of a node: `{"error": {"code": ..., "message": ..., "details": ...}}`."""
 
     code: str
     message: str
@@ -40,7 +40,7 @@ class ErrorBody(NamedTuple):
 
 
 def parse_error_body(content: bytes) -> ErrorBody | None:
-    """Parse the body of an error response; None if it has another form, so that probably no node has written it."""
+    """Parse the body of an error response; None if it has another format, so that probably no node has written it."""
     try:
         error = json.loads(content)["error"]
         message, details = str(error["message"]), error.get("details") or {}

@@ -1,12 +1,12 @@
 """HttpClient: sends HTTP requests to nodes at their addresses. All requests of this node to other nodes go through it.
 
     async with HttpClient(tls) as http:
-        answer = await http.ask("GET", "gpu-1:8770", "/health", limits=ClientTimeout(total=5.0), bytes_max=1 << 16)
+        response = await http.request("GET", "gpu-1:8770", "/health", limits=ClientTimeout(total=5.0), bytes_max=4096)
 
 A node that cannot be dialled has the address NODE:0 and is reached through other nodes (relay_client.py).
 
 Redirects, proxies, cookies and compression are not used, so a credential reaches only the node at the address. Errors
-are those of aiohttp and the operating system, and ValueError for an invalid address; failure_reasons.py puts them into words.
+are those of aiohttp and the operating system, and ValueError for an invalid address; failure_reasons.py describes them.
 """
 
 import copy
@@ -30,11 +30,11 @@ from p2p.transport.tls.key_pins import SERVER_NAME, KeyPin, PinMismatchError, un
 from ringrift_core.errors import InvariantError
 
 CONNECTIONS_MAX = 1024  # of a pool; a leader has long calls open to hundreds of guests
-KEEPALIVE_S = 17.0  # for idle connections: longer than a calm node's heartbeats pause, shorter than a node's own limit
+KEEPALIVE_S = 17.0  # for idle connections: longer than an idle node's heartbeat gap, shorter than a node's own limit
 PART_BYTES = 1 << 16
 RELAYED_PORT = 0  # placeholder in the address of a node that is reached through relays
-LINE_BYTES_MAX = 8190  # of an answer's headers
-CLOSE_S = 1.0  # for the farewell of a WebSocket's other end
+LINE_BYTES_MAX = 8190  # of a response's headers
+CLOSE_S = 1.0  # for the close frame of a WebSocket's other end
 NOT_OPEN = "requests must be sent inside an HttpClient context"
 HEADERS = {"Accept-Encoding": "identity", "User-Agent": "ringrift-node", SCHEMA_HEADER: str(SCHEMA_NEWEST)}
 
@@ -134,7 +134,7 @@ class HttpClient:
         dialler: RelayDialler | None = None,
         lane: Lane = Lane.CONTROL,
     ) -> None:
-        """With `tls`, nodes are asked over https; `per_node_max` connections to each, 0: any number."""
+        """With `tls`, nodes are called over https; `per_node_max` connections to each, 0: any number."""
         self.tls = tls
         self._per_node_max = per_node_max
         self._dialler = dialler

@@ -15,10 +15,8 @@ from ringrift_core.config.environment import process_environment, read_secret
 from ringrift_core.errors import RingriftError
 
 TIMEOUT_S = 15.0
-NEEDS_TOKEN_CODES = {
-    "not_leader",
-    "no_credential",
-}  # error codes for commands that need the user's token; nothing was done
+# error codes for commands that need the user's token; nothing was done
+NEEDS_TOKEN_CODES = {"not_leader", "no_credential"}
 
 
 class NodeNotRunningError(RingriftError):
@@ -26,17 +24,12 @@ class NodeNotRunningError(RingriftError):
 
 
 async def request_json(
-    data_dir: Path,
-    method: str,
-    path: str,
-    body: RequestBody = None,
-    *,
-    timeout_s: float = TIMEOUT_S,
+    data_dir: Path, method: str, path: str, body: RequestBody = None, *, timeout_s: float = TIMEOUT_S
 ) -> dict[str, object]:
     """Send a request to the node in a data folder and return its response, a JSON object.
 
-    NodeNotRunningError if no node is running, RequestError with its message if it refuses, RingriftError if no valid response
-    arrives.
+    NodeNotRunningError if no node is running, RequestError with its message if it refuses, RingriftError if no valid
+    response arrives.
     """
     connection = _UnixHttpConnection(data_dir, timeout_s)
     try:
@@ -51,20 +44,13 @@ async def request_json(
 
 
 def fetch_blocking(
-    data_dir: Path,
-    method: str,
-    path: str,
-    body: RequestBody = None,
-    *,
-    timeout_s: float = TIMEOUT_S,
+    data_dir: Path, method: str, path: str, body: RequestBody = None, *, timeout_s: float = TIMEOUT_S
 ) -> bytes:
-    """Send a request, wait, and return the body of the response; errors as `request`."""
+    """Send a request, wait, and return the body of the response; errors as `request_json`."""
     return _send_request(_UnixHttpConnection(data_dir, timeout_s), method, path, body)
 
 
 class _UnixHttpConnection(HTTPConnection):
-    """A connection to the node in a data folder."""
-
     def __init__(self, data_dir: Path, timeout_s: float) -> None:
         super().__init__("node", timeout=timeout_s)
         self.data_dir = data_dir

@@ -1,18 +1,19 @@
 """Sends signed HTTP requests to the other nodes of the cluster.
 
     async with SignedClient(caller, addresses_of, breaker) as calls:
-        content = await calls.ask("node-2", "GET", "/manifest?kind=net", timeout_s=5.0, bytes_max=1 << 20)
+        content = await calls.request("node-2", "GET", "/manifest?kind=net", timeout_s=5.0, bytes_max=1 << 20)
 
-    CallError           the base class; `node` is the node that was called
-      Unreachable         no connection, or it broke off; the node may have carried out the request or not
-      CallRefusedError         the node answered with an error: status, code, details
-      ResponseTooLargeError      the response is larger than the caller allows
-      CallTimeoutError        no complete response in time; the node may have carried out the request or not
+    CallError                the base class; `node` is the node that was called
+      UnreachableError       no connection, or it broke off; the node may have carried out the request or not
+      CallRefusedError       the node responded with an error: status, code, details
+      ResponseTooLargeError  the response is larger than the caller allows
+      CallTimeoutError       no complete response in time; the node may have carried out the request or not
 
-Addresses: those of a node are tried in order, but first the one that answered last. If an error code shows that another
-node has the address now (WRONG_NODE_CODES), the next one is tried. The last resort is a relay (relay_client.py), which also serves
-nodes without an address; if it works, it is kept for RELAYED_S before the addresses are tried again. An address gets
-calls only after the node has proven its identity there (address_verifier.py).
+Addresses: those of a node are tried in order, but first the one that responded last. If an error code shows that
+another node has the address now (WRONG_NODE_CODES), the next one is tried. The last resort is a relay
+(relay_client.py), which also serves nodes without an address; if it works, it is kept for RELAYED_S before the
+addresses are tried again. An address gets calls only after the node has proven its identity there
+(address_verifier.py).
 
 Retries: after a connection is lost, only GET and HEAD requests are sent again. Every attempt is signed again, even
 when aiohttp repeats a request because the node had closed the idle connection.
@@ -56,9 +57,7 @@ FRAMING_BYTES_MAX = 1 << 20  # that a content encoding may add to a response
 OFFSET_MIN_S = 0.01  # smallest change to retry with; this small, as a node refuses calls dated before its start
 OFFSET_MAX_S = 900.0  # so that a lying node gets no signature that is valid much later
 NODES_MAX = 1024  # whose offsets and addresses are remembered
-WRONG_NODE_CODES = frozenset(
-    {"other_audience", "other_host", "other_cluster"}
-)  # error codes of another node at this address
+WRONG_NODE_CODES = frozenset({"other_audience", "other_host", "other_cluster"})  # from another node at this address
 IDEMPOTENT_METHODS = frozenset({"GET", "HEAD"})
 
 UNPROVEN = "the node did not prove its identity"
@@ -98,7 +97,7 @@ class ResponseTooLargeError(CallError):
 
 
 class CallRefusedError(CallError):
-    """The node answered with an error."""
+    """The node responded with an error."""
 
     def __init__(self, node: str, status: int, code: str, message: str, details: Mapping[str, object]) -> None:
         super().__init__(node, f"{message} ({status} {code})", frozenset({code}))
@@ -159,9 +158,9 @@ class SignedClient:
     ) -> None:
         """`addresses_of` gives a node's addresses as HOST:PORT, best first; with `tls`, nodes are called over https.
 
-        `dialler` reaches nodes that cannot be dialled; None: they cannot be called. `is_there` returns whether a node
-        has proven that it is at an address. `find_pin` takes the name of a node. An instance serves one `lane`.
-        `find_tls_fault` explains a failed proof at an address.
+        `dialler` reaches nodes that cannot be dialled; None: they cannot be called. An instance serves one `lane`.
+        `is_there` returns whether a node has proven that it is at an address.
+        `find_tls_fault` explains a failed proof there. `find_pin` takes the name of a node.
         """
         self._caller = caller
         self._get_addresses = addresses_of
@@ -171,16 +170,12 @@ class SignedClient:
         self._verify_address = is_there
         self._http = HttpClient(tls, per_node_max=CONNECTIONS_PER_NODE_MAX, dialler=dialler, lane=lane)
         self._find_pin = find_pin
-        self._find_tls_fault = find_tls_fault
+        self._find_tls_failure = find_tls_fault
         self._offsets: OrderedDict[str, float] = OrderedDict()  # seconds by which a node's clock is ahead
-        self._error_codes: OrderedDict[str, frozenset[str]] = (
-            OrderedDict()
-        )  # codes of the error of the latest failed call
+        self._error_codes: OrderedDict[str, frozenset[str]] = OrderedDict()  # of the latest failed call
         self._failed: OrderedDict[str, None] = OrderedDict()  # nodes, since `pop_failed_nodes` was called
         self._unproven_at: OrderedDict[str, float] = OrderedDict()  # when such a failure counted last
-        self._good_address: OrderedDict[str, tuple[str, float]] = (
-            OrderedDict()
-        )  # the address that answered last, until when
+        self._good_address: OrderedDict[str, tuple[str, float]] = OrderedDict()  # that responded last, and until when
 
     async def __aenter__(self) -> Self:
         await self._http.__aenter__()
@@ -194,7 +189,7 @@ class SignedClient:
         self._breaker.forget(node)
 
     def pop_failed_nodes(self) -> frozenset[str]:
-        """The nodes to which a call has timed out or lost its connection since this was last asked."""
+        """The nodes to which a call has timed out or lost its connection since this was last called."""
         failed, self._failed = self._failed, OrderedDict()
         return frozenset(failed)
 
@@ -230,9 +225,8 @@ class SignedClient:
         headers |= {} if encoding is None else {"Accept-Encoding": encoding.name}
         async with self.open_response(NodeRequest(node, "GET", path, b"", headers, timeout_s, silence_s)) as response:
             if response.status != 206:
-                raise CallRefusedError(
-                    node, response.status, "no_range", "its response is missing the requested range", {}
-                )
+                text = "its response is missing the requested range"
+                raise CallRefusedError(node, response.status, "no_range", text, {})
             if encoding is not None and response.headers.get("Content-Encoding") == encoding.name:
                 yield encoding.decode(_iter_body(node, response, stop - first + FRAMING_BYTES_MAX), stop - first)
             else:
@@ -258,7 +252,7 @@ class SignedClient:
                             address, target, headers=headers, bytes_max=bytes_max, pin=pin
                         )
                     except aiohttp.WSServerHandshakeError:
-                        await self._send_with_clock_retry(call)  # tells why, and what the node's clock says
+                        await self._send_with_clock_retry(call)  # to learn the reason, and the node's clock
                         reasons.append(f"{address}: it did not open a WebSocket")
                     except (aiohttp.ClientError, OSError) as error:
                         reasons += _describe_failure(address, error, reasons[1:])
@@ -297,7 +291,6 @@ class SignedClient:
         _put_lru(self._failed, node, None)
 
     def _counts_for_breaker(self, error: CallError) -> bool:
-        """Whether a failure counts for the circuit breaker."""
         if not isinstance(error, UnverifiedAddressError):
             return True
         now = asyncio.get_running_loop().time()
@@ -316,33 +309,28 @@ class SignedClient:
         return await self._try_addresses(call)
 
     def _update_clock_offset(self, node: str, refused: CallRefusedError) -> bool:
-        """Whether a refusal gives a new clock offset to retry with; CallRefusedError if the clocks are too far apart."""
+        """Whether a refusal gives a new clock offset to retry with; CallRefusedError if the clocks differ too much."""
         theirs = refused.details.get("server_time")
         if refused.code != "clock_off" or isinstance(theirs, bool) or not isinstance(theirs, int | float):
             return False
         offset_s = theirs - self._caller.wall()
         if not abs(offset_s) <= OFFSET_MAX_S:
-            raise CallRefusedError(
-                node,
-                refused.status,
-                refused.code,
-                f"its clock differs from this node's by {offset_s:.0f} s; synchronize both with a time server",
-                refused.details,
-            ) from None
+            text = f"its clock differs from this node's by {offset_s:.0f} s; synchronize both with a time server"
+            raise CallRefusedError(node, refused.status, refused.code, text, refused.details) from None
         if abs(offset_s - self._offsets.get(node, 0.0)) < OFFSET_MIN_S:
             return False  # the call was dated with this offset already
         _put_lru(self._offsets, node, offset_s)
         return True
 
     async def _try_addresses(self, call: NodeRequest) -> aiohttp.ClientResponse:
-        """The response from the first address that gives one; Unreachable if none does."""
+        """The response from the first address that gives one; UnreachableError if none does."""
         node, reasons, codes = call.node, list[str](), set[str]()
         addresses, failure = self._list_addresses(node), UnreachableError
         if not addresses:
             raise UnreachableError(node, "its address is not known")
         for address in addresses:
             if not await self._can_call_address(node, address):
-                code, reason = self._find_tls_fault(address) or ("", f"{address}: {UNPROVEN}")
+                code, reason = self._find_tls_failure(address) or ("", f"{address}: {UNPROVEN}")
                 reasons.append(reason)
                 codes.add(code)
                 failure = UnverifiedAddressError
@@ -475,10 +463,8 @@ async def _iter_body(node: str, response: aiohttp.ClientResponse, bytes_max: int
 
 
 def _parse_refusal(node: str, status: int, content: bytes) -> CallRefusedError:
-    """The error in the body of a refusal, or a general one if the body has none."""
     body = parse_error_body(content)
     if body is None:
-        return CallRefusedError(
-            node, status, "error", "it refused the request with a response that this version does not understand", {}
-        )
+        text = "it refused the request with a response that this version does not understand"
+        return CallRefusedError(node, status, "error", text, {})
     return CallRefusedError(node, status, body.code[:100], one_line(body.message), body.details)

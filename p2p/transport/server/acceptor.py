@@ -7,7 +7,7 @@ timeouts. A client that reads slowly keeps its connection, unless its credential
 
     runner = create_limited_runner(app, limits, refusals)
     await runner.setup()
-    async with Acceptor(runner, listener, limits, refusals):
+    async with ConnectionAcceptor(runner, listener, limits, refusals):
         ...
 
 A connection's first byte tells what it is: a voter of the Raft group begins with 0, TLS with 22, HTTP with a letter. So
@@ -92,7 +92,7 @@ class ConnectionAcceptor:
         take_voter: ConnectionHandler | None = None,
         members: Callable[[], int] = int,
     ) -> None:
-        """`take_voter` gets the connections of voters; None: they are closed. `members` returns the cluster's size."""
+        """`take_voter` gets the connections of voters; None: they are closed. `members` gives the cluster's size."""
         self._runner = runner
         self._listener = listener
         self._limits = limits
@@ -163,16 +163,14 @@ class ConnectionAcceptor:
         """Start a connection, if necessary in place of one that is idle."""
         slot = ConnectionSlot(rate_limit_key(address))
         has_slot, evicted = self._slots.acquire(slot)
-        self._evict_connection(evicted)
+        self._evict_slot(evicted)
         if has_slot:
             connection.setblocking(False)  # noqa: FBT003 - a method of the library
             set_tcp_option(connection, TcpOption.NOTSENT_LOWAT, UNSENT_BYTES)
             watched = TimeoutProtocol(server(), self._limits, self._refusals)
             watched.slot = slot
             watched.on_end, watched.on_idle = partial(self._slots.release, slot), partial(self._slots.mark_idle, slot)
-            watched.on_member = lambda member, lane: self._evict_connection(
-                self._slots.assign_to_member(member, slot, lane)
-            )
+            watched.on_member = lambda node, lane: self._evict_slot(self._slots.assign_to_member(node, slot, lane))
             starting = self._spawn_task(self._start_connection(watched, connection, address))
             starting.add_done_callback(lambda _: _close_if_unstarted(watched, connection))  # also if it never began
             slot.abort = starting.cancel
@@ -180,7 +178,7 @@ class ConnectionAcceptor:
             connection.close()
             self._log_refusal("too_many_connections", 503, address)
 
-    def _evict_connection(self, evicted: ConnectionSlot | None) -> None:
+    def _evict_slot(self, evicted: ConnectionSlot | None) -> None:
         if evicted is not None:
             evicted.abort()
             self._log_refusal("too_many_connections", 503, evicted.site)
@@ -206,8 +204,6 @@ class ConnectionAcceptor:
                 self._log_refusal("no_handshake", 400, address)
 
     def _require_tls(self, handle: RequestHandler) -> RequestHandler:
-        """Make a handler refuse plain HTTP."""
-
         async def tls_only(request: web.BaseRequest) -> web.StreamResponse:
             if plain_http.is_request_allowed(request):
                 return await handle(request)
@@ -258,7 +254,7 @@ class TimeoutProtocol(asyncio.BufferedProtocol):
         self.started = False
         self.slot = ConnectionSlot("")
         self.on_end: Callable[[], None] = lambda: None
-        self.on_idle: Callable[[], None] = lambda: None  # a request was answered
+        self.on_idle: Callable[[], None] = lambda: None  # a response is complete
         self.on_member: Callable[[str, Lane], None] = lambda _member, _lane: None  # a member has signed a request
         self.sent_s: Callable[[], float] = lambda: 0.0  # when the client last accepted data, in the event loop's time
 
@@ -355,7 +351,7 @@ def mark_authenticated(
     member: str | None = None,
     lane: Lane = Lane.CONTROL,
 ) -> None:
-    """Note who has sent the latest request of a connection: a cluster user or an outsider, and for how long.
+    """Record who has sent the latest request of a connection: a cluster user or an outsider, and for how long.
 
     `member` is the node that has signed it, if any.
     """
@@ -392,7 +388,7 @@ class BadRequestLogFilter(logging.Filter):
         """Whether a record is logged as it is."""
         error = record.exc_info[1] if record.exc_info else None
         if isinstance(error, web.RequestPayloadError):
-            return False  # a broken body of a request that is answered already
+            return False  # a broken body of a request that already has its response
         if not isinstance(error, HttpProcessingError):
             return record.levelno >= logging.INFO
         address = str(record.args[0]) if isinstance(record.args, tuple) and record.args else "nobody"
@@ -415,9 +411,8 @@ def _install_request_hooks(server: web.Server) -> None:
     """Make the server notify the TimeoutProtocol of each request when its handler starts and ends."""
     handle = server.request_handler
 
-    async def marked(request: web.BaseRequest) -> web.StreamResponse:
-        transport = request.transport
-        connection = None if transport is None else transport.get_protocol()
+    async def handle_with_hooks(request: web.BaseRequest) -> web.StreamResponse:
+        connection = None if request.transport is None else request.transport.get_protocol()
         if not isinstance(connection, TimeoutProtocol):
             return await handle(request)
         connection.on_request_start()
@@ -426,4 +421,4 @@ def _install_request_hooks(server: web.Server) -> None:
         finally:
             connection.on_request_end()
 
-    server.request_handler = marked
+    server.request_handler = handle_with_hooks

@@ -52,15 +52,13 @@ def classify_page_origin(
 ) -> PageOrigin:
     """What kind of page has sent a request to `host`, by its `Origin` and `Sec-Fetch-Site` headers.
 
-    Pages at `public_url` are this node's too. A proxy may change scheme and host, so behind one the browser's word
-    that a request has the same origin is enough; browsers give it only over https and to localhost.
+    Pages at `public_url` are this node's too. A proxy may change scheme and host, so behind one the browser's claim
+    that a request has the same origin is enough; browsers send it only over https and to localhost.
     """
     if proxied and list(fetch_sites) == ["same-origin"]:
         return PageOrigin.OWN
     own = {(scheme, host), parse_public_origin(public_url) or (scheme, host)}
-    if any(_parse_origin(origin) not in own for origin in origins) or any(
-        site not in OWN_SITES for site in fetch_sites
-    ):
+    if any(_parse_origin(origin) not in own for origin in origins) or not OWN_SITES.issuperset(fetch_sites):
         return PageOrigin.FOREIGN
     return PageOrigin.OWN if origins or fetch_sites else PageOrigin.NONE
 

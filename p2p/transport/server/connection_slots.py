@@ -1,10 +1,10 @@
-"""ConnectionSlots: decides which connections of a port keep their place when it is full. Pure.
+"""ConnectionSlots: decides which connections of a port keep their slot when it is full. Pure.
 
 Every member of the cluster has reserved slots in each lane, which nobody else can take. A connection moves there with
-its first signed request. All other connections share the remaining places.
+its first signed request. All other connections share the remaining slots.
 
-A new connection always gets a shared place as long as another one is idle. Strangers are evicted first, starting with
-the longest idle. So strangers with many idle connections cannot lock out cluster members, the cluster's users, local
+A new connection always gets a shared slot as long as another one is idle. Outsiders are evicted first, starting with
+the longest idle. So outsiders with many idle connections cannot lock out cluster members, the cluster's users, local
 programs or `/health` checks.
 """
 
@@ -21,8 +21,8 @@ from p2p.auth.traffic_lanes import Lane
 class ConnectionLimits:
     """Connection caps and timeouts."""
 
-    total: int = 256  # shared places
-    per_site: int = 32  # shared places of an IPv4 address, or of 64 bits of an IPv6 address
+    total: int = 256  # shared slots
+    per_site: int = 32  # shared slots of an IPv4 address, or of 64 bits of an IPv6 address
     per_member: int = 16  # in each lane; a member opens up to 6 to each address of a node
     headers_s: float = 20.0  # from the start or the last byte sent, until all headers of the next request have arrived
     handshake_s: float = 10.0  # of TLS
@@ -31,33 +31,33 @@ class ConnectionLimits:
 
 @dataclass(slots=True, eq=False)
 class ConnectionSlot:
-    """The place of one connection."""
+    """The slot of one connection."""
 
     site: str  # see `rate_limit_key`
     abort: Callable[[], object] = always_valid  # closes the connection at once
-    busy: bool = False  # a request is being answered
+    busy: bool = False  # a request is being handled
     known: bool = False  # the latest request came from a caller with more than view-only access
     is_valid: Callable[[], bool] = always_valid  # whether the credential of the latest request is still valid
     was_invalid: bool = False  # it was not valid at the latest check
-    member: tuple[str, Lane] | None = None  # whose place it is; None: a shared one
+    member: tuple[str, Lane] | None = None  # whose slot it is; None: a shared one
 
 
 class ConnectionSlots:
-    """The places of all open connections of a port."""
+    """The slots of all open connections of a port."""
 
     def __init__(self, limits: ConnectionLimits, members: Callable[[], int] = int) -> None:
         """`members` returns the size of the cluster."""
         self._limits = limits
         self._members = members
-        # by member, None for the shared places; the connection whose latest request is the oldest comes first
+        # by member, None for the shared slots; the connection whose latest request is the oldest comes first
         self._slots: defaultdict[tuple[str, Lane] | None, dict[ConnectionSlot, None]] = defaultdict(dict)
-        self._sites: Counter[str] = Counter()  # shared places only
+        self._sites: Counter[str] = Counter()  # shared slots only
 
     def __len__(self) -> int:
         return sum(map(len, self._slots.values()))
 
     def acquire(self, slot: ConnectionSlot) -> tuple[bool, ConnectionSlot | None]:
-        """Whether a new connection gets a shared place, and the connection that has to be closed for it, if any.
+        """Whether a new connection gets a shared slot, and the connection that has to be closed for it, if any.
 
         There is one more for each member, because all of them connect to a new leader at the same time.
         """
@@ -75,9 +75,9 @@ class ConnectionSlots:
         return evicted is not None, evicted
 
     def assign_to_member(self, member: str, slot: ConnectionSlot, lane: Lane = Lane.CONTROL) -> ConnectionSlot | None:
-        """Move a connection to the places of the member that uses it; returns a connection to close for it, if any.
+        """Move a connection to the slots of the member that uses it; returns a connection to close for it, if any.
 
-        It stays in its shared place if all places of the member are busy.
+        It stays in its shared slot if all slots of the member are busy.
         """
         if slot not in self._slots[None]:
             return None
@@ -92,7 +92,7 @@ class ConnectionSlots:
         return evicted
 
     def release(self, slot: ConnectionSlot) -> None:
-        """Free the place of a connection that has ended; once is enough."""
+        """Free the slot of a connection that has ended; idempotent."""
         slots = self._slots.get(slot.member, {})
         if slot not in slots:
             return
@@ -105,7 +105,7 @@ class ConnectionSlots:
                 del self._sites[slot.site]
 
     def mark_idle(self, slot: ConnectionSlot) -> None:
-        """Note that a connection is idle from now on."""
+        """Record that a connection is idle from now on."""
         slots = self._slots.get(slot.member, {})
         if slot in slots:
             del slots[slot]
@@ -114,7 +114,7 @@ class ConnectionSlots:
     def find_revoked(self) -> list[ConnectionSlot]:
         """The connections to close because their credential was revoked before the previous call.
 
-        In between a client still gets its answer, such as a node that learns in this way that it was removed.
+        In between a client still gets its response, such as a node that learns in this way that it was removed.
         """
         found = []
         for slot in chain.from_iterable(self._slots.values()):
@@ -131,6 +131,6 @@ class ConnectionSlots:
 
 
 def _choose_slot_to_evict(slots: Iterable[ConnectionSlot]) -> ConnectionSlot | None:
-    """The connection that makes room first; None if all are being used by authenticated callers."""
+    """The least valuable connection; None if all are being used by authenticated callers."""
     found = min(slots, key=lambda it: (it.known, it.busy), default=None)
     return None if found is None or (found.known and found.busy) else found

@@ -78,7 +78,6 @@ async def error_middleware(request: web.Request, handler: Handler) -> web.Stream
 
 
 def _is_client_disconnected(request: web.Request) -> bool:
-    """Whether the client has closed its connection, so that writing to it failed."""
     return request.transport is None or request.transport.is_closing()
 
 

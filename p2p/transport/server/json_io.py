@@ -1,9 +1,10 @@
 """JSON in HTTP handlers: reads and checks request bodies, parses query parameters, and builds responses.
 
+A body is checked before its handler runs: size, time, JSON syntax and nesting depth. The depth is counted without
+recursion, before the JSON is parsed.
+
 Records are written by pydantic's own serializer, which is faster than converting them for orjson. orjson writes what is
 large and not a record: the OpenAPI description and recorded games.
-
-The depth is counted without recursion, before the JSON is parsed.
 """
 
 import asyncio
@@ -18,7 +19,7 @@ from p2p.transport.server.error_responses import Handler, RequestError
 from ringrift_core.config.input_coercion import coerce_value
 
 Handlers = Mapping[str, Handler]  # by method and pattern, such as "GET /jobs/{id}"
-LIMIT_MAX = 1000  # rows in an answer
+LIMIT_MAX = 1000  # rows in a response
 LIMIT_DEFAULT = 100
 DEPTH_MAX = 32  # nested lists and objects
 # A string without an end matches up to the end of the text, so that each byte is scanned only once

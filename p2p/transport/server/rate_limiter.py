@@ -22,7 +22,7 @@ class RateLimit:
 
 
 class PeerRateLimiter:
-    """Counts requests by the peer's address or network (`rate_limit_key` in p2p/transport/peer_address.py); `now` is monotonic seconds."""
+    """Counts requests by the peer's address or network (`rate_limit_key`); `now` is monotonic seconds."""
 
     def __init__(self, site: RateLimit, total: RateLimit, now: float) -> None:
         self._site = site

@@ -25,7 +25,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class RateLimitBucket:
-    """A token bucket: `burst` lines at once, refilled with `per_s` lines per second."""
+    """A token bucket: `burst` tokens at once, refilled with `per_s` per second."""
 
     burst: float
     per_s: float
@@ -33,7 +33,7 @@ class RateLimitBucket:
     at_s: float
 
     def try_acquire(self, now: float) -> bool:
-        """Whether one more line may be written."""
+        """Take a token; False if none is left."""
         self.left = min(self.burst, self.left + max(0.0, now - self.at_s) * self.per_s)
         self.at_s = now
         if self.left < 1:
@@ -69,14 +69,8 @@ class RefusalLog:
             return
         shown, cut = ascii(target[:PATH_CHARS_MAX]), "..." if len(target) > PATH_CHARS_MAX else ""
         request = f"{ascii(method[:METHOD_CHARS_MAX])[1:-1]} {shown}{cut}"
-        logger.warning(
-            "refused %d %s: %s from %s%s",
-            refusal.status,
-            refusal.code,
-            request,
-            site,
-            _format_suppressed(peer.suppressed),
-        )
+        more = f" ({peer.suppressed} earlier ones were not logged)" if peer.suppressed else ""
+        logger.warning("refused %d %s: %s from %s%s", refusal.status, refusal.code, request, site, more)
         peer.suppressed = 0
 
     def flush(self) -> None:
@@ -102,7 +96,3 @@ class RefusalLog:
             peer = self._peers[site] = _PeerLogBudget(RateLimitBucket(PEER_BURST, PEER_PER_S, PEER_BURST, now))
         self._peers.move_to_end(site)
         return peer
-
-
-def _format_suppressed(count: int) -> str:
-    return f" ({count} earlier ones were not logged)" if count else ""

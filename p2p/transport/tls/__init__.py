@@ -1,5 +1,4 @@
-"""TLS for nodes: server and client contexts, certificate files that are reloaded when they change, and pinned node
-keys.
+"""TLS for nodes: server and client contexts, certificate files that are reloaded on change, and pinned node keys.
 
 Open first: contexts.py.
 """

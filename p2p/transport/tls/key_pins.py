@@ -73,17 +73,14 @@ def create_node_key_context(data_dir: Path, configured: ssl.SSLContext | None) -
     pem = load_or_create_key(data_dir).export_certificate(SERVER_NAME)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
+    folder = data_dir / IDENTITY_FOLDER
     try:
-        with tempfile.NamedTemporaryFile(
-            dir=data_dir / IDENTITY_FOLDER, prefix=TEMP_PREFIX
-        ) as file:  # ssl loads only files
+        with tempfile.NamedTemporaryFile(dir=folder, prefix=TEMP_PREFIX) as file:  # ssl loads only files
             file.write(pem)
             file.flush()
             context.load_cert_chain(file.name)
     except OSError as error:
-        raise StorageError(
-            f"{data_dir / IDENTITY_FOLDER}: cannot create a certificate ({error}); check the disk"
-        ) from error
+        raise StorageError(f"{folder}: cannot create a certificate ({error}); check the disk") from error
     if configured is None:
         return context
 

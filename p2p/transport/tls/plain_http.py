@@ -1,4 +1,4 @@
-"""Answers plain HTTP requests on a port with TLS with an error that says what to do, instead of a failed handshake.
+"""Gives plain HTTP requests on a port with TLS an error that says what to do, instead of a failed handshake.
 
 curl, browsers and nodes of every version display the error.
 """
@@ -11,7 +11,7 @@ MESSAGE = (
     "or on none"
 )
 ALLOWED = "/cluster/relay"  # signed, without secrets; what follows is encrypted from end to end (relay_client.py)
-PACKAGE = "/package/"  # public; a rented machine checks it against the digest in its order
+PACKAGE = "/package/"  # public; a rented machine checks it against the digest in its rental order
 
 
 def is_request_allowed(request: web.BaseRequest) -> bool:
@@ -20,7 +20,7 @@ def is_request_allowed(request: web.BaseRequest) -> bool:
 
 
 def https_required_response() -> web.Response:
-    """The error, in the same form as that of every route."""
+    """The error, in the same format as that of every route."""
     error = {"code": CODE, "message": MESSAGE, "details": []}
     response = web.json_response({"error": error}, status=400)
     response.force_close()
