@@ -1,5 +1,6 @@
-"""The HTTP API of a node: the server, the table of routes, the guard that checks requests, and the handlers.
+"""The HTTP API of a node: the server, the route table, the auth middleware and the handlers.
 
-Handlers return data that managers have prepared, or pass commands on to them; they make no decisions of their own.
-Open first: routes.py, server.py; node_facade.py is what handlers see of the node.
+Handlers are in public/, admin/ and peer/, by audience; schemas/ has the bodies. They return data that managers have
+prepared, or pass commands on to them, and decide nothing. node_facade.py is their view of the node.
+Open first: routes.py, server.py.
 """

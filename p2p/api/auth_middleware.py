@@ -1,12 +1,12 @@
 """Middleware that authenticates and authorizes each request before its handler runs.
 
-    app = web.Application(middlewares=[error_middleware, guard(gate)], client_max_size=...)
+    app = web.Application(middlewares=[error_middleware, auth_middleware(auth)], client_max_size=...)
 
 It checks, in this order: the `Host` header, the route, the page that sent the request, the credential, the permission
-for the route, the body. Each refusal is answered here and logged once; docs/design/security.md lists them.
+for the route, the body. Each refusal is sent from here and logged once; docs/design/security.md lists them.
 
 A wrong token or signature is refused on every route: it never counts as a missing one. The one exception is a token
-that only the leader can check (`_is_for_leader`). On routes that are open to everybody, session cookies are ignored.
+that only the leader can check (`_authenticate_bearer`). Routes that are open to everybody ignore session cookies.
 """
 
 from collections.abc import Callable, Mapping
@@ -48,16 +48,12 @@ PEER = web.RequestKey("peer", PeerConnection)
 PAGE = web.RequestKey("page", PageOrigin)  # the page that sent the request
 GRANT = web.RequestKey("grant", AccessGrant)  # what the credential of the request allows; absent without one
 SAFE_METHODS = frozenset({"GET", "HEAD"})
-NO_CREDENTIAL = "no_credential"  # code of a refusal: nobody can order this without a token
+NO_CREDENTIAL = "no_credential"  # refusal code: this request needs a token
 UNFENCED_PATH = "/cluster/standing"  # an outdated voter learns there that it has been replaced
 HEALTH_PATHS = frozenset({"/health", "/livez", "/readyz"})
 BODY_S = 10.0  # to receive a whole request body
 CHALLENGE = {"WWW-Authenticate": 'Bearer realm="ringrift"'}
-BODY_ERROR_CODES = {
-    408: "slow_body",
-    413: "too_large",
-    415: "encoded_body",
-}  # codes for refused bodies; others: bad_body
+BODY_ERROR_CODES = {408: "slow_body", 413: "too_large", 415: "encoded_body"}  # by status; others are bad_body
 NEEDS_TOKEN = "authentication required: Authorization: Bearer TOKEN"  # noqa: S105 - a message
 SET_ADMIN_TOKEN = f"; requests through a proxy always need a token, so start the node with {ADMIN_VARIABLE}"
 USE_HTTP_1_1 = "; HTTP/1.0 counts as coming through a proxy, so programs on the node's machine should use HTTP/1.1"
@@ -66,7 +62,7 @@ SET_PUBLIC_URL = "if this node is behind a web server, set node.public_url to th
 
 @dataclass(frozen=True, slots=True)
 class AuthContext:
-    """What the guard needs to check a request."""
+    """What the middleware needs to check a request."""
 
     credentials: Credentials
     sessions: BrowserSessions
@@ -77,15 +73,13 @@ class AuthContext:
     verifier: RequestVerifier | None = None  # None: signed requests of other nodes are refused
     epoch: Callable[[], int] = lambda: 0
     body_s: float = BODY_S
-    cluster: ClusterTokenVerifier = field(
-        default_factory=ClusterTokenVerifier
-    )  # checks tokens that are not this node's own
+    cluster: ClusterTokenVerifier = field(default_factory=ClusterTokenVerifier)  # for tokens other than the node's own
     public_url: str | None = None  # where a proxy serves this port; then no TCP connection counts as local
     fence: SchemaFence = field(default_factory=SchemaFence)
 
 
 class RequestRefusedError(RequestError):
-    """The request is refused; the guard logs this and sends the response."""
+    """The request is refused; the middleware logs this and sends the response."""
 
     def __init__(self, refusal: Refusal, headers: Mapping[str, str] | None = None, *, end_cookie: str = "") -> None:
         super().__init__(refusal.message, refusal.status)
@@ -94,28 +88,26 @@ class RequestRefusedError(RequestError):
         self.end_cookie = end_cookie  # name of a cookie that the browser should delete
 
 
-def auth_middleware(gate: AuthContext) -> Middleware:
+def auth_middleware(auth: AuthContext) -> Middleware:
     """The middleware; it goes directly inside `error_middleware`."""
-    proxies = LocalProxyDetector(gate.monotonic)
+    proxies = LocalProxyDetector(auth.monotonic)
 
     @web.middleware
     async def check_request(request: web.Request, handler: Handler) -> web.StreamResponse:
-        peer = await _identify_peer(gate, proxies, request)
+        peer = await _identify_peer(auth, proxies, request)
         try:
-            host = _validate_host(gate, request, peer)
-            if request.method == "OPTIONS" and (
-                methods := allowed_methods(_path_without_query(request))
-            ):  # a health check of haproxy
-                return web.Response(status=204, headers={"Allow": ",".join(methods)})
-            await _authorize_request(gate, request, peer, host)
-            return await (
-                _handle_with_schema_check(gate.fence, request, handler) if SENDER in request else handler(request)
-            )
+            host = _validate_host(auth, request, peer)
+            if request.method == "OPTIONS" and (methods := allowed_methods(_path_without_query(request))):
+                return web.Response(status=204, headers={"Allow": ",".join(methods)})  # for haproxy's health check
+            await _authorize_request(auth, request, peer, host)
+            if SENDER in request:
+                return await _handle_with_schema_check(auth.fence, request, handler)
+            return await handler(request)
         except RequestRefusedError as error:
             # A closed connection cannot be recognized as local, so a client that timed out seems to lack a token
             is_abandoned = request.transport is None or request.transport.is_closing()
             if not (is_abandoned and error.refusal.code == NO_CREDENTIAL):
-                gate.refusals.record(error.refusal, request.method, request.raw_path, peer.address)
+                auth.refusals.record(error.refusal, request.method, request.raw_path, peer.address)
             return _refusal_response(error, peer)
 
     return check_request
@@ -162,7 +154,7 @@ def _path_without_query(request: web.Request) -> str:
 
 
 async def _authorize_request(auth: AuthContext, request: web.Request, peer: PeerConnection, host: HostHeader) -> None:
-    """Check a request and store its principal in it, or raise Refused."""
+    """Check a request and store its principal in it, or raise RequestRefusedError."""
     route = _match_route(request)
     is_read = not _is_write_request(request)
     origins, sites = request.headers.getall("Origin", ()), request.headers.getall("Sec-Fetch-Site", ())
@@ -187,13 +179,12 @@ async def _authorize_request(auth: AuthContext, request: web.Request, peer: Peer
         request[GRANT] = grant
     is_valid = always_valid if grant is None else grant.is_valid
     lane = classify_request(request.raw_path)
-    mark_authenticated(
-        request.transport, known=principal not in OUTSIDERS, is_valid=is_valid, member=request.get(SENDER), lane=lane
-    )
+    is_known = principal not in OUTSIDERS
+    mark_authenticated(request.transport, known=is_known, is_valid=is_valid, member=request.get(SENDER), lane=lane)
 
 
 def _validate_host(auth: AuthContext, request: web.Request, peer: PeerConnection) -> HostHeader:
-    """The `Host` of a request; Refused unless it is a name of this node or an IP address.
+    """The `Host` of a request; RequestRefusedError unless it is a name of this node or an IP address.
 
     A page of another site can reach this node through its own host name, but not through an IP address. Behind a router
     the node does not know its outer one. Browsers always send a `Host`; health checks in HTTP/1.0 may not.
@@ -210,7 +201,7 @@ def _validate_host(auth: AuthContext, request: web.Request, peer: PeerConnection
 
 
 def _match_route(request: web.Request) -> Route:
-    """The request's row in the table of routes; Refused unless aiohttp's router has matched the same route."""
+    """The request's entry in the route table; RequestRefusedError unless aiohttp has matched the same route."""
     path = _path_without_query(request)
     route = find_route(request.method, path)
     resource = request.match_info.route.resource
@@ -228,7 +219,7 @@ def _match_route(request: web.Request) -> Route:
 
 
 async def _authenticate(auth: AuthContext, request: web.Request, route: Route, page: PageOrigin) -> AccessGrant | None:
-    """What the request's credential allows; None without a credential, Refused for a wrong one."""
+    """What the request's credential allows; None without a credential, RequestRefusedError for a wrong one."""
     envelopes, bearers = request.headers.getall(ENVELOPE_HEADER, ()), request.headers.getall("Authorization", ())
     if len(envelopes) + len(bearers) > 1:
         raise _refusal_error("several_credentials", 400, "send only one credential")
@@ -255,8 +246,7 @@ async def _authenticate_bearer(
 ) -> AccessGrant | None:
     """What a token allows; None for one that a user of this machine sends and that only the leader can check.
 
-    A node without an admin token accepts commands from all local users, so here the request is treated as if it had no
-    token.
+    A node without an admin token accepts commands from all local users, so the request counts as having no token.
     """
     try:
         return await authenticate_token(auth, token)
@@ -282,11 +272,10 @@ async def _authenticate_signature(auth: AuthContext, request: web.Request, route
 
 
 async def authenticate_token(auth: AuthContext, token: str | None) -> AccessGrant:
-    """What a token allows; Refused for a missing or unknown token."""
+    """What a token allows; RequestRefusedError for a missing or unknown token."""
     if token is not None and (principal := auth.credentials.authenticate(token)) is not None:
-        return AccessGrant(
-            principal, lambda: auth.credentials.authenticate(token) is principal
-        )  # until its file changes
+        # The grant is valid until the token file changes
+        return AccessGrant(principal, lambda: auth.credentials.authenticate(token) is principal)
     grant = None if token is None else await auth.cluster.authenticate(token)
     if grant is None:
         raise _refusal_error("wrong_token", 401, "invalid token: this node does not accept it", CHALLENGE)
@@ -294,7 +283,7 @@ async def authenticate_token(auth: AuthContext, token: str | None) -> AccessGran
 
 
 def identify_caller(auth: AuthContext, request: web.Request) -> Principal:
-    """Whose permissions the sender of a request to an open route has on other routes, for orders too."""
+    """Whose permissions the sender of a request to an open route has on other routes, admin routes included."""
     has_credential = ENVELOPE_HEADER in request.headers or "Authorization" in request.headers
     if has_credential or request[PAGE] is PageOrigin.FOREIGN:
         return request[PRINCIPAL]

@@ -1,6 +1,6 @@
 """Serves the files of the dashboard (docs/guide/dashboard.md).
 
-They are the same for everybody and hold no data: the page asks the node's other routes, which check who asks. The page
+They are the same for everybody and hold no data: the page calls the node's other routes, which check the caller. It
 loads its assets from a folder named after the version of all files, so a browser fetches them only once.
 """
 
@@ -26,7 +26,7 @@ TYPES = {
     ".mjs": "text/javascript",
     ".svg": "image/svg+xml",
 }
-CACHE_REVALIDATE = "no-cache"  # a browser asks each time whether a file has changed
+CACHE_REVALIDATE = "no-cache"  # a browser checks each time whether a file has changed
 CACHE_FOREVER = "max-age=31536000, immutable"
 HEADERS = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
@@ -48,7 +48,7 @@ class StaticFile:
 
 
 class DashboardBundle:
-    """The files of one version. The page names the others below a folder that is called by the version."""
+    """The files of one version. The page links to its assets in a folder named after the version."""
 
     def __init__(self, files: Mapping[str, StaticFile]) -> None:
         digests = "".join(f"{name} {file.digest}\n" for name, file in files.items())
@@ -58,7 +58,7 @@ class DashboardBundle:
 
 
 def dashboard_handlers(*, keep: bool = True) -> Handlers:
-    """The handlers, by route. The files are read at the first request; without `keep` at each, to work on them."""
+    """The handlers, by route. The files are read at the first request; without `keep` at each one, for development."""
     known: list[DashboardBundle] = []
 
     async def serve_file(request: web.Request, name: str) -> web.Response:
@@ -67,11 +67,10 @@ def dashboard_handlers(*, keep: bool = True) -> Handlers:
         (dashboard,) = known
         if name not in dashboard.files:
             raise RequestError("the dashboard has no such file", 404)
-        # A page that was opened before an upgrade asks by another version: it gets the present files, not to be kept.
+        # A page that was opened before an upgrade requests another version: it gets the current files, uncached.
         is_immutable = request.match_info.get("version") == dashboard.version
-        return _static_file_response(
-            request, dashboard.files[name], CACHE_FOREVER if is_immutable else CACHE_REVALIDATE
-        )
+        caching = CACHE_FOREVER if is_immutable else CACHE_REVALIDATE
+        return _static_file_response(request, dashboard.files[name], caching)
 
     async def root(_request: web.Request) -> web.Response:
         return web.Response(status=302, headers={"Location": "dashboard"})
@@ -96,7 +95,7 @@ def dashboard_handlers(*, keep: bool = True) -> Handlers:
 
 
 def load_dashboard_files(folder: Path = FOLDER) -> Mapping[str, StaticFile]:
-    """All files that browsers may ask for, by their path below the folder."""
+    """All files that browsers may request, by their path below the folder."""
     paths = [path for path in sorted(folder.rglob("*")) if path.suffix in TYPES]
     return {
         path.relative_to(folder).as_posix(): _build_static_file(TYPES[path.suffix], path.read_bytes()) for path in paths
@@ -124,5 +123,5 @@ def _static_file_response(request: web.Request, file: StaticFile, caching: str) 
         )
         if accepts_gzip:
             response.headers["Content-Encoding"] = "gzip"
-    response.etag = ETag(file.digest, is_weak=True)  # weak: the compressed form has the same one
+    response.etag = ETag(file.digest, is_weak=True)  # weak: the compressed file has the same one
     return response

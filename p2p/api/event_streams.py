@@ -35,7 +35,7 @@ class EventStreams:
         self._heartbeat_s = heartbeat_s
         self._streams_max = limit
         self._tasks: set[asyncio.Task[None]] = set()
-        self._viewer_tasks: set[asyncio.Task[None]] = set()  # those of people who may only look
+        self._viewer_tasks: set[asyncio.Task[None]] = set()  # the streams of read-only viewers
 
     @property
     def count(self) -> int:
@@ -43,21 +43,19 @@ class EventStreams:
         return len(self._tasks)
 
     async def stream_journal(self, request: web.Request, cursor: Cursor, wanted: EventFilter) -> web.StreamResponse:
-        """Stream events; as `serve`."""
+        """Stream the journal's events from a cursor; limits as for `serve_stream`."""
         return await self.serve_stream(request, partial(self._write_journal_events, cursor, wanted))
 
     async def serve_stream(
         self, request: web.Request, write_all: Callable[[web.StreamResponse], Awaitable[None]]
     ) -> web.StreamResponse:
         """Let `write_all` write server-sent events until it returns, the client disconnects, its credential ends or
-        the node stops; RequestError above the limit of streams.
-        Viewers get half of the streams.
+        the node stops; RequestError above the limit of streams, of which viewers get half.
         """
         is_viewer = request[PRINCIPAL] in OUTSIDERS
         if len(self._tasks) >= self._streams_max or (is_viewer and len(self._viewer_tasks) >= self._streams_max // 2):
-            raise RequestError(
-                f"{self._streams_max} streams are already open; close one, or request the events page by page", 503
-            )
+            text = f"{self._streams_max} streams are already open; close one, or request the events page by page"
+            raise RequestError(text, 503)
         response = web.StreamResponse(headers=HEADERS)
         if request.method == "HEAD":
             return response

@@ -22,7 +22,7 @@ class HttpNodeProbe:
     def __init__(
         self, address_of: Callable[[str], str | None], tls: ssl.SSLContext | None = None, find_pin: FindPin = no_pin
     ) -> None:
-        """`address_of` gives HOST:PORT of a node, None where none is known; `tls`: nodes are asked over https."""
+        """`address_of` returns a node's HOST:PORT, or None if unknown. With `tls`, nodes are probed over https."""
         self._address_of = address_of
         self._tls = tls
         self._find_pin = find_pin

@@ -1,19 +1,19 @@
 """Forwards commands that only the leader can carry out, with the credential of the user.
 
-    handlers = forwarded(handlers, forwarder, translations)
+    handlers = add_leader_forwarding(handlers, forwarder, translations)
 
-The guard has admitted the request here, and the leader's guard checks it again. The user's token is sent to the leader.
+Both this node's auth middleware and the leader's check the request. The user's token is sent to the leader.
 If the user came through the Unix socket or with a session, this node sends its own token with the same permissions: the
 session was opened with that token, and whoever may open the socket may also read the token. Forwarded requests are not
 signed with the node's key, so a worker without an admin token cannot forward commands. Without any token, only a leader
 on this machine is called.
 
-The leader accepts orders only with the cluster's admin token, if one is set. Its own token may be different or unset;
+The leader accepts changes only with the cluster's admin token, if one is set. Its own token may be different or unset;
 its local users must then present the cluster's token too.
 
 Names that only this node knows (files, versions) are translated before a request is sent. A request is forwarded only
 once. This node stops waiting for the response when it learns that another node is the leader, or that no node can write
-to the replicated state. After SUSPECT_LEADER_S it asks other voters for news about that.
+to the replicated state. After SUSPECT_LEADER_S it polls the other voters to find out.
 """
 
 import asyncio
@@ -42,9 +42,9 @@ from p2p.transport.server.json_io import Handlers
 from p2p.transport.tls.contexts import is_loopback_host
 
 FORWARDED_BY = "X-RingRift-Forwarded"  # header with the node that has forwarded the request
-RESPONSE_S = 60.0  # for the leader's answer
+RESPONSE_S = 60.0  # for the leader's response
 CONNECT_S = 4.0
-SUSPECT_LEADER_S = 0.5  # without an answer, until the leader may have vanished
+SUSPECT_LEADER_S = 0.5  # without a response, after which the leader is suspected
 RESPONSE_BYTES_MAX = 4 << 20
 CONCURRENT_MAX = 64  # requests that are forwarded at the same time
 ADVICE = "set RINGRIFT_ADMIN_TOKEN to the cluster's admin token (over HTTP: Authorization: Bearer TOKEN)"
@@ -108,47 +108,34 @@ class LeaderForwarder:
         return handle
 
     async def _require_admin_token(self, request: web.Request) -> None:
-        """RequestError if the cluster takes no orders from the sender of a request that this node has admitted."""
+        """RequestError if the cluster accepts no changes from the sender of a request that this node has admitted."""
         shown = self._build_auth_header(request).get("Authorization", "")
         if not await self._cluster.accepts_admin_token(parse_bearer_token(shown)):
-            text = (
-                f"the cluster accepts changes only with its admin token, and {self._node} has a different token or none"
-            )
-            raise RequestError(f"{text}: {ADVICE}", 401, code=NO_CREDENTIAL)
+            text = f"the cluster accepts changes only with its admin token, and {self._node} has a different token"
+            raise RequestError(f"{text} or none: {ADVICE}", 401, code=NO_CREDENTIAL)
 
     async def _forward(self, request: web.Request, translation: BodyTranslation) -> web.Response:
         leader, problem = self._voters.leader, self._local.consensus.write_problem
         if leader is None or leader.node == self._node or not leader.addresses:
-            raise RequestError(
-                f"the cluster has no known leader right now{_format_problem_suffix(problem)}; try again",
-                503,
-                code="no_leader",
-            )
+            raise _no_leader_error("the cluster has no known leader right now", problem)
         if FORWARDED_BY in request.headers:
-            raise _not_leader_error(
-                leader, f"{self._node} is no longer the leader, and this request was already forwarded once"
-            )
+            reason = f"{self._node} is no longer the leader, and this request was already forwarded once"
+            raise _not_leader_error(leader, reason)
         auth = self._build_auth_header(request)
         address = leader.addresses[0] if auth else _find_loopback_address(request, leader)
         if address is None and problem:
-            raise RequestError(
-                f"the leader cannot be reached right now{_format_problem_suffix(problem)}; try again",
-                503,
-                code="no_leader",
-            )
+            raise _no_leader_error("the leader cannot be reached right now", problem)
         if address is None:
             raise _not_leader_error(leader, _no_token_message(self._node))
         if self._slots.locked():
-            raise RequestError(
-                f"too many requests ({CONCURRENT_MAX}) are waiting for the leader; try again", 503, code="busy"
-            )
+            text = f"too many requests ({CONCURRENT_MAX}) are waiting for the leader; try again"
+            raise RequestError(text, 503, code="busy")
         async with self._slots:
             content = await translation.request(await request.read())
             status, kind, body = await self._call_leader(_ForwardedRequest(request, content, auth), leader, address)
-        if status == 401 and "Authorization" not in request.headers:  # the user has shown no token that could be wrong
-            raise _not_leader_error(
-                leader, f"it does not accept the token of {self._node}" if auth else _no_token_message(self._node)
-            )
+        if status == 401 and "Authorization" not in request.headers:  # the user sent no token that could be wrong
+            reason = f"it does not accept the token of {self._node}" if auth else _no_token_message(self._node)
+            raise _not_leader_error(leader, reason)
         translate = translation.response if status < 400 else translation.error
         return web.Response(body=await translate(body), status=status, content_type=kind)
 
@@ -161,9 +148,8 @@ class LeaderForwarder:
         return {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
 
     async def _call_leader(self, call: "_ForwardedRequest", leader: Member, address: str) -> HttpResponse:
-        suspect_timer = asyncio.get_running_loop().call_later(
-            SUSPECT_LEADER_S, self._voters.on_leader_unresponsive, leader.node
-        )
+        loop = asyncio.get_running_loop()
+        suspect_timer = loop.call_later(SUSPECT_LEADER_S, self._voters.on_leader_unresponsive, leader.node)
         try:
             return await wait_while_possible(
                 self._send_request(call, address), lambda: self._give_up_reason(leader), RESPONSE_S
@@ -174,9 +160,8 @@ class LeaderForwarder:
             raise RequestError(text, 503, code="leader_unreachable") from error
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
             reason = one_line(str(error)) or f"no answer in {RESPONSE_S:g} s"
-            text = (
-                f"the leader {leader.node} did not respond ({reason}); the request may or may not have been carried out"
-            )
+            text = f"the leader {leader.node} did not respond ({reason}); "
+            text += "the request may or may not have been carried out"
             raise RequestError(text, 503, code="leader_unreachable") from error
         finally:
             suspect_timer.cancel()
@@ -201,8 +186,6 @@ class LeaderForwarder:
 
 
 class _ForwardedRequest(NamedTuple):
-    """A request that is forwarded."""
-
     request: web.Request
     content: bytes
     credential: Mapping[str, str]
@@ -236,6 +219,10 @@ def _format_problem_suffix(problem: str) -> str:
 
 def _no_token_message(node: str) -> str:
     return f"{node} has no token for the leader"
+
+
+def _no_leader_error(text: str, problem: str) -> RequestError:
+    return RequestError(f"{text}{_format_problem_suffix(problem)}; try again", 503, code="no_leader")
 
 
 def _not_leader_error(leader: Member, reason: str) -> RequestError:

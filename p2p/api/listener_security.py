@@ -34,9 +34,7 @@ class ListenerSecurity:
     warning: str | None  # to show to the user, if any
     client_tls: ssl.SSLContext | None = None  # verifies the certificates of other nodes; None: plain HTTP
     public_url: str | None = None
-    reloader: SecretReloader = field(
-        default_factory=SecretReloader
-    )  # renews the tokens and both contexts while it runs
+    reloader: SecretReloader = field(default_factory=SecretReloader)  # reloads the tokens and both TLS contexts
     tls_files: ReloadingTlsContexts | None = None
 
     def conditions(self, node: str, now: float) -> Iterator[Condition]:
@@ -55,7 +53,7 @@ class ListenerSecurity:
         cluster: ClusterTokenVerifier | None = None,
         fence: SchemaFence | None = None,
     ) -> AuthContext:
-        """The guard's settings; `wall` gives unix seconds. Without a verifier, signed requests of nodes are refused.
+        """The auth middleware's settings; `wall` gives unix seconds. Without a verifier, signed requests are refused.
 
         `cluster` checks the tokens of the cluster; without it, only those of this node are accepted.
         """
@@ -103,9 +101,8 @@ def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -
     if trust is not None:
         tls = create_node_key_context(node.data_dir, tls)
     warning = plain_http_warning(node.host, tls=tls is not None, token=credentials.admin is not None)
-    return ListenerSecurity(
-        credentials, tls, list_allowed_hosts(node), warning, trust, node.public_url, reloader, files
-    )
+    hosts = list_allowed_hosts(node)
+    return ListenerSecurity(credentials, tls, hosts, warning, trust, node.public_url, reloader, files)
 
 
 def list_allowed_hosts(node: NodeSettings) -> frozenset[str]:

@@ -46,10 +46,10 @@ def describe_setting_sources(
 class NodeFacade:
     """A node as the handlers see it."""
 
-    def __init__(self, pipeline: Pipeline, board: StatusCache, provenance: Mapping[str, str]) -> None:
+    def __init__(self, pipeline: Pipeline, status_cache: StatusCache, provenance: Mapping[str, str]) -> None:
         self._pipeline = pipeline
-        self.local = local = pipeline.node  # what it knows now of machines and jobs; writes orders to the state
-        self.board = board  # its status and health
+        self.local = local = pipeline.node  # its current view of machines and jobs; writes commands to the state
+        self.board = status_cache  # its status and health
         self._local_sources = provenance
         self.folder, self.clock = local.folder, local.clock
         self.journal, self.registry = pipeline.journal, local.installer.registry
@@ -63,9 +63,8 @@ class NodeFacade:
     @property
     def setting_sources(self) -> Mapping[str, str]:
         """Where each effective setting comes from, by path."""
-        return describe_setting_sources(
-            self.state.settings, self.settings, self.local.live_settings.local, self._local_sources
-        )
+        local = self.local.live_settings.local
+        return describe_setting_sources(self.state.settings, self.settings, local, self._local_sources)
 
     @property
     def state(self) -> ClusterState:

@@ -96,9 +96,7 @@ class NodeMetricsCollector:
         yield gauge("training_loss", "Total validation loss of the latest candidate.", "config", losses)
 
     def _collect_model_metrics(self) -> Iterator[Metric]:
-        ratings = GaugeMetricFamily(
-            "ringrift_elo_rating", "Current Elo of each net and player.", labels=("model", "config")
-        )
+        ratings = labelled_gauge("elo_rating", "Current Elo of each net and player.", "model", "config")
         best = []
         for game, learner in self._state.learners.items():
             known = {it.sha256: learner.rating(it.sha256) for it in learner.ratings}
@@ -115,11 +113,8 @@ class NodeMetricsCollector:
         yield gauge("production_model_elo_margin", "95 % margin of the champion's Elo.", "model_id", margins)
         then = ((game, self._baselines.get(game, champion.elo_at_start)) for game, champion in champions)
         yield gauge("production_model_baseline_elo", "Elo of the champion when it was promoted.", "model_id", then)
-        since = GaugeMetricFamily(
-            "ringrift_production_model_since_seconds",
-            "Unix time at which the champion was promoted.",
-            labels=("model_id", "version", "how"),
-        )
+        meaning = "Unix time at which the champion was promoted."
+        since = labelled_gauge("production_model_since_seconds", meaning, "model_id", "version", "how")
         for game, champion in champions:
             since.add_metric([game, f"v{champion.version}", champion.kind], champion.since)
         yield since
@@ -129,7 +124,7 @@ class NodeMetricsCollector:
     def _collect_job_metrics(self) -> Iterator[Metric]:
         jobs = self._state.jobs.active.values()
         found = Counter((job.kind, job.status) for job in jobs)
-        by_stage = GaugeMetricFamily("ringrift_jobs", "Jobs that have not finished.", labels=("kind", "stage"))
+        by_stage = labelled_gauge("jobs", "Jobs that have not finished.", "kind", "stage")
         for kind, (status, stage) in product(JOB_KINDS, JOB_STAGES.items()):
             by_stage.add_metric([kind, stage], found[kind, status])
         yield by_stage
@@ -140,51 +135,39 @@ class NodeMetricsCollector:
         yield scalar_gauge("work_queue_pending", "Jobs that are waiting for a node.", waiting)
 
     def _collect_member_metrics(self) -> Iterator[Metric]:
-        """What this node knows of all members."""
         status, idle = self._status, unschedulable_nodes(self._status)
         members = self._state.members.values()
         alive = {status.node_id, *status.alive_peers}
         silent = ((it.node, it.node not in alive and not it.draining) for it in members)
         yield gauge("node_silent", "Whether a node has unexpectedly stopped responding.", "host", silent)
-        yield gauge(
-            "node_idle",
-            "Whether a node is idle when it should be getting jobs.",
-            "host",
-            ((it.node, it.node in idle) for it in members),
-        )
+        is_idle = ((it.node, it.node in idle) for it in members)
+        yield gauge("node_idle", "Whether a node is idle when it should be getting jobs.", "host", is_idle)
         problems = [it.id for it in build_advice_rows(status)]
         counts = ((kind, sum(it.startswith(kind) for it in problems)) for kind in PROBLEM_KINDS)
         yield gauge("troubles", "Current problems, as listed by `/advice`.", "kind", counts)
         yield scalar_gauge("schema_version", "Schema version of the replicated state.", status.schema_version)
         if not status.voters or status.node_id in status.voters:
-            yield scalar_gauge(
-                "majority", "Whether this voter can reach a majority of the voters.", has_majority(status)
-            )
+            has_quorum = has_majority(status)
+            yield scalar_gauge("majority", "Whether this voter can reach a majority of the voters.", has_quorum)
 
     def _collect_gpu_efficiency(self) -> Iterator[Metric]:
         if (efficiency := self._status.gpu_efficiency) is not None:
-            yield scalar_gauge(
-                "gpu_efficiency_ratio", "Share of recent paid GPU time that reached training.", efficiency.share
-            )
+            share = efficiency.share
+            yield scalar_gauge("gpu_efficiency_ratio", "Share of recent paid GPU time that reached training.", share)
             wasted = ((cause.value, efficiency.wasted.get(cause, 0.0)) for cause in WasteCause)
             yield gauge("gpu_waste_ratio", "Share of recent paid GPU time that was lost, by cause.", "cause", wasted)
 
     def _collect_local_metrics(self) -> Iterator[Metric]:
         status, host = self._status, self._status.node_id
-        info = GaugeMetricFamily("ringrift_node_info", "Name and version of this node.", labels=("host", "version"))
+        info = labelled_gauge("node_info", "Name and version of this node.", "host", "version")
         info.add_metric([host, status.versions.ringrift], 1)
         yield info
-        services = GaugeMetricFamily(
-            "ringrift_service_up", "Whether a service of this node is working.", labels=("host", "service")
-        )
+        services = labelled_gauge("service_up", "Whether a service of this node is working.", "host", "service")
         for name, row in status.daemons.items():
             services.add_metric([host, name], row.state in HEALTHY_STATES and not row.stalled)
         yield services
-        wrong = GaugeMetricFamily(
-            "ringrift_canonical_wrong",
-            "Whether the champion file installed on this node differs from the cluster's champion.",
-            labels=("host", "config"),
-        )
+        meaning = "Whether the champion file installed on this node differs from the cluster's champion."
+        wrong = labelled_gauge("canonical_wrong", meaning, "host", "config")
         found = {it.game for it in status.findings if it.what in CANONICAL}
         for game in sorted({it.game for it in status.games} | found):
             wrong.add_metric([host, game], game in found)
@@ -222,20 +205,25 @@ def render_metrics(
     counts: RequestCounts = NO_REQUESTS,
     baselines: Mapping[str, float] | None = None,
 ) -> bytes:
-    """The answer to a scrape, in Prometheus' text format; `baselines`: the Elo that people have set, by game."""
+    """The response to a scrape, in Prometheus' text format; `baselines`: the Elo that users have set, by game."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(NodeMetricsCollector(status, state, counts, baselines or {}))
     return generate_latest(registry)
 
 
 def counter(name: str, meaning: str, labels: tuple[str, ...]) -> CounterMetricFamily:
-    """A counter without samples; `_group_sum` is added to its name."""
+    """A counter without samples; `_total` is added to its name."""
     return CounterMetricFamily(f"ringrift_{name}", meaning, labels=labels)
+
+
+def labelled_gauge(name: str, meaning: str, *labels: str) -> GaugeMetricFamily:
+    """A gauge without samples."""
+    return GaugeMetricFamily(f"ringrift_{name}", meaning, labels=labels)
 
 
 def gauge(name: str, meaning: str, label: str, values: Iterable[tuple[str, float | None]]) -> GaugeMetricFamily:
     """A gauge with one label; unknown values (None) are left out."""
-    family = GaugeMetricFamily(f"ringrift_{name}", meaning, labels=(label,))
+    family = labelled_gauge(name, meaning, label)
     for subject, value in values:
         if value is not None:
             family.add_metric([subject], value)

@@ -1,4 +1,4 @@
-"""Describes the table of routes in OpenAPI 3.1. Pure; takes some tens of milliseconds, so call it in a thread."""
+"""Describes the route table in OpenAPI 3.1. Pure; takes some tens of milliseconds, so call it in a thread."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -113,9 +113,7 @@ def _describe_responses(route: Route) -> dict[str, object]:
     found: dict[int, list[dict[str, Any]]] = {route.status: [_describe_content(route.response)]}
     for status, model in route.others:
         found.setdefault(status, []).append(_describe_content(model))
-    return {
-        str(status): {"description": "success", "content": _combine_as_any_of(them)} for status, them in found.items()
-    }
+    return {str(status): {"description": "success", "content": _combine_as_any_of(it)} for status, it in found.items()}
 
 
 def _combine_as_any_of(contents: list[dict[str, Any]]) -> dict[str, Any]:

@@ -1,6 +1,6 @@
 """PeerQueries: forwards a query to the node that has the information, when this one does not.
 
-A request that another node has signed is answered locally, so that queries cannot loop.
+A request that another node has signed is handled locally, so that queries cannot loop.
 """
 
 from typing import TypeVar
@@ -21,25 +21,24 @@ ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
 class PeerQueries:
-    """The other nodes, for the handlers of one node."""
+    """Sends GET requests to other nodes on behalf of this node's handlers."""
 
     def __init__(self, node: str, calls: NodeRequester) -> None:
         self._node = node
         self._calls = calls
 
     def should_query(self, request: web.Request, node: str) -> bool:
-        """Whether what `node` knows has to be asked there."""
+        """Whether the request should be forwarded to `node`."""
         return node != self._node and SENDER not in request
 
     async def fetch_bytes(self, node: str, path: str, timeout_s: float = QUERY_TIMEOUT_S) -> bytes:
-        """The answer to a GET request; RequestError with the reason of the node, or why it cannot be asked."""
+        """The response to a GET request; RequestError with the node's reason, or why it cannot be reached."""
         try:
             return await self._calls.request(node, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
         except CallRefusedError as error:
             if error.message == NO_PATH:
-                raise RequestError(
-                    f"{node} has this information, but is running an older version: update it", 503
-                ) from None
+                text = f"{node} has this information, but is running an older version: update it"
+                raise RequestError(text, 503) from None
             raise RequestError(error.message, error.status, code=error.code) from None
         except CallError as error:
             raise RequestError(f"{node} has this information, but cannot be reached: {error}", 503) from None

@@ -1,6 +1,4 @@
-"""Middleware that gives clients of release 0.1 only the response fields that they know; they reject others.
-
-`field:Record` holds a record or a list of them, and `field:*Record` an object whose values do.
+"""Middleware that gives clients of release 0.1 only the response fields that they know.
 
 They reject any other field, whereas later releases ignore it. They send no version, so their HTTP libraries identify
 them. This grants nothing: a client that imitates them only gets less.
@@ -17,6 +15,7 @@ from p2p.transport.peer_address import ConnectionKind
 from p2p.transport.server.error_responses import Handler
 from p2p.transport.server.json_io import raw_json_response
 
+# This table never changes. `field:Record` holds a record or a list of them, `field:*Record` an object whose values do.
 RELEASE_0_1_FIELDS = {
     "CandidateStatus": "sha256 version status at elo reason",
     "ChampionRow": "sha256 version elo since",
@@ -89,7 +88,7 @@ STRICT_RESPONSES = {  # of the responses that 0.1 parses strictly, by method, ro
 
 @web.middleware
 async def strip_new_fields_middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """The middleware; it goes inside the guard."""
+    """The middleware; it goes inside `auth_middleware`."""
     response, resource = await handler(request), request.match_info.route.resource
     record = None if resource is None else STRICT_RESPONSES.get((request.method, resource.canonical, response.status))
     if record is None or not isinstance(response, web.Response) or not _is_release_0_1_client(request):
@@ -99,7 +98,7 @@ async def strip_new_fields_middleware(request: web.Request, handler: Handler) ->
 
 
 def drop_unknown_fields(value: object, record: str) -> object:
-    """A JSON value without the fields that 0.1 lacks; `record` is its type as RELEASE_0_1_FIELDS writes it, or "" for any."""
+    """A JSON value without the fields that 0.1 lacks; `record` is its type in RELEASE_0_1_FIELDS, or "" for any."""
     if isinstance(value, list):
         return [drop_unknown_fields(item, record) for item in value]
     if not record or not isinstance(value, dict):

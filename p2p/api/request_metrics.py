@@ -1,6 +1,6 @@
 """Counts HTTP requests by route, method and status, and records refusals and the lag of the event loop.
 
-Counts begin with the process. Requests are labelled by their row in the table of routes, so there are few labels.
+Counts begin with the process. Requests are labelled by their route pattern, so there are few labels.
 """
 
 from collections import Counter, deque
@@ -44,7 +44,7 @@ class RequestMetrics:
         self._lags: deque[float] = deque(maxlen=LAGS_MAX)
 
     def count_request(self, method: str, path: str, status: int) -> None:
-        """Count a request that was answered."""
+        """Count a request with the status of its response."""
         route = find_route(method, path)
         name = method if method in METHODS else OTHER
         self._requests[route.pattern if route else OTHER, name, str(status)] += 1

@@ -45,7 +45,7 @@ GAME = (QueryParam("game", "a configuration"),)
 def get(
     pattern: str,
     summary: str,
-    answer: type[BaseModel] | None,
+    response: type[BaseModel] | None,
     principals: frozenset[Principal] = VIEWERS,
     queries: tuple[QueryParam, ...] = (),
     *,
@@ -53,11 +53,11 @@ def get(
     forwarded: bool = False,
 ) -> Route:
     """A GET route."""
-    return Route("GET", pattern, principals, summary, answer, queries=queries, aliased=aliased, forwarded=forwarded)
+    return Route("GET", pattern, principals, summary, response, queries=queries, aliased=aliased, forwarded=forwarded)
 
 
 def without_guests(route: Route) -> Route:
-    """The route, closed to guests: their owners are strangers, and may be the ones who are paid."""
+    """The route, closed to guests: their owners are untrusted, and may be the ones who are paid."""
     return replace(route, guests=False, summary=f"{route.summary}; not for guests")
 
 

@@ -1,9 +1,9 @@
 """Builds a node's aiohttp application, and serves it on the Unix socket, the main port and monitoring ports.
 
-async with listening(answering, node, note, must_listen=True) as found: ...
+    async with open_listeners(deps, node, show, must_listen=True) as listeners: ...
 
-The guard checks every request. Clients of the Unix socket are admins. TCP ports also have connection limits, and TLS
-if it is configured.
+The auth middleware checks every request. Clients of the Unix socket are admins. TCP ports also have connection limits,
+and TLS if it is configured.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ from p2p.transport.unix_socket import make_socket_path, remove_socket_record, wr
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import InvariantError, StorageError
 
-# The largest limit of any route; the guard enforces the limit of each route
+# The largest limit of any route; the auth middleware enforces the limit of each route
 BODY_BYTES_MAX = max(route.body_bytes_max for route in ROUTES)
 CLOSE_S = 2.0  # for responses in progress at shutdown
 BACKLOG = 1024  # all members connect to a new leader at the same time
@@ -67,7 +67,7 @@ def build_node_app(
 
 
 def build_route_defs(handlers: Handlers, routes: Iterable[Route] = ROUTES) -> list[web.RouteDef]:
-    """The aiohttp routes of all rows that have a handler; InvariantError for a handler without a row."""
+    """The aiohttp definitions of all routes that have a handler; InvariantError for a handler without a route."""
     known = {f"{route.method} {route.pattern}" for route in ROUTES}
     if unknown := sorted(handlers.keys() - known):
         raise InvariantError(f"no route is called {', '.join(unknown)}")
@@ -81,7 +81,7 @@ def build_route_defs(handlers: Handlers, routes: Iterable[Route] = ROUTES) -> li
 
 
 def openapi_handlers() -> Handlers:
-    """The handler of `/openapi.json`, which describes the table of routes."""
+    """The handler of `/openapi.json`, which describes the route table."""
     cached: list[str] = []
 
     async def openapi(_request: web.Request) -> web.Response:
@@ -157,9 +157,8 @@ async def _serve_unix_socket(deps: ServerDependencies, path: Path) -> AsyncItera
         try:
             await web.UnixSite(runner, path, backlog=BACKLOG).start()
         except OSError as error:
-            raise StorageError(
-                f"{path}: the node cannot listen on this socket ({error.strerror}); remove the file"
-            ) from error
+            text = f"{path}: the node cannot listen on this socket ({error.strerror}); remove the file"
+            raise StorageError(text) from error
         yield
     finally:
         await runner.cleanup()
@@ -219,10 +218,8 @@ async def _open_monitoring_port(
     try:
         listener = await bind_tcp_socket(node.host, port)
     except OSError as error:
-        show(
-            f"port {port} cannot be used ({describe_bind_error(error)}): set node.{name}; the training loop works "
-            "without this port"
-        )
+        reason = f"port {port} cannot be used ({describe_bind_error(error)})"
+        show(f"{reason}: set node.{name}; the training loop works without this port")
         return None
     await stack.enter_async_context(_serve_tcp(deps, listener, MONITORING_LIMITS, aliased=True))
     show(f"{_format_url(deps, node.host, port)}/health, /status and /metrics")

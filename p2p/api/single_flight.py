@@ -11,22 +11,21 @@ ResultT = TypeVar("ResultT")
 
 
 class SingleFlightCache(Generic[ResultT]):
-    """The answers that are being made, and those of the last moment. Errors are shared as well."""
+    """Shares results that are being computed, and those of the last `ttl_s` seconds. Errors are shared as well."""
 
     def __init__(self, ttl_s: float) -> None:
-        """`ttl_s`: how long an answer is given to others."""
         self._ttl_s = ttl_s
         self._tasks: dict[Hashable, asyncio.Task[ResultT]] = {}
 
     async def get(self, key: Hashable, make: Callable[[], Coroutine[Any, Any, ResultT]]) -> ResultT:
-        """The answer to a question; `make` computes it, unless the same question was just asked."""
+        """The result for a key; `make` computes it, unless it is in flight or cached."""
         task = self._tasks.get(key)
         if task is None:
             task = self._tasks[key] = asyncio.create_task(make())
             task.add_done_callback(lambda done: self._schedule_expiry(key, done))
-        return await asyncio.shield(task)  # others wait for it, too, when this client goes
+        return await asyncio.shield(task)  # others still wait for it if this client disconnects
 
     def _schedule_expiry(self, key: Hashable, done: asyncio.Task[ResultT]) -> None:
         if not done.cancelled():
-            done.exception()  # counts as seen, if all who asked are gone
+            done.exception()  # marks it as retrieved, in case all callers are gone
         asyncio.get_running_loop().call_later(self._ttl_s, self._tasks.pop, key, None)

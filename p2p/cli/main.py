@@ -36,12 +36,7 @@ from ringrift_core.nn.architecture import ARCHS
 
 SIZES = f"{', '.join(ARCHS)} or BLOCKSxCHANNELS"
 
-app = typer.Typer(
-    name="ringrift",
-    no_args_is_help=True,
-    cls=RootCommandGroup,
-    pretty_exceptions_enable=False,
-)
+app = typer.Typer(name="ringrift", no_args_is_help=True, cls=RootCommandGroup, pretty_exceptions_enable=False)
 app.command()(loop)
 app.add_typer(bench, name="bench")
 app.add_typer(experiment, name="experiment")
@@ -90,36 +85,29 @@ def play(
     """Play a game in the terminal; ? explains every phase."""
     from rich.console import Console
 
-    from ringrift_core.commands.play import parse_agent_names
-    from ringrift_core.commands.play import play_in_terminal as play_game
+    from ringrift_core.commands.play import parse_agent_names, play_in_terminal
     from ringrift_core.game import Game
     from ringrift_core.game.config_key import ConfigKey
     from ringrift_core.play.lessons import FIRST_OPPONENT
 
     compile_kernels()
     key = ConfigKey.parse(resolve_game(game, board_type, num_players))
-    play_game(
-        Game.start(key, swap=swap and key.players == 2),
-        ["human"] + [FIRST_OPPONENT] * (key.players - 1) if agents is None else parse_agent_names(agents),
-        seed,
-        record,
-        Console(),
-    )
+    start = Game.start(key, swap=swap and key.players == 2)
+    names = ["human"] + [FIRST_OPPONENT] * (key.players - 1) if agents is None else parse_agent_names(agents)
+    play_in_terminal(start, names, seed, record, Console())
 
 
 @app.command()
-def learn(
-    lesson: Annotated[str, typer.Argument(help="Number or name of the lesson to start with.")] = "1",
-) -> None:
+def learn(lesson: Annotated[str, typer.Argument(help="Number or name of the lesson to start with.")] = "1") -> None:
     """Learn the game in the terminal: short lessons with a move to find, then a game against the beginner."""
     from rich.console import Console
 
-    from ringrift_core.commands.tutorial import run_tutorial as teach
+    from ringrift_core.commands.tutorial import run_tutorial
     from ringrift_core.play.lessons import find_lesson
 
     first = find_lesson(lesson)
     compile_kernels()
-    teach(first, Console(), input)
+    run_tutorial(first, Console(), input)
 
 
 @app.command()
@@ -310,8 +298,7 @@ def gauntlet(
     as_json: JsonOption = False,
 ) -> None:
     """Test a candidate against random, heuristic, the champion and earlier ones, until it fails to beat one."""
-    from ringrift_core.commands.gauntlet import GauntletArguments
-    from ringrift_core.commands.gauntlet import run_gauntlet_command as run
+    from ringrift_core.commands.gauntlet import GauntletArguments, run_gauntlet_command
 
     if (candidate is None) == (model is None):
         raise typer.BadParameter("specify exactly one candidate, as an argument or with --model")
@@ -329,7 +316,7 @@ def gauntlet(
         out=out,
         deterministic=deterministic,
     )
-    raise typer.Exit(run(arguments, as_json=as_json))
+    raise typer.Exit(run_gauntlet_command(arguments, as_json=as_json))
 
 
 @app.command()
@@ -368,8 +355,6 @@ def results_check(paths: PathsArgument, as_json: JsonOption = False) -> None:
 
 
 app.command()(tournament)
-
-
 app.command()(curve)
 
 
@@ -390,16 +375,14 @@ def net_new(
         ),
     ] = None,
     net_version: Annotated[
-        int | None,
-        typer.Option(min=1, max=NET_VERSION, help="Net version (default: that of --from, otherwise 1)."),
+        int | None, typer.Option(min=1, max=NET_VERSION, help="Net version (default: that of --from, otherwise 1).")
     ] = None,
 ) -> None:
     """Create a net with random weights, or one that starts from the weights of another net."""
     from ringrift_core.commands.net import create_net_file
 
-    typer.echo(
-        create_net_file(path, resolve_game(game, board_type, num_players), size, seed, start, version=net_version)
-    )
+    key = resolve_game(game, board_type, num_players)
+    typer.echo(create_net_file(path, key, size, seed, start, version=net_version))
 
 
 @net.command("show")

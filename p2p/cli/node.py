@@ -25,29 +25,12 @@ from p2p.cli.node_commands.status import probe, status
 from p2p.cli.node_commands.tokens import tokens
 from p2p.cli.node_commands.upgrade import upgrade
 from p2p.cli.node_commands.voters import voters
-from p2p.cli.options import NodeConfOption, ProfileOption, SetOption, VersionOption
+from p2p.cli.options import GameListOption, NodeConfOption, ProfileOption, SetOption, VersionOption
 
 if TYPE_CHECKING:
     from ringrift_core.config.readers.yaml_file import Plain
 
-app = typer.Typer(
-    name="ringrift-p2p",
-    cls=RootCommandGroup,
-    pretty_exceptions_enable=False,
-)
-
-
-@contextmanager
-def pause_gc_for_imports() -> Iterator[None]:
-    """Collect no garbage among what the block creates: modules stay, and looking at them takes a sixth of the time."""
-    gc.disable()
-    try:
-        yield
-    finally:
-        gc.freeze()
-        gc.enable()
-
-
+app = typer.Typer(name="ringrift-p2p", cls=RootCommandGroup, pretty_exceptions_enable=False)
 for command in (up, status, probe, events, incidents, curves, doctor, rent):
     app.command()(command)
 app.command(context_settings=PASS_THROUGH_ARGS)(guard)
@@ -85,8 +68,7 @@ def ringrift_p2p(
         int | None, typer.Option(help="Port to listen on (default: 8770); 0 picks a free one and prints it.")
     ] = None,
     host: Annotated[
-        str | None,
-        typer.Option(help="Address to listen on (default: 127.0.0.1); any other needs an admin token."),
+        str | None, typer.Option(help="Address to listen on (default: 127.0.0.1); any other needs an admin token.")
     ] = None,
     advertise: Annotated[
         str | None, typer.Option(help="HOST:PORT at which other nodes reach this one (default: the listen address).")
@@ -98,9 +80,7 @@ def ringrift_p2p(
     config: Annotated[Path | None, typer.Option(help="Settings file, such as config/unified_loop.yaml.")] = None,
     node_conf: NodeConfOption = None,
     assignments: SetOption = None,
-    game: Annotated[
-        str | None, typer.Option("--game", help="Games to train, separated by commas, such as hex8_2p,square8_2p.")
-    ] = None,
+    game: GameListOption = None,
     tls_cert: Annotated[Path | None, typer.Option(help="PEM certificate chain, the node's certificate first.")] = None,
     tls_key: Annotated[Path | None, typer.Option(help="PEM key of --tls-cert.")] = None,
     admin_token_file: Annotated[
@@ -131,9 +111,8 @@ def ringrift_p2p(
         "node.admin_token_file": _path_to_str(admin_token_file),
     }
     overrides: dict[str, Plain] = {path: value for path, value in flags.items() if value is not None}
-    loaded = load_cli_settings(
-        config, profile, assignments or [], overrides, parse_game_options(game, None, None), node_conf
-    )
+    games = parse_game_options(game, None, None)
+    loaded = load_cli_settings(config, profile, assignments or [], overrides, games, node_conf)
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
     raise typer.Exit(run_in_foreground(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json))
@@ -142,6 +121,17 @@ def ringrift_p2p(
 def main() -> NoReturn:
     """Run a command; an expected error becomes one line on standard error, and an exit code."""
     run_and_exit(app)
+
+
+@contextmanager
+def pause_gc_for_imports() -> Iterator[None]:
+    """Speed up large imports: modules are never garbage, and scanning them takes a sixth of the import time."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def _path_to_str(path: Path | None) -> str | None:

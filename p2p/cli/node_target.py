@@ -1,6 +1,6 @@
-"""Chooses the node that a command asks, and sends it requests: through the Unix socket of a data folder, or over HTTP.
+"""Chooses the node that a command calls, and sends it requests through a data folder's Unix socket or over HTTP.
 
-The order: `--url`, `--data-dir` (socket), the URL in the environment, the current folder (socket) if a node is running
+Precedence: `--url`, `--data-dir` (socket), the URL in the environment, the current folder (socket) if a node is running
 there, port 8770 on this machine.
 """
 
@@ -47,7 +47,7 @@ RawJsonOption = Annotated[bool, typer.Option("--json", help="Print the node's ra
 
 @dataclass(frozen=True, slots=True)
 class NodeTarget:
-    """The node to ask: over HTTP if `http` is set, else through the socket of `data_dir`."""
+    """The node to call: over HTTP if `http` is set, else through the socket of `data_dir`."""
 
     http: "NodeHttp | None" = None
     data_dir: Path = Path()
@@ -89,9 +89,9 @@ def validate_url(text: str) -> str:
 
 
 def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[str, object] | None = None) -> bytes:
-    """Send a request to a node and return its answer, a JSON object, unparsed.
+    """Send a request to a node and return its response, a JSON object, unparsed.
 
-    NodeUnreachable if no node answers, RingriftError with its message if it refuses.
+    NodeUnreachable if no node responds, RingriftError with its message if it refuses.
     """
     from p2p.transport.client.errors import NO_PATH
 
@@ -106,10 +106,7 @@ def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[st
 
 
 def parse_json(schema: type[ResponseT], content: bytes) -> ResponseT:
-    """Parse an answer as the record that nodes make it from; RingriftError if it has another form.
-
-    Fields that only newer nodes send are ignored.
-    """
+    """Parse a response, ignoring fields that only newer nodes send; RingriftError if it does not match the schema."""
     from pydantic import ValidationError
 
     try:
@@ -123,7 +120,7 @@ def parse_json(schema: type[ResponseT], content: bytes) -> ResponseT:
 
 
 def parse_dict(content: bytes) -> dict[str, object]:
-    """Parse an answer as a JSON object; RingriftError if it is none."""
+    """Parse a response as a JSON object; RingriftError if it is anything else."""
     try:
         found = json.loads(content)
     except (ValueError, RecursionError):

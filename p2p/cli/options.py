@@ -13,8 +13,7 @@ from ringrift_core.errors import RingriftError
 DURATION_PATTERN = re.compile(r"(?:(\d{1,5})d)?(?:(\d{1,5})h)?(?:(\d{1,5})m)?(?:(\d{1,6})s)?", re.ASCII)
 UNITS_S = (86_400, 3600, 60, 1)
 EveryOption = Annotated[
-    float | None,
-    typer.Option(min=1, help="Repeat every N seconds until stopped, even after errors."),
+    float | None, typer.Option(min=1, help="Repeat every N seconds until stopped, even after errors.")
 ]
 
 
@@ -27,6 +26,9 @@ def complete_game_names() -> list[str]:
 
 GameOption = Annotated[
     str | None, typer.Option("--game", help="Config key, such as hex8_2p.", autocompletion=complete_game_names)
+]
+GameListOption = Annotated[
+    str | None, typer.Option("--game", help="Games to train, separated by commas, such as hex8_2p,square8_2p.")
 ]
 BoardOption = Annotated[str | None, typer.Option("--board-type", help="square8, square19, hex8 or hexagonal.")]
 PlayersOption = Annotated[int | None, typer.Option("--num-players", help="2, 3 or 4.")]
@@ -102,20 +104,17 @@ def parse_peers_option(text: str) -> tuple[str, ...]:
 
 
 def parse_duration(text: str) -> float:
-    """The seconds of a duration; BadParameter if it is none, or 0."""
+    """The seconds of a duration such as 90m, 2h or 1h30m; BadParameter if it is invalid, or 0."""
     found = DURATION_PATTERN.fullmatch(text)
-    seconds = (
-        0
-        if found is None
-        else sum(int(count or 0) * unit_s for count, unit_s in zip(found.groups(), UNITS_S, strict=True))
-    )
+    counts = zip(found.groups(), UNITS_S, strict=True) if found else ()
+    seconds = sum(int(count or 0) * unit_s for count, unit_s in counts)
     if not seconds:
         raise typer.BadParameter(f"{text[:40]!r} is not a duration; use a value such as 90m, 2h or 1h30m")
     return float(seconds)
 
 
 def run_repeatedly(every_s: float | None, work: Callable[[], None]) -> None:
-    """Work once; with an interval again and again, where errors become lines on standard error."""
+    """Run `work` once, or repeatedly for `--every`, in which case errors become lines on standard error."""
     if every_s is None:
         work()
         return

@@ -1,12 +1,12 @@
-"""The Python names that the RingRift documents use: they ask a node over HTTP.
+"""The Python names that the RingRift documents use: they call a node over HTTP.
 
     from p2p.client import PromotionController, get_router
 
-In a process that runs a node, they ask that one, through its Unix socket. Elsewhere they ask the node at
+In a process that runs a node, they call that one, through its Unix socket. Elsewhere they call the node at
 RINGRIFT_P2P_URL (default http://localhost:8770) with the token in RINGRIFT_ADMIN_TOKEN, and raise NodeUnreachable if
-none answers. Documented names that this version does not have raise NotYetAvailable when they are used. Only accessors
-belong here: managers and nodes get their collaborators as arguments. Each name is imported on first access. Open first:
-documented.py.
+none responds. Documented names that this version does not have raise NotYetAvailable when they are used. Only accessors
+belong here: managers and nodes get their collaborators as arguments. Each name is imported on first access.
+Open first: documented.py.
 """
 
 from importlib import import_module

@@ -28,17 +28,18 @@ class Attached:
         """The node's data folder."""
         return self.pipeline.node.folder.root
 
-    def ask(self, method: str, path: str, body: RequestBody = None, timeout_s: float = 15.0) -> bytes:
+    def request(self, method: str, path: str, body: RequestBody = None, timeout_s: float = 15.0) -> bytes:
         """Send a request through the node's Unix socket and return the response, a JSON object.
 
-        RulesError on the node's own thread, which must not wait for itself; else errors as those of `NodeHttp.ask`.
+        PreconditionError on the node's own thread, which must not wait for itself; other errors as `NodeHttp.get`.
         """
         if threading.get_ident() == self.thread:
             raise PreconditionError(
                 "this call blocks, and would stall the node that runs on this thread; call it with asyncio.to_thread"
             )
+        # Only a process with a node needs these
         from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking  # noqa: PLC0415
-        from p2p.transport.server.error_responses import RequestError  # noqa: PLC0415 - only a process with a node needs them
+        from p2p.transport.server.error_responses import RequestError  # noqa: PLC0415
 
         try:
             return fetch_blocking(self.folder, method, path, body, timeout_s=timeout_s)

@@ -20,10 +20,10 @@ from ringrift_core.errors import InvalidArgumentError, MissingProgramError
 
 TRANSFERS_MAX = 4  # at once
 PER_HOST_MAX = 2
-EXPIRY_S = 3600.0  # then a transfer has lost its place, whatever it does
-POLL_S = 0.1  # between two looks for a free place
+EXPIRY_S = 3600.0  # after this a transfer loses its slot, whatever it is doing
+POLL_S = 0.1  # between two polls for a free slot
 KIB_PER_MBIT = 1e6 / 8 / 1024
-TAIL_CHARS = 500  # of what rsync says about an error
+TAIL_CHARS = 500  # of rsync's error output
 
 
 class TransferPriority(IntEnum):
@@ -37,7 +37,7 @@ class TransferPriority(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Allocation:
-    """The place of a transfer."""
+    """The slot of a transfer."""
 
     number: int
     host: str
@@ -56,7 +56,7 @@ class SyncResult:
 
 
 class BandwidthManager:
-    """Gives places to transfers: few at once, and fewer to one host; those with a higher priority first."""
+    """Allocates slots to transfers: few at once, and fewer to one host; those with a higher priority first."""
 
     def __init__(self, total_mbit: float = 0.0, monotonic: Callable[[], float] = time.monotonic) -> None:
         """`total_mbit` is divided among the transfers; 0: no limit."""
@@ -90,7 +90,7 @@ class BandwidthManager:
     async def allocate(
         self, host: str, priority: TransferPriority = TransferPriority.NORMAL
     ) -> AsyncIterator[Allocation]:
-        """Wait for a place, and hold it within the block."""
+        """Wait for a slot, and hold it within the block."""
         self._number += 1
         number = self._number
         self._waiting[number] = host, priority
@@ -115,7 +115,7 @@ class BandwidthManager:
         return self.total_mbit if len(self._held) == 1 else allocation.mbit
 
     def _compute_share_mbit(self, priority: TransferPriority) -> float:
-        """A share never shrinks, so it leaves bandwidth for a normal transfer in each of the other free places."""
+        """A share never shrinks, so it leaves bandwidth for a normal transfer in each of the other free slots."""
         if not self.total_mbit:
             return 0.0
         return self._free_mbit * priority / (priority + (TRANSFERS_MAX - len(self._held) - 1) * TransferPriority.NORMAL)
@@ -128,17 +128,17 @@ class BandwidthManager:
         self._held = {number: it for number, it in self._held.items() if it.expires_at > now}
 
     def _is_next_in_queue(self, number: int) -> bool:
-        """Whether there is a place for a transfer, and none before it in the queue could take it."""
+        """Whether there is a slot for a transfer, and none before it in the queue could take it."""
         self._drop_expired_allocations(self._monotonic())
         if len(self._held) >= TRANSFERS_MAX or (self.total_mbit and self._free_mbit <= 0):  # the total can be lowered
             return False
         hosts = Counter(it.host for it in self._held.values())
-        fitting = [(-rank, other) for other, (host, rank) in self._waiting.items() if hosts[host] < PER_HOST_MAX]
-        return bool(fitting) and min(fitting)[1] == number
+        eligible = [(-rank, other) for other, (host, rank) in self._waiting.items() if hosts[host] < PER_HOST_MAX]
+        return bool(eligible) and min(eligible)[1] == number
 
 
 class BandwidthCoordinatedRsync:
-    """Runs rsync in the places that a BandwidthManager gives."""
+    """Runs rsync in the slots that a BandwidthManager allocates."""
 
     def __init__(self, manager: BandwidthManager | None = None, rsync: str = "rsync") -> None:
         self._manager = manager or get_bandwidth_manager()
@@ -149,7 +149,7 @@ class BandwidthCoordinatedRsync:
     ) -> SyncResult:
         """Copy `source` to `dest` as `rsync --archive --partial` does; `host` is the other machine.
 
-        RulesError if rsync is not installed or a path could be taken for an option.
+        MissingProgramError if rsync is not installed, InvalidArgumentError if a path could be mistaken for an option.
         """
         if shutil.which(self._rsync) is None:
             raise MissingProgramError("rsync is not installed (apt-get install rsync)")

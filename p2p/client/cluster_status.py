@@ -34,14 +34,14 @@ class Availability:
 
     @property
     def awaited(self) -> list[str]:
-        """The living nodes that do not have it yet."""
+        """The live nodes that do not have it yet."""
         return [node for node, has in self.nodes.items() if not has and node in self.alive]
 
 
 def check_model_availability(model: str) -> dict[str, bool]:
     """Which nodes have the champion's net as `canonical_<config>.pth`, verified, by node id.
 
-    RulesError for another name or if the game has no champion.
+    InvalidArgumentError for another name, PreconditionError if the game has no champion.
     """
     return _fetch_net_availability(model).nodes
 
@@ -52,7 +52,7 @@ async def wait_for_model_distribution(
     *,
     monotonic: Callable[[], float] = time.monotonic,
 ) -> None:
-    """Wait until every living node has the champion's net; the TimeoutError names the nodes that do not have it."""
+    """Wait until every live node has the champion's net; the TimeoutError names the nodes that do not have it."""
     deadline = monotonic() + timeout
     while True:
         found = await asyncio.to_thread(_fetch_net_availability, model)
@@ -65,7 +65,7 @@ async def wait_for_model_distribution(
 
 
 def game_of(model: str) -> ConfigKey:
-    """The configuration in the file name of a production net; RulesError for other files."""
+    """The configuration in the file name of a production net; InvalidArgumentError for other files."""
     name = model.rpartition("/")[2]
     for prefix, suffix in CHAMPION_AFFIXES:
         if name.startswith(prefix) and name.endswith(suffix):

@@ -62,7 +62,7 @@ class DaemonManager:
         return down
 
     async def start(self, daemon: str) -> None:
-        """Start a daemon; nothing changes if it runs already. RulesError for an unknown one."""
+        """Start a daemon; nothing changes if it runs already. InvalidArgumentError for an unknown one."""
         await asyncio.to_thread(_send_daemon_action, daemon, "start")
 
     async def stop(self, daemon: str) -> None:
@@ -74,7 +74,7 @@ class DaemonManager:
         await asyncio.to_thread(_send_daemon_action, daemon, "restart")
 
     def get_daemon_status(self, daemon: str) -> DaemonRow:
-        """The status of a daemon; RulesError for an unknown one."""
+        """The status of a daemon; InvalidArgumentError for an unknown one."""
         name, found = _resolve_daemon_alias(daemon), self.get_all_daemon_status()
         if name not in found:
             _raise_if_known_absent(name)
@@ -98,9 +98,8 @@ class LoopManager:
         loops = self.get_all_loop_status()
         if loop not in loops:
             _raise_if_known_absent(loop)
-            raise InvalidArgumentError(
-                f"unknown loop {loop[:100]!r}; choose one of {', '.join(sorted(loops)) or 'none'}"
-            )
+            choices = ", ".join(sorted(loops)) or "none"
+            raise InvalidArgumentError(f"unknown loop {loop[:100]!r}; choose one of {choices}")
         return loops[loop]
 
     def get_all_loop_status(self) -> Mapping[str, LoopRow]:
@@ -119,20 +118,18 @@ def get_loop_manager() -> LoopManager:
 
 
 def _resolve_daemon_alias(daemon: str) -> str:
-    """The name of a daemon in the node."""
     return DAEMON_ALIASES.get(daemon, str(daemon))
 
 
 def _raise_if_known_absent(name: str) -> None:
-    """Raise RulesError with the reason why a node lacks a daemon or loop, if the name is a known one."""
     if name in ABSENCE_REASONS:
         raise PreconditionError(f"this node does not run {name}: {ABSENCE_REASONS[name]}")
 
 
 def _send_daemon_action(daemon: str, action: str) -> None:
-    """Start, stop or restart a daemon; RulesError for an unknown one."""
     try:
-        node_http().post(f"/admin/daemons/{segment(_resolve_daemon_alias(daemon))}/{action}", DaemonResponse, {})
+        name = segment(_resolve_daemon_alias(daemon))
+        node_http().post(f"/admin/daemons/{name}/{action}", DaemonResponse, {})
     except NodeRefusal as refusal:
         if refusal.status == 404:
             _raise_if_known_absent(daemon)

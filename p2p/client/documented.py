@@ -12,6 +12,10 @@ PROMOTE = "`ringrift promote`"
 EVENTS = "p2p.client.events"
 ORCHESTRATOR = "p2p.client.orchestrator"
 ADAPTERS = "p2p.client.daemon_adapters"
+DAEMONS = "p2p.client.daemons"
+ACTIONS = "p2p.client.pipeline_actions"
+SYNC_FACADE = "p2p.client.sync_facade"
+BANDWIDTH = "p2p.client.bandwidth"
 SYNC = "`ringrift sync`"
 ROUTER = "calling it gives the node's router, which carries all events"
 SAME = "unchanged, in a RingRift checkout"
@@ -40,307 +44,254 @@ def later(documented_name: str, replacement: str) -> Documented:
     return Documented(documented_name, replacement, available=False)
 
 
+def _exported(documented_name: str, replacement: str, module: str) -> Documented:
+    """A documented name that `module` defines under the same name."""
+    return Documented(documented_name, replacement, f"{module}:{documented_name.rpartition('.')[2]}")
+
+
 IMPORTS = (
-    Documented("app.coordination.event_router.get_router", "the node's router", f"{EVENTS}:get_router"),
-    Documented(
-        "app.coordination.event_router.get_event_router", "the same as `get_router`", f"{EVENTS}:get_event_router"
+    _exported("app.coordination.event_router.get_router", "the node's router", EVENTS),
+    _exported("app.coordination.event_router.get_event_router", "the same as `get_router`", EVENTS),
+    _exported("app.core.event_bus.get_event_bus", "the same as `get_router`", EVENTS),
+    _exported("app.distributed.data_events.get_data_event_bus", "the same as `get_router`", EVENTS),
+    _exported("app.coordination.event_router.get_event_coordinator", "the same as `get_router`", EVENTS),
+    _exported(
+        "app.coordination.event_router.publish", "publishes an event on the node; awaiting it is optional", EVENTS
     ),
-    Documented("app.core.event_bus.get_event_bus", "the same as `get_router`", f"{EVENTS}:get_event_bus"),
-    Documented(
-        "app.distributed.data_events.get_data_event_bus", "the same as `get_router`", f"{EVENTS}:get_data_event_bus"
-    ),
-    Documented(
-        "app.coordination.event_router.get_event_coordinator",
-        "the same as `get_router`",
-        f"{EVENTS}:get_event_coordinator",
-    ),
-    Documented(
-        "app.coordination.event_router.publish",
-        "publishes an event on the node; awaiting it is optional",
-        f"{EVENTS}:publish",
-    ),
-    Documented(
+    _exported(
         "app.coordination.event_router.emit_training_started",
         "`(config, source=None, **fields)` publishes TRAINING_STARTED",
-        f"{EVENTS}:emit_training_started",
+        EVENTS,
     ),
-    Documented(
-        "app.coordination.event_router.emit_training_completed",
-        "the same for TRAINING_COMPLETED",
-        f"{EVENTS}:emit_training_completed",
+    _exported("app.coordination.event_router.emit_training_completed", "the same for TRAINING_COMPLETED", EVENTS),
+    _exported(
+        "app.coordination.event_router.EventRouter", "the class of a node's router", "managers.events.event_router"
     ),
-    Documented(
-        "app.coordination.event_router.EventRouter",
-        "the class of a node's router",
-        "managers.events.event_router:EventRouter",
-    ),
-    Documented(
+    _exported(
         "app.coordination.event_router.UnifiedEventCoordinator",
         "`UnifiedEventCoordinator()` gives the node's router",
-        f"{EVENTS}:UnifiedEventCoordinator",
+        EVENTS,
     ),
-    Documented(
+    _exported(
         "app.coordination.event_router.CoordinatorStats",
         "the result of `router.coordinator_stats()`",
-        "managers.events.event_router:CoordinatorStats",
+        "managers.events.event_router",
     ),
-    Documented(
+    _exported(
         "app.distributed.data_events.DataEventType",
         "any new name is an event type of your own; names of [events](../reference/events.md)",
-        "managers.events.event:DataEventType",
+        "managers.events.event",
     ),
-    Documented(
+    _exported(
         "app.training.promotion_controller.PromotionController",
         "`PromotionController()` or `.get_instance()`: `await .evaluate_and_promote(...)`, `.last_evaluation`, "
         "`await .force(...)`",
-        "p2p.client.promotion:PromotionController",
+        "p2p.client.promotion",
     ),
-    Documented(
+    _exported(
         "app.training.rollback_manager.RollbackManager",
         "`RollbackManager(registry, thresholds=...)`: `.should_rollback`, `.rollback_model`, "
         "`.get_rollback_history`, `.set_baseline`; `thresholds` apply to its `should_rollback`, and a baseline "
         "counts on every node",
-        "p2p.client.rollback:RollbackManager",
+        "p2p.client.rollback",
     ),
-    Documented(
-        "app.training.rollback_manager.RollbackThresholds",
-        "same fields and defaults",
-        "ringrift_core.registry:RollbackThresholds",
-    ),
-    Documented(
+    _exported("app.training.rollback_manager.RollbackThresholds", "same fields and defaults", "ringrift_core.registry"),
+    _exported(
         "app.training.rollback_manager.create_rollback_alert_rules",
         "rules for Prometheus, as text ([metrics](../reference/metrics.md))",
-        "ringrift_core.registry:create_rollback_alert_rules",
+        "ringrift_core.registry",
     ),
-    Documented(
+    _exported(
         "app.training.model_registry.ModelRegistry",
         'the registry of a folder (`root="models"`)',
-        "ringrift_core.registry:ModelRegistry",
+        "ringrift_core.registry",
     ),
-    Documented(
+    _exported(
         "app.training.game_gauntlet.GameGauntlet",
         "runs a gauntlet in this process, as `ringrift gauntlet` does",
-        "ringrift_core.evaluation.gate.gauntlet:GameGauntlet",
+        "ringrift_core.evaluation.gate.gauntlet",
     ),
-    Documented(
+    _exported(
         "app.training.unified_signals.UnifiedSignalComputer",
         "`(settings).compute_signals(state, game, now)`; `/status` has the signals of a node",
-        "managers.deciders.learning.signal_computer:UnifiedSignalComputer",
+        "managers.deciders.learning.signal_computer",
     ),
-    Documented(
+    _exported(
         "app.coordination.daemon_manager.get_daemon_manager",
         "`await .start_all()`, `await .start(DaemonType.X)`, `await .stop(...)`, `.get_daemon_status(...)`",
-        "p2p.client.daemons:get_daemon_manager",
+        DAEMONS,
     ),
-    Documented(
-        "app.coordination.daemon_manager.DaemonManager",
-        "the class of `get_daemon_manager()`",
-        "p2p.client.daemons:DaemonManager",
-    ),
-    Documented(
-        "app.coordination.daemon_manager.DaemonType",
-        "names of daemons",
-        "p2p.client.daemons:DaemonType",
-    ),
-    Documented(
-        "app.coordination.loop_manager.LoopManager",
-        '`.get_loop_status("JobReaperLoop")`',
-        "p2p.client.daemons:LoopManager",
-    ),
-    Documented(
-        "app.coordination.loop_manager.get_loop_manager", "gives a `LoopManager`", "p2p.client.daemons:get_loop_manager"
-    ),
-    Documented(
+    _exported("app.coordination.daemon_manager.DaemonManager", "the class of `get_daemon_manager()`", DAEMONS),
+    _exported("app.coordination.daemon_manager.DaemonType", "names of daemons", DAEMONS),
+    _exported("app.coordination.loop_manager.LoopManager", '`.get_loop_status("JobReaperLoop")`', DAEMONS),
+    _exported("app.coordination.loop_manager.get_loop_manager", "gives a `LoopManager`", DAEMONS),
+    _exported(
         "app.coordination.health_check_orchestrator.get_health_check_orchestrator",
         "`await .check_node_health(node_id)`: `.status`, `.reasons`",
-        "p2p.client.health:get_health_check_orchestrator",
+        "p2p.client.health",
     ),
-    Documented(
+    _exported(
         "app.coordination.data_pipeline_orchestrator.CircuitBreaker",
         "`.can_execute()`, `.record_success(name)`, `.record_failure(name, why)`",
-        "managers.runtime.circuit_breaker:CircuitBreaker",
+        "managers.runtime.circuit_breaker",
     ),
-    Documented(
+    _exported(
         "app.coordination.pipeline_actions.trigger_promotion",
         "`await trigger_promotion(model_path, board_type, num_players)`: `.success`, `.duration_seconds`, `.error`",
-        "p2p.client.pipeline_actions:trigger_promotion",
+        ACTIONS,
     ),
-    Documented(
+    _exported(
         "app.coordination.unified_distribution_daemon.check_model_availability",
         "which nodes have the champion's net: node id to bool",
-        "p2p.client.cluster_status:check_model_availability",
+        "p2p.client.cluster_status",
     ),
-    Documented(
+    _exported(
         "app.coordination.unified_distribution_daemon.wait_for_model_distribution",
         "`await ...(model, timeout=300)`; TimeoutError names the nodes that do not have it",
-        "p2p.client.cluster_status:wait_for_model_distribution",
+        "p2p.client.cluster_status",
     ),
-    Documented(
+    _exported(
         "app.coordination.sync_facade.SyncFacade",
         "`await .sync_games(config_key=...)`, `.sync_models(model_path=...)`, `.sync(what)`: the node fetches "
         "missing files now; `.success`, `.files`, `.problems`",
-        "p2p.client.sync_facade:SyncFacade",
+        SYNC_FACADE,
     ),
-    Documented(
-        "app.coordination.sync_facade.sync",
-        "fetches missing `games`, `models` or `all` now",
-        "p2p.client.sync_facade:sync",
-    ),
-    Documented(
+    _exported("app.coordination.sync_facade.sync", "fetches missing `games`, `models` or `all` now", SYNC_FACADE),
+    _exported(
         "app.coordination.auto_sync_daemon.AutoSyncDaemon",
         "`await AutoSyncDaemon.get_instance().trigger_urgent_sync(config_key)`: the node fetches missing shards now",
-        "p2p.client.sync_facade:AutoSyncDaemon",
+        SYNC_FACADE,
     ),
-    Documented(
+    _exported(
         "app.coordination.auto_sync_daemon.SyncStrategy",
         "`HYBRID`, `BROADCAST`, `EPHEMERAL` and `AUTO`, for `AutoSyncDaemon.set_strategy` and `SyncFacade.sync_models`",
-        "p2p.client.sync_facade:SyncStrategy",
+        SYNC_FACADE,
     ),
-    Documented(
+    _exported(
         "app.coordination.pipeline_actions.trigger_data_sync",
         "`await trigger_data_sync(board_type, num_players)`: `.success`, `.duration_seconds`, `.error`",
-        "p2p.client.pipeline_actions:trigger_data_sync",
+        ACTIONS,
     ),
-    Documented(
+    _exported(
         "app.coordination.pipeline_actions.trigger_npz_export",
         "`await trigger_npz_export(board_type, num_players)` collects the replay window from all nodes as NPZ shards "
         "in `.result.output_path`; training does not need it",
-        "p2p.client.pipeline_actions:trigger_npz_export",
+        ACTIONS,
     ),
-    Documented(
+    _exported(
         "app.coordination.pipeline_actions.trigger_training",
         "`await trigger_training(board_type, num_players)` trains a net now and waits for it",
-        "p2p.client.pipeline_actions:trigger_training",
+        ACTIONS,
     ),
-    Documented(
+    _exported(
         "app.coordination.pipeline_actions.trigger_evaluation",
         "`await trigger_evaluation(model_path, board_type, num_players)`: the gauntlet that the net would have to pass "
         "now, played on this machine; nothing is promoted",
-        "p2p.client.pipeline_actions:trigger_evaluation",
+        ACTIONS,
     ),
-    Documented(
+    _exported(
         "app.coordination.sync_bandwidth.BandwidthCoordinatedRsync",
         "`await .sync(source, dest, host, priority)` runs rsync when capacity is available: `.success`, `.error`",
-        "p2p.client.bandwidth:BandwidthCoordinatedRsync",
+        BANDWIDTH,
     ),
-    Documented(
-        "app.coordination.sync_bandwidth.TransferPriority",
-        "LOW, NORMAL, HIGH, CRITICAL",
-        "p2p.client.bandwidth:TransferPriority",
-    ),
-    Documented(
+    _exported("app.coordination.sync_bandwidth.TransferPriority", "LOW, NORMAL, HIGH, CRITICAL", BANDWIDTH),
+    _exported(
         "app.coordination.sync_bandwidth.get_bandwidth_manager",
         "`.get_status()`: the transfers of `BandwidthCoordinatedRsync` in this process; nodes have the setting "
         "`exchange.bandwidth_mbit`",
-        "p2p.client.bandwidth:get_bandwidth_manager",
+        BANDWIDTH,
     ),
-    Documented(
+    _exported(
         "app.coordination.daemon_adapters.get_daemon_adapter",
         "`await get_daemon_adapter(DaemonType.X).run()` keeps a daemon running; `.role`: the role a node must "
         "hold to run it",
-        "p2p.client.daemon_adapters:get_daemon_adapter",
+        ADAPTERS,
     ),
-    Documented(
+    _exported(
         "scripts.p2p.managers.NodeSelector",
         "`NodeSelector(state, unfit)`; `.rank_nodes(job)` with a breakdown of each score, `.select_best_node(job)`",
-        "managers.deciders.scheduling.node_selector:NodeSelector",
+        "managers.deciders.scheduling.node_selector",
     ),
-    Documented(
+    _exported(
         "scripts.p2p.managers.SyncPlanner",
         "`.generate_sync_plan()`: what the node will fetch from others; `await .execute_sync_plan()` has it do so now",
-        "p2p.client.sync_facade:SyncPlanner",
+        SYNC_FACADE,
     ),
-    Documented(
+    _exported(
         "scripts.p2p.managers.P2POrchestrator",
         "has `.job_manager`, `.selfplay_scheduler`, `.training_coordinator`, `.sync_planner`, `.node_selector` and"
         " `.state_manager`",
-        f"{ORCHESTRATOR}:P2POrchestrator",
+        ORCHESTRATOR,
     ),
-    Documented(
+    _exported(
         "scripts.p2p.managers.JobManager",
         "`.run_gpu_selfplay_job(node, config)`, `.run_training(node, config)`, `.cleanup_completed_jobs()`",
-        f"{ORCHESTRATOR}:JobManager",
+        ORCHESTRATOR,
     ),
-    Documented(
+    _exported(
         "scripts.p2p.managers.SelfplayScheduler",
         "`.pick_weighted_config(node)`, `.get_hybrid_job_targets(node)`",
-        f"{ORCHESTRATOR}:SelfplayScheduler",
+        ORCHESTRATOR,
     ),
-    Documented(
+    _exported(
         "scripts.p2p.managers.TrainingCoordinator",
         "`.dispatch_training_job(config_key, node)`, `.handle_training_completion(job)`",
-        f"{ORCHESTRATOR}:TrainingCoordinator",
+        ORCHESTRATOR,
     ),
-    Documented(
+    _exported(
         "scripts.p2p.managers.StateManager",
         "`.get_cluster_epoch()`, `.load_state()`; `.save_state(path)` writes a copy",
-        f"{ORCHESTRATOR}:StateManager",
+        ORCHESTRATOR,
     ),
-    Documented(
+    _exported(
         "scripts.p2p.managers.unretire",
         "`unretire(node)` or `ringrift-p2p nodes unretire` ends a drain or pause; a machine that was offline "
         "rejoins automatically",
-        f"{ORCHESTRATOR}:unretire",
+        ORCHESTRATOR,
     ),
-    Documented(
+    _exported(
         "app.coordination.daemon_adapters.DistillationDaemonAdapter",
         "the adapter of DISTILLATION, with the setting `training.distilled_size`",
-        f"{ADAPTERS}:DistillationDaemonAdapter",
+        ADAPTERS,
     ),
-    Documented(
+    _exported(
         "app.coordination.daemon_adapters.PromotionDaemonAdapter",
         "the adapter of AUTO_PROMOTION; PROMOTION_LEADER is the role LEADER",
-        f"{ADAPTERS}:PromotionDaemonAdapter",
+        ADAPTERS,
     ),
-    Documented(
+    _exported(
         "app.coordination.daemon_adapters.ExternalDriveSyncAdapter",
         "the adapter of EXTERNAL_SYNC, on a node with `exchange.backup_folder`",
-        f"{ADAPTERS}:ExternalDriveSyncAdapter",
+        ADAPTERS,
     ),
-    Documented(
+    _exported(
         "app.coordination.daemon_adapters.VastCpuPipelineAdapter",
         "the adapter of RENTER, on a node with a provider's API key; VAST_PIPELINE_LEADER is the role RENTER",
-        f"{ADAPTERS}:VastCpuPipelineAdapter",
+        ADAPTERS,
     ),
-    Documented(
-        "app.coordination.daemon_adapters.UnifiedReplicationDaemon",
-        "the adapter of SHARD_SYNC",
-        f"{ADAPTERS}:UnifiedReplicationDaemon",
-    ),
-    Documented(
-        "app.coordination.daemon_adapters.UnifiedQueuePopulator",
-        "the adapter of QUEUE_POPULATOR",
-        f"{ADAPTERS}:UnifiedQueuePopulator",
-    ),
-    Documented(
+    _exported("app.coordination.daemon_adapters.UnifiedReplicationDaemon", "the adapter of SHARD_SYNC", ADAPTERS),
+    _exported("app.coordination.daemon_adapters.UnifiedQueuePopulator", "the adapter of QUEUE_POPULATOR", ADAPTERS),
+    _exported(
         "app.coordination.daemon_adapters.UnifiedIdleShutdownDaemon",
         "the adapter of IDLE_SHUTDOWN, on a node with a provider's API key",
-        f"{ADAPTERS}:UnifiedIdleShutdownDaemon",
+        ADAPTERS,
     ),
-    Documented(
-        "app.coordination.daemon_adapters.AutoEvaluationDaemon",
-        "the adapter of FEEDBACK_LOOP",
-        f"{ADAPTERS}:AutoEvaluationDaemon",
-    ),
-    Documented(
-        "app.coordination.daemon_adapters.CurriculumIntegration",
-        "the adapter of CURRICULUM",
-        f"{ADAPTERS}:CurriculumIntegration",
-    ),
-    Documented(
+    _exported("app.coordination.daemon_adapters.AutoEvaluationDaemon", "the adapter of FEEDBACK_LOOP", ADAPTERS),
+    _exported("app.coordination.daemon_adapters.CurriculumIntegration", "the adapter of CURRICULUM", ADAPTERS),
+    _exported(
         "app.coordination.unified_distribution_daemon.UnifiedDistributionDaemon",
         "the adapter of MODEL_DISTRIBUTION",
-        f"{ADAPTERS}:UnifiedDistributionDaemon",
+        ADAPTERS,
     ),
     Documented(
         "app.coordination.feedback_loop_controller.FeedbackLoopController",
         "the adapter of FEEDBACK_LOOP",
         f"{ADAPTERS}:AutoEvaluationDaemon",
     ),
-    Documented(
+    _exported(
         "app.coordination.health_check_orchestrator.HealthCheckOrchestrator",
         "the class of `get_health_check_orchestrator()`",
-        "p2p.client.health:HealthCheckOrchestrator",
+        "p2p.client.health",
     ),
     Documented(
         "app.coordination.sync_facade.SyncCoordinator", "the same as `SyncFacade`", "p2p.client.sync_facade:SyncFacade"
@@ -350,10 +301,10 @@ IMPORTS = (
         "the same as `SyncFacade`",
         "p2p.client.sync_facade:SyncFacade",
     ),
-    Documented(
+    _exported(
         "app.coordination.sync_bandwidth.BandwidthManager",
         "`BandwidthManager(total_mbit)`: the limits of its transfers stay within the total",
-        "p2p.client.bandwidth:BandwidthManager",
+        BANDWIDTH,
     ),
     Documented("app.core.event_bus.EventBus", ROUTER, f"{EVENTS}:UnifiedEventCoordinator"),
     Documented("app.distributed.data_events.DataEventBus", ROUTER, f"{EVENTS}:UnifiedEventCoordinator"),

@@ -24,13 +24,13 @@ from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RingriftError, RulesError
 
 STREAM = "/events"
-READY_S = 10.0  # for the router's thread to start, and to answer a call
+READY_S = 10.0  # for the router's thread to start, and to respond to a call
 FIRST_WAIT_S = 0.5  # before reconnecting; doubles with each failure, up to WAIT_MAX_S
 WAIT_MAX_S = 30.0
 DATA_CHARS_MAX = 1 << 20  # of one message; longer ones cannot be events of a node
 PAGE = 1000  # events in one request
 PAGES_MAX = 50
-FUTURE_SEQ = 10**17  # a seq beyond all others: the answer has no events, only the cursor of the latest
+FUTURE_SEQ = 10**17  # a seq beyond all others: the response has no events, only the cursor of the latest
 NAME = "client"  # the source of events that a client publishes
 
 logger = logging.getLogger(__name__)
@@ -49,7 +49,7 @@ class EventRow(NodeAnswer):
 
 
 class EventPage(NodeAnswer):
-    """The answer of GET /events."""
+    """The response of GET /events."""
 
     events: tuple[EventRow, ...]
     next: str | int  # the cursor to continue from
@@ -61,7 +61,7 @@ class Message:
     """One server-sent event."""
 
     data: str
-    id: str | None = None  # the cursor to go on from
+    id: str | None = None  # the cursor to resume from
     kind: str = "message"
 
 
@@ -122,7 +122,7 @@ class EventFollower:
         self._cursor = ""
 
     def open(self) -> None:
-        """Get the cursor of the latest event and start both threads; NodeUnreachable if no node answers."""
+        """Get the cursor of the latest event and start both threads; NodeUnreachable if no node responds."""
         self._cursor = str(self._http.get(STREAM, EventPage, {"since": FUTURE_SEQ}).next)
         threading.Thread(target=lambda: asyncio.run(self._run_router()), name="events to handlers", daemon=True).start()
         threading.Thread(target=self._read_with_reconnect, name="events from the node", daemon=True).start()
@@ -141,7 +141,6 @@ class EventFollower:
         return asyncio.run_coroutine_threadsafe(call(), loop).result(READY_S)
 
     async def _run_router(self) -> None:
-        """Run the router, in its own thread."""
         async with EventRouter(NAME, secrets.token_hex(4), lambda: datetime.now(UTC).timestamp()) as router:
             self._ready.set_result((router, asyncio.get_running_loop()))
             await asyncio.Event().wait()  # daemon threads end with the process

@@ -3,7 +3,7 @@
     get_router().publish(DataEventType.TRAINING_COMPLETED, {"config": "square8_2p"}, "trainer")
 
     @get_event_bus().subscribe("training.completed")
-    async def told(event): ...
+    async def on_completed(event): ...
 
 In other processes, handlers run on their own thread, not on the caller's.
 """
@@ -59,8 +59,8 @@ class RemoteRouter(BaseRouter):
         """Publish an event in the node, given as an object or by name, payload and source.
 
         Without a running event loop, this blocks until the node has the event; NodeUnreachable or NodeRefusal if that
-        fails. With a running loop, a thread sends the events in order; await the result to see errors. RulesError for
-        an invalid event, BusyError if too many are waiting to be sent.
+        fails. With a running loop, a thread sends the events in order; await the result to see errors.
+        InvalidArgumentError for an invalid event, BusyError if too many are waiting to be sent.
         """
         event = self._build_event(event, payload, source)
         body = {"type": event.type.value, "payload": event.payload, "source": event.source}
@@ -100,10 +100,11 @@ class RemoteRouter(BaseRouter):
 
     def get_recent_events(self, limit: int = 100) -> list[Event]:
         """The latest events that the node still has, oldest first."""
-        return known_events(deque((row for page in pages(self._http) for row in page.events), maxlen=max(0, limit)))
+        rows = (row for page in pages(self._http) for row in page.events)
+        return known_events(deque(rows, maxlen=max(0, limit)))
 
     def since(self, seq: int, limit: int = 100) -> list[Event]:
-        """The first events of state transitions after `seq`, oldest first; RulesError if some are no longer kept."""
+        """The first events of state transitions after `seq`, oldest first; PreconditionError if some are gone."""
         page = self._http.get(STREAM, EventPage, {"since": seq, "limit": limit})
         if page.gap:
             raise PreconditionError(
@@ -121,14 +122,12 @@ class RemoteRouter(BaseRouter):
 
     def coordinator_stats(self) -> CoordinatorStats:
         """Counts of the events that this process has received since its first subscription."""
-        return (
-            EMPTY_STATS
-            if self._follower is None
-            else self._follower.call_router(lambda router: router.coordinator_stats())
-        )
+        if self._follower is None:
+            return EMPTY_STATS
+        return self._follower.call_router(lambda router: router.coordinator_stats())
 
     def close(self) -> None:
-        """Stop following: handlers get the events that were received, and none after them."""
+        """Stop the event stream: handlers get the events that were received, and none after them."""
         if self._follower is not None:
             self._follower.close()
 

@@ -12,7 +12,7 @@ from ringrift_core.errors import RingriftError
 
 POLL_S = 2.0
 OUTAGE_S = 300.0  # for a node to restart while `wait` is following it
-LAG_S = 10.0  # for a follower to learn of a new experiment
+LAG_S = 10.0  # for other nodes to learn of a new experiment
 
 Send = Callable[[str, str, Mapping[str, object] | None], bytes]  # method, path and JSON body, as in `NodeHttp.ask`
 

@@ -28,9 +28,9 @@ class HealthCheckOrchestrator:
     """Checks the health of nodes."""
 
     async def check_node_health(self, node_id: str) -> NodeHealth:
-        """The health of a node; RulesError if it is unknown.
+        """The health of a node; InvalidArgumentError if it is unknown.
 
-        The node that is asked is the one of this process, else the one at `p2p_url()`. It knows the other members
+        This queries the node of this process, or else the one at `p2p_url()`, which knows the other members
         through gossip, even without a leader.
         """
         return await asyncio.to_thread(_fetch_node_health, node_id)
@@ -48,29 +48,24 @@ def _fetch_node_health(node_id: str) -> NodeHealth:
         return _health_from_self_report(node_id, own)
     rows = {row.node_id: row for row in http.get("/nodes", NodesResponse).nodes}
     if node_id not in rows:
-        raise InvalidArgumentError(
-            f"{node_id[:100]!r} is not a node of this cluster; its nodes are {', '.join(sorted(rows))}"
-        )
+        names = ", ".join(sorted(rows))
+        raise InvalidArgumentError(f"{node_id[:100]!r} is not a node of this cluster; its nodes are {names}")
     return _health_from_gossip(rows[node_id])
 
 
 def _health_from_gossip(row: NodeRow) -> NodeHealth:
-    """The health of another node, as gossip tells it; nodes of version 0.1.0 say only that they are alive."""
+    """The health of another node, from gossip; nodes of version 0.1.0 report only that they are alive."""
+    node = row.node_id
     if not row.alive:
-        return NodeHealth(
-            node=row.node_id, status="unhealthy", reasons=("not alive", *([row.unfit] if row.unfit else []))
-        )
+        return NodeHealth(node=node, status="unhealthy", reasons=("not alive", *([row.unfit] if row.unfit else [])))
     if row.health is None:
-        return NodeHealth(
-            node=row.node_id, status="unknown", reasons=("alive; query that node directly for its health",)
-        )
+        return NodeHealth(node=node, status="unknown", reasons=("alive; query that node directly for its health",))
     label, _, cause = row.health.partition(": ")
     status = HEALTH_LABELS.get(label, "degraded")
-    return NodeHealth(node=row.node_id, status=status, reasons=(cause or label,) if status != "healthy" else ())
+    return NodeHealth(node=node, status=status, reasons=(cause or label,) if status != "healthy" else ())
 
 
 def _health_from_self_report(node: str, health: Health) -> NodeHealth:
-    """The result of a health check, from what a node reports about itself."""
     if health.status == "failing":
         return NodeHealth(node=node, status="unhealthy", reasons=(*health.reasons, *health.degraded))
     halted = ("halted: not starting any jobs",) if health.status == "halted" else ()

@@ -50,9 +50,8 @@ class AliasImporter(MetaPathFinder, Loader):
             if row in DEPRECATED:
                 warnings.warn(f"{name} is deprecated; use {row.replacement}", DeprecationWarning, stacklevel=2)
         exported = [entry.name for entry in IMPORTS if entry.documented_name == f"{name}.{entry.name}"]
-        vars(module).update(
-            __all__=exported, __getattr__=partial(_resolve_alias_attribute, name), __dir__=exported.copy
-        )
+        resolve = partial(_resolve_alias_attribute, name)
+        vars(module).update(__all__=exported, __getattr__=resolve, __dir__=exported.copy)
 
 
 def install_aliases(package: str) -> None:

@@ -58,12 +58,8 @@ class NetClient:
             with path.open("rb") as file:
                 size_bytes = path.stat().st_size
                 sha256 = hashlib.file_digest(file, "sha256").hexdigest() if 0 < size_bytes <= SIZE_MAX else None
-                body = {
-                    "filename": _to_valid_unicode(path.name),
-                    "size_bytes": size_bytes,
-                    "game": game,
-                    "sha256": sha256,
-                }
+                filename = _to_valid_unicode(path.name)
+                body = {"filename": filename, "size_bytes": size_bytes, "game": game, "sha256": sha256}
                 upload = self._request("POST", "/admin/uploads", UploadStatus, body)
                 route = f"/admin/uploads/{upload.id}"
                 try:
@@ -154,7 +150,7 @@ class NetClient:
             return PromotionResult(game=game, promoted=False, dry_run=True, failure_reason=reason)
         body = {"gauntlet_games": gauntlet_games}
         job_id = self._request_with_retries("POST", f"/admin/models/{net.sha256}/dry-run", QueuedJobResponse, body).job
-        # A follower responds with 404 until it has applied the leader's command.
+        # Another node responds with 404 until it has applied the leader's command.
         while (job := self._request_with_retries("GET", f"/jobs/{job_id}", JobResponse, also=404)).ended_at is None:
             self._show_progress(f"{job_id}: {job.why}")
             time.sleep(RETRY_S)
@@ -179,10 +175,10 @@ class NetClient:
 
     def _request(self, method: str, path: str, schema: type[Response], body: RequestBody = None) -> Response:
         try:
-            http = self._http
-            content = (
-                fetch_blocking(self._data_dir, method, path, body) if http is None else http.ask(method, path, body)
-            )
+            if self._http is None:
+                content = fetch_blocking(self._data_dir, method, path, body)
+            else:
+                content = self._http.ask(method, path, body)
         except NodeNotRunningError as error:
             raise NodeUnreachable(f"{error}; check --data-dir, or start a node there") from None
         except REFUSALS as error:

@@ -27,7 +27,7 @@ from ringrift_core.errors import InvalidArgumentError, RingriftError
 TIMEOUT_S = 15.0  # for a whole response
 SILENCE_S = 45.0  # longest pause in a stream of events: three heartbeats
 LINE_BYTES_MAX = 1 << 20  # of a stream
-UNKNOWN_FIELD = "Extra inputs are not permitted"  # pydantic's words, which nodes of every version pass on
+UNKNOWN_FIELD = "Extra inputs are not permitted"  # pydantic's message, which nodes of every version pass on
 OLDER_NODE = "if the node runs an older version of RingRift, update it"
 MESSAGE_CHARS_MAX = 1000  # characters of an error message
 TOKEN = "RINGRIFT_ADMIN_TOKEN"  # noqa: S105 - the name of the variable
@@ -72,21 +72,21 @@ class NodeHttp:
     def get(
         self,
         path: str,
-        form: type[ResponseT],
+        schema: type[ResponseT],
         query: Mapping[str, str | int] | None = None,
         *,
         fine: tuple[int, ...] = (),
     ) -> ResponseT:
         """Send a GET request and parse the response; the statuses in `fine` count as success too.
 
-        NodeUnreachable if no node answers, RulesError for status 400, NodeRefusal for other errors, RingriftError if
-        the response does not have this form.
+        NodeUnreachable if no node responds, InvalidArgumentError for status 400, NodeRefusal for other errors,
+        RingriftError if the response does not match the schema.
         """
-        return self._parse_response(self.ask("GET", _append_query(path, query), fine=fine), form)
+        return self._parse_response(self.ask("GET", _append_query(path, query), fine=fine), schema)
 
-    def post(self, path: str, form: type[ResponseT], body: Mapping[str, object]) -> ResponseT:
+    def post(self, path: str, schema: type[ResponseT], body: Mapping[str, object]) -> ResponseT:
         """Send a POST request and parse the response; errors as `get`."""
-        return self._parse_response(self.ask("POST", path, body), form)
+        return self._parse_response(self.ask("POST", path, body), schema)
 
     def ask(self, method: str, path: str, body: RequestBody = None, *, fine: tuple[int, ...] = ()) -> bytes:
         """Send a request and return the body of the response, any JSON object; other errors as `get`."""
@@ -101,10 +101,7 @@ class NodeHttp:
     def download(self, path: str, bytes_max: int) -> bytes:
         """The first `bytes_max` bytes of a file, however long they take while data arrives; errors as `get`."""
         with self._open_response("GET", path, SILENCE_S, headers={"Accept": "*/*"}) as response:
-            if response.status != 200:
-                raise self._error_from_response(
-                    response.status, read_response_body(response, self.url, self.timeout_s, self.monotonic)
-                )
+            self._require_ok(response)
             return response.read(bytes_max)
 
     @contextmanager
@@ -112,10 +109,7 @@ class NodeHttp:
         """The lines of an event stream as they arrive; NodeUnreachable if it breaks off or pauses for too long."""
         headers = {"Accept": "text/event-stream", "Last-Event-ID": last_id}
         with self._open_response("GET", _append_query(path, query), SILENCE_S, headers=headers) as response:
-            if response.status != 200:
-                raise self._error_from_response(
-                    response.status, read_response_body(response, self.url, self.timeout_s, self.monotonic)
-                )
+            self._require_ok(response)
             yield _iter_stream_lines(response)
 
     @contextmanager
@@ -129,13 +123,11 @@ class NodeHttp:
     ) -> Iterator[HTTPResponse]:
         """Send a request; NodeUnreachable if the connection fails, also while the response is read in the block."""
         auth = {} if self.token is None else {"Authorization": f"Bearer {self.token}"}
-        parts = urlsplit(self.url)
+        parts, headers = urlsplit(self.url), {**auth, **(headers or {})}
         kind = HTTPSConnection if parts.scheme == "https" else HTTPConnection
         try:
             connection = kind(parts.netloc, timeout=timeout_s)
-            with open_response(
-                connection, method, f"{parts.path}{path}", body, {**auth, **(headers or {})}
-            ) as response:
+            with open_response(connection, method, f"{parts.path}{path}", body, headers) as response:
                 yield response
         except (OSError, HTTPException, ValueError) as error:
             message = describe_connect_error(error)
@@ -144,6 +136,11 @@ class NodeHttp:
             raise NodeUnreachable(
                 f"no node is responding at {self.url} ({message}); start one with `ringrift-p2p`, or {self.url_advice}"
             ) from error
+
+    def _require_ok(self, response: HTTPResponse) -> None:
+        if response.status != 200:
+            content = read_response_body(response, self.url, self.timeout_s, self.monotonic)
+            raise self._error_from_response(response.status, content)
 
     def _parse_response(self, content: bytes, schema: type[ResponseT]) -> ResponseT:
         try:
@@ -175,7 +172,7 @@ class NodeHttp:
 
 
 class OwnNode(NodeHttp):
-    """A client for the node of this process, through its Unix socket; RulesError on the thread of that node."""
+    """A client for the node of this process, through its Unix socket; PreconditionError on that node's thread."""
 
     def ask(
         self,
@@ -183,13 +180,13 @@ class OwnNode(NodeHttp):
         path: str,
         body: RequestBody = None,
         *,
-        fine: tuple[int, ...] = (),  # noqa: ARG002 - only `/health` has such answers, and they come as they are
+        fine: tuple[int, ...] = (),  # noqa: ARG002 - only `/health` uses it, and the socket passes its response on
     ) -> bytes:
         """Send a request, as `NodeHttp.ask` does."""
         here = attached()
         if here is None:
             raise NodeUnreachable("the node in this process has stopped")
-        return here.ask(method, path, body, self.timeout_s)
+        return here.request(method, path, body, self.timeout_s)
 
 
 def node_http() -> NodeHttp:

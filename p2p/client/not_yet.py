@@ -12,9 +12,9 @@ class NotYetAvailable(RingriftError):  # noqa: N818 - an expected condition
 class NotYet:
     """Placeholder for a documented name; calling it or reading an attribute raises NotYetAvailable."""
 
-    def __init__(self, name: str, meanwhile: str) -> None:
+    def __init__(self, name: str, replacement: str) -> None:
         self._name = name
-        self._meanwhile = meanwhile
+        self._replacement = replacement
 
     def __call__(self, *_values: object, **_named: object) -> NoReturn:
         """Raise NotYetAvailable."""
@@ -29,9 +29,9 @@ class NotYet:
         return f"<{self._name}, not in this version>"
 
     def _unavailable_error(self) -> NotYetAvailable:
-        return not_yet(self._name, self._meanwhile)
+        return not_yet(self._name, self._replacement)
 
 
-def not_yet(name: str, meanwhile: str) -> NotYetAvailable:
+def not_yet(name: str, replacement: str) -> NotYetAvailable:
     """The exception for a documented name that is not available yet."""
-    return NotYetAvailable(f"{name} is not available in this version; use this instead: {meanwhile}")
+    return NotYetAvailable(f"{name} is not available in this version; use this instead: {replacement}")

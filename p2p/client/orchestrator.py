@@ -34,7 +34,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import write_atomic
 
 POLL_S = 0.5
-REPLICATION_S = 10.0  # for a follower to learn of a job that the leader has queued
+REPLICATION_S = 10.0  # for other nodes to learn of a job that the leader has queued
 
 Config = str | ConfigKey | Mapping[str, object]
 
@@ -47,7 +47,7 @@ class JobManager:
         return _enqueue_job("/admin/selfplay", node, config)
 
     def run_training(self, node: object, config: Config) -> str:
-        """Queue a training run on a node; returns the job id. RulesError if there are too few games.
+        """Queue a training run on a node; returns the job id. InvalidArgumentError if there are too few games.
 
         With the option `size` the net grows to that size.
         """
@@ -90,7 +90,7 @@ class TrainingCoordinator:
     def handle_training_completion(self, job: str | JobResponse | TrainingCompleted) -> PromotionResult:
         """Wait for a training run, have its net play the gauntlet, and promote it if it passes.
 
-        A net that already has a verdict is not tested again. RulesError if the job ends without a net.
+        A net that already has a verdict is not tested again. PreconditionError if the job ends without a net.
         """
         job_id = job if isinstance(job, str) else job.id if isinstance(job, JobResponse) else job.job_id
         if job_id is None:

@@ -28,7 +28,7 @@ from ringrift_core.game.config_key import ConfigKey
 RINGRIFT = (sys.executable, "-P", "-c", "from p2p.cli.main import main; main()")
 PROMOTE = (*RINGRIFT, "promote", "--dry-run", "--json")
 EXPORT_S = 1900.0  # longer than a node tries to fetch a replay window
-POLL_S = 2.0  # between two questions whether a job has ended
+POLL_S = 2.0  # between two polls of a job
 
 ResultT = TypeVar("ResultT", PromotionResult, SyncResponse, JobResponse, ExportResponse)
 
@@ -83,9 +83,8 @@ async def trigger_training(
             break
         await asyncio.sleep(POLL_S)
     success = job.status == JobStatus.SUCCEEDED
-    return ActionResult(
-        success, monotonic() - started, None if success else f"{job.id} {job.status}: {job.reason}", job
-    )
+    error = None if success else f"{job.id} {job.status}: {job.reason}"
+    return ActionResult(success, monotonic() - started, error, job)
 
 
 async def trigger_evaluation(

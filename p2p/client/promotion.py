@@ -45,13 +45,11 @@ class PromotionController:
 
     async def force(self, model_path: str, board_type: str, num_players: int, reason: str) -> PromotionResult:
         """Promote a net without any games, even if it is blocked; errors as `evaluate_and_promote`."""
-        return await _promote_and_wait(
-            PromotionRequest.from_key(ConfigKey(board_type, num_players), model_path, force=True, reason=reason)
-        )
+        key = ConfigKey(board_type, num_players)
+        return await _promote_and_wait(PromotionRequest.from_key(key, model_path, force=True, reason=reason))
 
 
 async def _promote_and_wait(request: PromotionRequest) -> PromotionResult:
-    """Send a promotion request and wait for its result."""
     client = PromotionClient(over_http(node_http()))
     try:
         async with asyncio.timeout(VERDICT_S):

@@ -1,10 +1,10 @@
-"""Asks a running node for promotions and rollbacks, through the Unix socket of its folder or over HTTP.
+"""Requests promotions and rollbacks from a running node, through the Unix socket of its folder or over HTTP.
 
     node = promotion_client(http, data_dir)
     result = await node.promote(request, show_message)
 
-Any node of a cluster accepts these requests; the leader carries them out. Raises NodeNotRunningError (socket) or NodeUnreachable
-(HTTP) if no node answers, and a RingriftError with the node's message if it refuses.
+Any node of a cluster accepts these requests; the leader carries them out. Raises NodeNotRunningError (socket) or
+NodeUnreachable (HTTP) if no node responds, and a RingriftError with the node's message if it refuses.
 """
 
 import asyncio
@@ -34,17 +34,17 @@ PROMOTE_PATH = "/admin/promote"
 POLL_S = 1.0  # between two polls
 FAILED_POLLS_MAX = 30  # failed polls in a row, after which the last error is raised
 NOT_FOUND, UNAVAILABLE = 404, 503  # HTTP status of an unknown request, and while there is no leader
-REQUEST_S = 60.0  # for an answer: the leader may have to write the order and to install a net first
+REQUEST_S = 60.0  # for a response: the leader may have to write the command and install a net first
 
 ShowMessage = Callable[[str], None]  # prints a message
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
 class AskNode(Protocol):
-    """Asks one node."""
+    """Sends requests to one node."""
 
     async def __call__(self, method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
-        """Send a request; returns the JSON object that the node answers."""
+        """Send a request; returns the JSON object of the response."""
 
 
 def promotion_client(http: NodeHttp | None, data_dir: Path) -> "PromotionClient":
@@ -53,28 +53,28 @@ def promotion_client(http: NodeHttp | None, data_dir: Path) -> "PromotionClient"
 
 
 def _make_socket_caller(data_dir: Path) -> AskNode:
-    async def ask(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
+    async def call(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
         return await request_json(data_dir, method, path, body, timeout_s=REQUEST_S)
 
-    return ask
+    return call
 
 
 def over_http(http: NodeHttp) -> AskNode:
-    """Ask a node over HTTP."""
+    """A function that calls a node over HTTP."""
     patient = replace(http, timeout_s=REQUEST_S)
 
-    async def ask(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
+    async def call(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
         response: dict[str, object] = json.loads(await asyncio.to_thread(patient.ask, method, path, body))
         return response
 
-    return ask
+    return call
 
 
 class PromotionClient:
     """Sends promotion requests to one running node."""
 
-    def __init__(self, ask: AskNode) -> None:
-        self._call_node = ask
+    def __init__(self, call_node: AskNode) -> None:
+        self._call_node = call_node
 
     async def promote(self, request: PromotionRequest, show_message: ShowMessage) -> PromotionResult:
         """Have a net promoted, wait until that is decided, and return the result.
@@ -99,9 +99,8 @@ class PromotionClient:
         return ticket.result
 
     async def _submit_promotion(self, request: PromotionRequest) -> PromotionTicket:
-        return _parse_response(
-            await self._call_node("POST", PROMOTE_PATH, request.model_dump(exclude_defaults=True)), PromotionTicket
-        )
+        body = request.model_dump(exclude_defaults=True)
+        return _parse_response(await self._call_node("POST", PROMOTE_PATH, body), PromotionTicket)
 
     async def _refresh_ticket(self, ticket: PromotionTicket) -> PromotionTicket | None:
         """The request as the leader has it now; None if it does not know it."""
@@ -120,11 +119,10 @@ class PromotionClient:
         body = request.model_dump(include={"board_type", "num_players", "gauntlet_games"}) | {"dry_run": True}
         return _parse_response((await self._call_node("POST", PROMOTE_PATH, body)).get("plan"), GauntletPlan)
 
-    async def roll_back(self, order: RollbackRequest) -> RollbackResult:
+    async def roll_back(self, request: RollbackRequest) -> RollbackResult:
         """Make a former champion champion again."""
-        return _parse_response(
-            await self._call_node("POST", "/admin/rollback", order.model_dump(exclude_none=True)), RollbackResult
-        )
+        body = request.model_dump(exclude_none=True)
+        return _parse_response(await self._call_node("POST", "/admin/rollback", body), RollbackResult)
 
     async def champions(self) -> tuple[str, ...]:
         """The configurations that have a champion, according to the node's status and its list of nets."""
@@ -155,15 +153,13 @@ class PromotionClient:
             alive = {str(status.get("node_id")), *map(str, others if isinstance(others, list) else [])}
             late = tuple(node for node in found.missing if node in alive)
             if not late or asyncio.get_running_loop().time() >= deadline:
+                offline = [node for node in found.missing if node not in alive]
                 parts = (
                     ("installed on", found.nodes),
                     (f"not installed within {timeout_s:g} s on", tuple(with_reports(late, found.awaited))),
-                    (
-                        "not installed on nodes that are not responding:",
-                        [it for it in found.missing if it not in alive],
-                    ),
+                    ("not installed on nodes that are not responding:", offline),
                 )
-                return "; ".join(f"{words} {', '.join(names)}" for words, names in parts if names)
+                return "; ".join(f"{label} {', '.join(names)}" for label, names in parts if names)
             await asyncio.sleep(POLL_S)
 
 

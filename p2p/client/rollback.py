@@ -50,14 +50,13 @@ class RollbackManager:
     ) -> RollbackResult:
         """Make a former champion champion again, by default the previous one; the net that it replaces is blocked.
 
-        RulesError if `to_version` is unknown or may mean two nets; `to_sha256` selects one by its digest.
+        InvalidArgumentError if `to_version` is unknown or may mean two nets; `to_sha256` selects one by its digest.
         """
         key = str(ConfigKey.parse(model_id))
+        body = {"model_id": key, "to_version": to_version, "reason": reason}
+        body |= {} if to_sha256 is None else {"to_sha256": to_sha256}
         try:
-            body = {"model_id": key, "to_version": to_version, "reason": reason}
-            return node_http().post(
-                ROUTE, RollbackResult, body if to_sha256 is None else body | {"to_sha256": to_sha256}
-            )
+            return node_http().post(ROUTE, RollbackResult, body)
         except NodeRefusal as refusal:
             if refusal.status != 409:
                 raise

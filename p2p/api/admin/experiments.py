@@ -27,7 +27,7 @@ from ringrift_core.errors import RulesError
 
 
 class ExperimentsApi:
-    """The handlers of one node."""
+    """The handlers of the experiment routes."""
 
     def __init__(self, node: NodeFacade, settings: SettingsApi) -> None:
         self._node, self._settings = node, settings
@@ -71,9 +71,8 @@ class ExperimentsApi:
 
     async def _cancel(self, request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)
-        await self._write_command(
-            EndExperiment(experiment=self._require_experiment(request).id, status=ExperimentStatus.CANCELLED)
-        )
+        experiment = self._require_experiment(request)
+        await self._write_command(EndExperiment(experiment=experiment.id, status=ExperimentStatus.CANCELLED))
         return await self._show(request)
 
     async def _adopt_variant(self, request: web.Request) -> web.Response:

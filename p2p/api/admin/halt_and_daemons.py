@@ -34,9 +34,8 @@ def halt_and_daemon_handlers(node: NodeFacade) -> Handlers:
         return command_response(await node.local.write(ResumeAll(by=ADMIN)))
 
     async def list_daemons(_request: web.Request) -> web.Response:
-        return json_response(
-            DaemonsResponse(daemons={name: build_daemon_row(it) for name, it in node.local.services.items()})
-        )
+        daemons = {name: build_daemon_row(service) for name, service in node.local.services.items()}
+        return json_response(DaemonsResponse(daemons=daemons))
 
     async def control_daemon(request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)
@@ -62,6 +61,5 @@ def halt_and_daemon_handlers(node: NodeFacade) -> Handlers:
 def command_response(result: CommandResult) -> web.Response:
     """The response with the result of a command."""
     code = "" if result.refusal is None else result.refusal.code
-    return json_response(
-        CommandResponse(changed=result.accepted, seq=result.seq, reason=result.reason, reason_code=code)
-    )
+    response = CommandResponse(changed=result.accepted, seq=result.seq, reason=result.reason, reason_code=code)
+    return json_response(response)

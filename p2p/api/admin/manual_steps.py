@@ -1,7 +1,8 @@
 """Handlers that run a step of the loop on request (selfplay, training, sync, export) and show node rankings.
 
-The node also does so automatically every few seconds. The requests are for users who do not want to wait, or who want
-to know what prevents it.
+The node also runs these steps automatically. The requests are for users who do not want to wait (training starts even
+without enough new games), or who want to know what prevents a step. Exported shards are never merged or deleted by
+the node, except by the next export.
 """
 
 import asyncio
@@ -38,7 +39,7 @@ PROBLEMS_MAX = 10  # in a response
 SHARD_PATTERN = "[0-9a-f]" * STEM_DIGITS + ARRAYS_SUFFIX
 REQUESTED_PRIORITY = SELFPLAY_PRIORITY + 1  # before the loop's selfplay, after all other jobs
 SYNC_WAIT_S = 10.0
-PLANNED_MAX = 1000  # files in an answer
+PLANNED_MAX = 1000  # files in a response
 
 
 def shard_export_handlers(node: NodeFacade, inputs: JobInputFetcher) -> Handlers:
@@ -92,9 +93,8 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
         game = str(ConfigKey(body.board_type, body.num_players))
         if game not in node.settings.games:
             raise RequestError(f"this cluster does not train {game}; add it to the setting `games` first", 409)
-        return await enqueue_job(
-            node, pin_job_to_node(node, _build_selfplay_job(node, game, body.num_games), body.node)
-        )
+        command = _build_selfplay_job(node, game, body.num_games)
+        return await enqueue_job(node, pin_job_to_node(node, command, body.node))
 
     async def scheduling(request: web.Request) -> web.Response:
         game = parse_game_param(request) or node.settings.games[0]
@@ -140,17 +140,15 @@ def _build_selfplay_job(node: NodeFacade, game: str, games: int) -> Enqueue:
 def _rank_nodes(node: NodeFacade, command: Enqueue) -> tuple[RankedNode, ...]:
     job = Job(id="requested", task=command.task, priority=0, cores=command.cores, attempts_max=1, queued_at=0)
     trust = TrustPolicy.from_settings(node.settings, node.local.membership.reliability.quarantined)
-    pinned = Counter(
-        other.pinned_node for other in node.state.jobs.active.values() if other.pinned_node and other.kind == "selfplay"
-    )
+    jobs = node.state.jobs.active.values()
+    pinned = Counter(other.pinned_node for other in jobs if other.pinned_node and other.kind == "selfplay")
     return NodeSelector(node.state, node.local.unfit_nodes, trust).rank_nodes(job, pinned)
 
 
 def _describe_schedule(node: NodeFacade, command: Enqueue) -> manual_steps.SchedulingResponse:
     scheduler, machines, rows = SelfplayScheduler(node.settings), node.local.machines, []
-    configs = (
-        scheduler.pick_configs(node.state, node.clock(), node.local.unfit_nodes) if node.settings.active_games else {}
-    )
+    unfit = node.local.unfit_nodes
+    configs = scheduler.pick_configs(node.state, node.clock(), unfit) if node.settings.active_games else {}
     for ranked in _rank_nodes(node, command):
         member = node.state.members[ranked.node]
         usable = {"gpus": usable_gpus(member, machines.get(member.node)), "cores": member.cores if ranked.parts else 0}
@@ -173,9 +171,8 @@ def sync_handlers(exchange: PeerFileExchange) -> Handlers:
     """The handlers, by route."""
 
     async def plan(_request: web.Request) -> web.Response:
-        files = await asyncio.to_thread(
-            lambda: tuple(file for it in exchange.replicators for file in it.planned_fetches())
-        )
+        planned = (file for replicator in exchange.replicators for file in replicator.planned_fetches())
+        files = await asyncio.to_thread(lambda: tuple(planned))
         return json_response(SyncPlanResponse(files=files[:PLANNED_MAX], total=len(files)))
 
     async def sync(request: web.Request) -> web.Response:

@@ -4,15 +4,12 @@ POST /admin/nodes/NODE/drain
 POST /admin/nodes/NODE/pause         {"for_s": 7200}
 POST /admin/nodes/NODE/resume
 POST /admin/nodes/NODE/remove        {"with_results": true}
-POST /cluster/pause                  the leader's order to the node that it concerns
-
-The leader handles orders about other nodes. A node pauses and resumes itself, so that its owner gets the machine back
-even if the cluster has no leader.
-
-POST /admin/tokens         {"for_s": 86400, "uses": 1, "look": false}
+POST /cluster/pause                  from the leader to the node that is paused or resumed
+POST /admin/tokens                   {"for_s": 86400, "uses": 1, "look": false}
 GET  /admin/tokens
 
-To revoke a token, remove its node (members.py).
+The leader handles requests about other nodes. A node pauses and resumes itself, so that its owner gets the machine back
+even if the cluster has no leader. To revoke a token, remove its node.
 """
 
 from typing import Protocol
@@ -25,18 +22,12 @@ from p2p.api.schemas.requests import EmptyBody
 from p2p.auth.cluster_tokens import make_view_token
 from p2p.membership.join import guest_tokens
 from p2p.membership.join.bootstrap import list_voter_contacts
-from p2p.membership.member_admin import (
-    MemberAdmin,
-    MemberResponse,
-    PauseRequest,
-    RemoveMemberRequest,
-    SetPausedRequest,
-)
+from p2p.membership.member_admin import MemberAdmin, MemberResponse, PauseRequest, RemoveMemberRequest, SetPausedRequest
 from p2p.transport.server.error_responses import Handler, RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
 
 PAUSE, RESUME = "POST /admin/nodes/{node}/pause", "POST /admin/nodes/{node}/resume"
-CONTACTS_MAX = 3  # that a token names
+CONTACTS_MAX = 3  # voter addresses in a join token
 
 
 class PausableNode(Protocol):
@@ -86,7 +77,7 @@ def member_handlers(admin: MemberAdmin, own: PausableNode) -> Handlers:
 
 
 def handle_own_pause_locally(handlers: Handlers, own: PausableNode) -> Handlers:
-    """The handlers, where this node pauses and resumes itself without the leader, who ends only a drain."""
+    """The handlers, where this node pauses and resumes itself locally; only ending a drain needs the leader."""
 
     async def pause(request: web.Request) -> web.StreamResponse:
         if request.match_info["node"] != own.node:

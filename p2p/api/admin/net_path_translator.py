@@ -49,22 +49,17 @@ class NetPathTranslator:
     @property
     def by_route(self) -> Mapping[str, BodyTranslation]:
         """The translations, by route."""
+        localize = self._localize_response
         return {
-            "POST /admin/promote": BodyTranslation(
-                self._translate_promote, self._localize_response, explain_old_leader
-            ),
+            "POST /admin/promote": BodyTranslation(self._translate_promote, localize, explain_old_leader),
             "GET /admin/promote": BodyTranslation(response=self._localize_ticket_list),
-            "GET /admin/promote/{number}": BodyTranslation(response=self._localize_response),
-            "POST /admin/distribute-model": BodyTranslation(
-                self._translate_distribute, self._localize_response, explain_old_leader
-            ),
+            "GET /admin/promote/{number}": BodyTranslation(response=localize),
+            "POST /admin/distribute-model": BodyTranslation(self._translate_distribute, localize, explain_old_leader),
             "POST /admin/models": BodyTranslation(self._translate_add_net),
-            "POST /admin/rollback": BodyTranslation(
-                self._translate_rollback, self._localize_response, explain_old_leader
-            ),
+            "POST /admin/rollback": BodyTranslation(self._translate_rollback, localize, explain_old_leader),
         }
 
-    # ---- orders ----
+    # ---- requests ----
 
     async def _translate_promote(self, content: bytes) -> bytes:
         body = parse_json_body(content, PromoteRequest, lenient=True)
@@ -98,14 +93,13 @@ class NetPathTranslator:
     async def _translate_rollback(self, content: bytes) -> bytes:
         body = parse_json_body(content, RollbackRequest, lenient=True)
         numbers = await self._load_version_numbers(str(ConfigKey.parse(body.game)))
-        return patch_json(
-            content, {"to_version": None, "to_sha256": numbers.resolve_digest(body.to_version, body.to_sha256)}
-        )
+        sha256 = numbers.resolve_digest(body.to_version, body.to_sha256)
+        return patch_json(content, {"to_version": None, "to_sha256": sha256})
 
     async def _load_version_numbers(self, game: str) -> VersionNumbers:
         return await asyncio.to_thread(VersionNumbers, self._node.state.learner(game), self._installer.registry)
 
-    # ---- answers ----
+    # ---- responses ----
 
     async def _localize_response(self, content: bytes) -> bytes:
         """A ticket or the result of a rollback, with the files and versions of this node."""
@@ -129,9 +123,8 @@ class NetPathTranslator:
 
     async def _localize_ticket(self, ticket: PromotionTicket, install_s: float) -> PromotionTicket:
         named = VERSION.search(ticket.request.model_path)
-        ticket = self._node.promotion.log.restore_path(
-            ticket, ticket.number if named is None else ticket_number(named[1])
-        )
+        number = ticket.number if named is None else ticket_number(named[1])
+        ticket = self._node.promotion.log.restore_path(ticket, number)
         path = None if named is None else self._catalogue.unlisted.get(named[1])
         if named is not None and path is not None:
             error = re.sub(rf"\S*{named[1]}[.]pth", lambda _: str(path), ticket.error)
@@ -158,7 +151,7 @@ def patch_json(content: bytes, changes: Mapping[str, object]) -> bytes:
 
 
 def try_parse(content: bytes, schema: type[ResponseT]) -> ResponseT | None:
-    """Parse a response; None if it has another form, as a node of another version may send."""
+    """Parse a response; None if it does not match the schema, as may happen with a node of another version."""
     try:
         return schema.model_validate_json(content)
     except ValidationError:

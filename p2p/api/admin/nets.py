@@ -31,7 +31,7 @@ from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 
-ADD_WAIT_S = SUSPECT_LEADER_S / 4  # a follower that waits longer suspects that its leader is gone
+ADD_WAIT_S = SUSPECT_LEADER_S / 4  # a forwarding node that waits longer suspects that its leader is gone
 DOWNLOAD_WAIT_S = 45.0  # for a net to arrive from another node; proxies give up after 60 s
 
 
@@ -55,9 +55,8 @@ class NetsApi:
         sha256 = digest[1] if digest else (await find_net_file(self._node, body.model_path, key))[1]
         label = self._build_label(str(key), sha256, body)
         self._node.intake.remember_holder(body.model_path, request.headers.get(FORWARDED_BY))
-        if not await self._operations.start_or_poll(
-            f"add {key} {sha256}", partial(self._validate_and_register, body.model_path, key), ADD_WAIT_S
-        ):
+        register = partial(self._validate_and_register, body.model_path, key)
+        if not await self._operations.start_or_poll(f"add {key} {sha256}", register, ADD_WAIT_S):
             return json_response(NetTransferStatus(done=False))
         if label.name is None and body.default_name is not None:
             label = label.model_copy(update={"name": self._choose_name(label, body.default_name)})
@@ -114,7 +113,7 @@ class NetsApi:
         gate = manual_gate_options(settings, body.gauntlet_games).model_copy(update={"dry_run": True})
         seed = derive_seed(f"{settings.seed}/dry run/{net.sha256}", state.seq)
         result = await self._write_command(QueueGauntlet(game=net.game, candidate=net.sha256, seed=seed, form=gate))
-        assert result.job is not None, "an accepted Judge queues a job"
+        assert result.job is not None, "an accepted QueueGauntlet queues a job"
         return json_response(QueuedJobResponse(job=result.job), 202)
 
     async def _find_net(self, prefix: str) -> ModelRow:

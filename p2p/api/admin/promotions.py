@@ -1,18 +1,19 @@
 """Handlers that change or show the champion on request: promotions, rollbacks and `/admin/distribute-model`.
 
 POST /admin/promote            {"model_path", "board_type", "num_players", "gauntlet_games", "force", "reason"}
-                                   202 and a ticket; with "dry_run": 200 and the gauntlet that would be played
-    GET  /admin/promote            the requests, the latest evaluation
-    GET  /admin/promote/{number}   one request and its result
-    POST /admin/rollback           {"model_id" or "board_type" and "num_players", "to_version" or "to_sha256", "reason"}
-    GET  /admin/rollback           rollbacks, newest first
-    GET  /admin/rollback/{game}    whether the champion should be rolled back
-    POST /admin/rollback/{game}/baseline   {"metrics"}: kept with the version in production
+                               202 and a ticket; with "dry_run": 200 and the gauntlet that would be played
+GET  /admin/promote            the requests, the latest evaluation
+GET  /admin/promote/{number}   one request and its result
+POST /admin/rollback           {"model_id" or "board_type" and "num_players", "to_version" or "to_sha256", "reason"}
+GET  /admin/rollback           rollbacks, newest first
+GET  /admin/rollback/{game}    whether the champion should be rolled back
+POST /admin/rollback/{game}/baseline   {"metrics"}: kept with the version in production
 
 `model_path` names a file under `models/` of the node that receives the request; a child process reads it. The numbers
 of tickets are described in docs/formats/promotion-requests.md.
 
-Nodes install the champion automatically, so the result depends on the net:
+`POST /admin/distribute-model` requests a net on all nodes. They install the champion automatically, so the result
+depends on the net:
 
 - the champion: 200, and which nodes have it
 - another net without `force`: 409
@@ -47,8 +48,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import RollbackThresholds
 
 DIGITS_MAX = 18  # of the number of a request
-REQUESTS_MAX = 100  # in an answer
-HISTORY_MAX = 100  # rollbacks in an answer
+REQUESTS_MAX = 100  # in a response
+HISTORY_MAX = 100  # rollbacks in a response
 CHAMPION_PREFIXES = ("canonical_", "ringrift_best_")  # of the names of production files; the configuration follows
 
 
@@ -70,11 +71,9 @@ def _promote_handlers(node: NodeFacade) -> Handlers:
         return await submit_promotion(node, promotion, request)
 
     async def requests(_request: web.Request) -> web.Response:
-        state = node.state
-        found = await asyncio.to_thread(
-            list_tickets, state, REQUESTS_MAX, node.promotion.accepted_tickets(REQUESTS_MAX)
-        )
-        return json_response(responses.PromotionsResponse(requests=found, last_evaluation=last_evaluation(state)))
+        state, accepted = node.state, node.promotion.accepted_tickets(REQUESTS_MAX)
+        tickets = await asyncio.to_thread(list_tickets, state, REQUESTS_MAX, accepted)
+        return json_response(responses.PromotionsResponse(requests=tickets, last_evaluation=last_evaluation(state)))
 
     async def get_ticket(request: web.Request) -> web.Response:
         text = request.match_info["number"]
@@ -83,11 +82,7 @@ def _promote_handlers(node: NodeFacade) -> Handlers:
             raise RequestError(f"promotion request {text[:DIGITS_MAX]} not found; submit it again", 404)
         return json_response(ticket)
 
-    return {
-        "POST /admin/promote": promote,
-        "GET /admin/promote": requests,
-        "GET /admin/promote/{number}": get_ticket,
-    }
+    return {"POST /admin/promote": promote, "GET /admin/promote": requests, "GET /admin/promote/{number}": get_ticket}
 
 
 async def require_net_exists(node: NodeFacade, body: PromoteRequest) -> None:
@@ -103,7 +98,7 @@ async def require_net_exists(node: NodeFacade, body: PromoteRequest) -> None:
 
 
 async def submit_promotion(node: NodeFacade, promotion: PromotionRequest, sender: web.Request) -> web.Response:
-    """Submit a request to promote a net, and answer with its ticket."""
+    """Submit a request to promote a net, and respond with its ticket."""
     if promotion.force and not promotion.reason.strip():
         promotion = promotion.model_copy(update={"reason": DEFAULT_REASON})
     node.intake.remember_holder(promotion.model_path, sender.headers.get(FORWARDED_BY))
@@ -142,9 +137,8 @@ def _rollback_handlers(node: NodeFacade) -> Handlers:
         thresholds = _parse_thresholds(request, node.rollback.thresholds)
         is_due, reason = await asyncio.to_thread(node.rollback.should_rollback, game, thresholds)
         applied = asdict(thresholds) if request.query else None
-        return json_response(
-            responses.ShouldRollbackResponse(should_rollback=is_due, reason=reason, thresholds=applied)
-        )
+        response = responses.ShouldRollbackResponse(should_rollback=is_due, reason=reason, thresholds=applied)
+        return json_response(response)
 
     async def baseline(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
@@ -181,9 +175,8 @@ def distribution_handlers(node: NodeFacade) -> Handlers:
             if not result.success:
                 raise RequestError(result.failure_reason or "it was refused", 409)
             return json_response(result)
-        return await submit_promotion(
-            node, PromotionRequest.from_key(key, body.model_path, force=True, reason=reason), request
-        )
+        promotion = PromotionRequest.from_key(key, body.model_path, force=True, reason=reason)
+        return await submit_promotion(node, promotion, request)
 
     return {"POST /admin/distribute-model": distribute}
 
@@ -232,7 +225,6 @@ def find_learner_for_net(node: NodeFacade, body: DistributeRequest, path: Path, 
 
 
 def _not_champion_message(learner: Learner, path: Path, sha256: str) -> str:
-    """The error message for a net that is not the champion."""
     champion = "none" if learner.champion is None else learner.champion[:16]
     file = "the file" if path.stem == sha256 else path.name
     if sha256 in learner.blocked:

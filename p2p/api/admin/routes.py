@@ -195,8 +195,8 @@ ADMIN_ROUTES = (
     ),
     post(
         "/admin/nodes/{node}/drain",
-        "drain a node: assign it no new jobs, let its jobs finish, and copy the files "
-        "that exist nowhere else to other nodes; repeat until `done`, then the machine can be switched off",
+        "drain a node: assign it no new jobs, let its jobs finish, and copy the files that exist nowhere else to other "
+        "nodes; repeat until `done`, then the machine can be switched off",
         requests.EmptyBody,
         MemberResponse,
     ),
@@ -222,8 +222,8 @@ ADMIN_ROUTES = (
     ),
     post(
         "/admin/tokens",
-        "create tokens that each let one guest machine join, or, with `look`, view-only dashboard "
-        "tokens; to revoke one, remove its node",
+        "create tokens that each let one guest machine join, or, with `look`, view-only dashboard tokens; "
+        "to revoke one, remove its node",
         CreateTokensRequest,
         TokensResponse,
     ),

@@ -55,7 +55,7 @@ class StartupSettings(Protocol):
 
 
 class SettingsApi:
-    """The handlers of one node."""
+    """The handlers of the settings routes."""
 
     def __init__(self, node: NodeFacade, local_values: StartupSettings) -> None:
         self._node, self._local_values = node, local_values
@@ -118,9 +118,8 @@ class SettingsApi:
     async def _change_games(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, records.GameActionRequest)
         game = str(ConfigKey.parse_typed(body.game))
-        return await self.apply_change(
-            request, body, lambda _: plan_game_change(self._node.settings, body.action, game)
-        )
+        node = self._node
+        return await self.apply_change(request, body, lambda _: plan_game_change(node.settings, body.action, game))
 
     async def apply_change(
         self,
@@ -155,9 +154,8 @@ class SettingsApi:
                     raise RequestError(f"nothing was changed: {result.reason}; try again", 409, code=CONFLICT)
         changes = _list_changes(settings.select_values((*patch.values, *patch.unset)), patch.values)
         revision = settings.revision + changed
-        return json_response(
-            records.ConfigChangeResult(changed=changed, revision=revision, dry_run=body.dry_run, changes=changes)
-        )
+        response = records.ConfigChangeResult(changed=changed, revision=revision, dry_run=body.dry_run, changes=changes)
+        return json_response(response)
 
     def _describe_author(self, request: web.Request) -> str:
         """All admins share one token, so the history names the node that received the request."""

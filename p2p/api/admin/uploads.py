@@ -1,6 +1,6 @@
-"""Receives a net in small chunks, which pass proxies, and validates it while the client polls.
+"""Handlers that receive a net in chunks, and validate it while the client polls (docs/guide/models.md).
 
-No request is large or slow, so uploads pass reverse proxies with their default limits.
+No request is large or slow, so uploads pass browsers and reverse proxies with their default limits.
 """
 
 import asyncio
@@ -25,16 +25,16 @@ from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
 
-POLL_S = 5.0  # that a request waits before it reports that the work continues
-RESULT_S = 30.0  # that a result waits for its client's next request
+POLL_S = 5.0  # how long a request waits before it reports that the work continues
+RESULT_S = 30.0  # how long a result is kept for its client's next request
 OPERATIONS_MAX = 32
+CLEANUP_S = 60.0
 Work = Callable[[], Awaitable[object]]
 OperationFuture = asyncio.Future[RingriftError | None]
-CLEANUP_S = 60.0
 
 
 class BackgroundOperations:
-    """Work by key; requests with the same key share one run."""
+    """Runs work that may outlast a request, while its client polls; requests with the same key share one run."""
 
     def __init__(self) -> None:
         self._outcomes: dict[str, OperationFuture] = {}
@@ -106,9 +106,8 @@ class UploadsApi:
             raise RequestError(f"{filename} is larger than {SIZE_MAX >> 30} GiB, the limit for a net", 413)
         if not body.size_bytes:
             raise RequestError(f"{filename} is empty; copy or download the net again")
-        upload = await self._store.start_upload(
-            filename, body.size_bytes, int(self._node.settings.node.disk_floor_gb * GB)
-        )
+        reserve_bytes = int(self._node.settings.node.disk_floor_gb * GB)
+        upload = await self._store.start_upload(filename, body.size_bytes, reserve_bytes)
         upload.key, upload.checksum = key, body.sha256
         if body.sha256 is not None and await asyncio.to_thread(self._is_net_registered, body.sha256, key):
             upload.received_bytes, upload.net = body.size_bytes, body.sha256

@@ -1,11 +1,11 @@
 """Handlers for the voters' status, and for non-voters that watch the replicated state and propose commands.
 
-`GET /cluster/voters` is for people, `GET /cluster/standing` and `GET /cluster/digests` are for other nodes.
-
-GET  /cluster/watch?since=VERSION&wait=SECONDS&copied=N   log records after a version, or a snapshot (nonvoter/watch_codec.py)
-GET  /cluster/watch?since=...&dump=VERSION&offset=N   the next part of a snapshot
-GET  /cluster/watch?...&zlib=1                        either of them, compressed
-POST /cluster/propose?version=N                       takes a command as JSON; gives its result, once applied here
+GET  /cluster/voters                                      for users
+GET  /cluster/standing, /cluster/digests                  for other nodes
+GET  /cluster/watch?since=VERSION&wait=SECONDS&copied=N   log records after a version, or a snapshot (watch_codec.py)
+GET  /cluster/watch?since=...&dump=VERSION&offset=N       the next part of a snapshot
+GET  /cluster/watch?...&zlib=1                            either of them, compressed
+POST /cluster/propose?version=N                           takes a command; returns its result, once applied here
 """
 
 import asyncio
@@ -58,11 +58,11 @@ def non_voter_handlers(
     wall: Callable[[], float],
     may_count: Callable[[str], bool] = lambda _: False,
 ) -> Handlers:
-    """The handlers, by route; `wall` gives unix seconds by the clock of the machine.
+    """The handlers, by route; `wall` gives unix seconds by the machine's clock.
 
-    `may_count` tells whether a guest may count its own games.
+    `may_count` returns whether a guest may count its own games.
     """
-    compress_once = lru_cache(FRAMES_MAX)(compress_response)  # many followers get the same response
+    compress_once = lru_cache(FRAMES_MAX)(compress_response)  # many non-voters get the same response
 
     async def watch(request: web.Request) -> web.Response:
         _require_voter(voters)
@@ -85,11 +85,8 @@ def non_voter_handlers(
         content, consensus = encode(await parse_request_body(request, Command)), node.local.consensus
         made_at = _parse_uint_param(request, "version")
         if await consensus.changed(made_at - 1, CATCH_UP_S) < made_at:
-            raise RequestError(
-                f"this voter is behind: its copy of the cluster state has not reached version {made_at} yet; try again",
-                503,
-                code="behind",
-            )
+            text = f"this voter is behind: its copy of the cluster state has not reached version {made_at} yet"
+            raise RequestError(f"{text}; try again", 503, code="behind")
         command = _decode_proposed_command(content, consensus.state)
         node.local.observe_peer_time(command.at)
         sender = request[SENDER]

@@ -73,11 +73,8 @@ def unfinished_games_handlers(games: UnfinishedGameTransfer) -> Handlers:
         try:
             await games.receive_from_peer(request[SENDER], parse_path_digest(request))
         except (CallError, StorageError) as error:
-            raise RequestError(
-                f"the unfinished selfplay games could not be fetched from the calling node: {error}",
-                409,
-                code="not_taken",
-            ) from error
+            text = f"the unfinished selfplay games could not be fetched from the calling node: {error}"
+            raise RequestError(text, 409, code="not_taken") from error
         return web.Response(status=204)
 
     return {"POST /cluster/games/{sha256}": adopt_games}

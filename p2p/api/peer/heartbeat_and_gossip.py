@@ -1,7 +1,8 @@
 """Handlers for what members report: heartbeats to the leader, and gossip and events to each other.
 
-GET  /cluster/gossip    takes the WebSockets that other members open for gossip
-POST /cluster/event     takes an event that a program has published in another node
+POST /cluster/heartbeat   takes a node's report; returns the leader's summary
+GET  /cluster/gossip      accepts the WebSockets that other members open for gossip
+POST /cluster/event       takes an event that a program has published on another node
 """
 
 from aiohttp import web
@@ -65,14 +66,12 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
         state, at = leader.state, clocks.monotonic()
         member, known = state.members.get(node), is_current_session(state, node, report.session)
         if member is not None and membership.sightings.twins.record_heartbeat(member, report.session, at):
-            raise RequestError(
-                f"another process is running as {node}, with a copy of its data folder", 409, code=CLONE_CODE
-            )
+            text = f"another process is running as {node}, with a copy of its data folder"
+            raise RequestError(text, 409, code=CLONE_CODE)
         if known:
             membership.record_heartbeat(node, report, at)
-        summary = trim_summary(
-            membership.leader_summary(state, at), node, len(state.members), is_guest=state.is_guest(node)
-        )
+        summary = membership.leader_summary(state, at)
+        summary = trim_summary(summary, node, len(state.members), is_guest=state.is_guest(node))
         wants_gauges, is_extended = GAUGES in request.query, EXTENDED_QUERY in request.query
         if not is_extended:
             summary = summary.model_copy(update={"unfit_reasons": {}})

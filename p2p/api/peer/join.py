@@ -1,11 +1,10 @@
 """Handlers by which a member admits new nodes, and by which nodes learn at which address others reach them.
 
-GET  /cluster/who      this node's card: who it is, and its cluster
-POST /cluster/adopt    is for nodes without a cluster; this node only answers with its card
-POST /cluster/join     takes a record signed by the new node; gives what it needs to start, or why it is refused
-
-POST /cluster/proof    takes a nonce; gives its signature by the key of this node
-POST /cluster/reach    takes a node's public key and port; gives the addresses at which this node has reached that node
+GET  /cluster/who      this node's NodeInfo: its identity and its cluster
+POST /cluster/adopt    for nodes without a cluster; a member only responds with its NodeInfo
+POST /cluster/join     takes a record signed by the new node; returns what it needs to start, or why it is refused
+POST /cluster/proof    takes a nonce; returns its signature by the key of this node
+POST /cluster/reach    takes a node's public key and port; returns the addresses at which this node has reached it
 """
 
 from aiohttp import web
@@ -38,17 +37,16 @@ def join_handlers(admission: JoinAdmission) -> Handlers:
 
     async def join(request: web.Request) -> web.Response:
         body = await parse_request_body(request, JoinRequest)
+        schema = parse_schema_header(request.headers)
         try:
-            return json_response(
-                await admission.admit(body, request[PEER].address, parse_schema_header(request.headers))
-            )
+            return json_response(await admission.admit(body, request[PEER].address, schema))
         except JoinRefusedError as error:
             raise RequestRefusedError(error.refusal) from None
 
     return {"GET /cluster/who": get_node_info, "POST /cluster/adopt": adopt, "POST /cluster/join": join}
 
 
-def reachability_handlers(key: NodeKey, trials: DialBackService) -> Handlers:
+def reachability_handlers(key: NodeKey, service: DialBackService) -> Handlers:
     """The handlers, by route."""
 
     async def proof(request: web.Request) -> web.Response:
@@ -59,6 +57,6 @@ def reachability_handlers(key: NodeKey, trials: DialBackService) -> Handlers:
 
     async def reach(request: web.Request) -> web.Response:
         body = await parse_request_body(request, DialBackRequest)
-        return json_response(await trials.dial_back(body, request[PEER].address))
+        return json_response(await service.dial_back(body, request[PEER].address))
 
     return {"POST /cluster/proof": proof, "POST /cluster/reach": reach}

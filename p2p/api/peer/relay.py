@@ -3,7 +3,7 @@
 GET /cluster/relay           the connection of the request is parked here, for others that call its sender
 GET /cluster/relay/{node}    the connection of the request becomes one to a node that has parked here
 
-Both are answered with 101, and what follows is not HTTP for this node.
+Both get status 101, and what follows is not HTTP for this node.
 """
 
 import socket
@@ -46,13 +46,12 @@ def relay_handlers(relay: RelayServer) -> Handlers:
 
 def _require_tcp_upgrade(request: web.Request) -> None:
     if request.headers.get("Upgrade") != "tcp" or request.secure:
-        raise RequestError(
-            "this route requires the header `Upgrade: tcp` over plain HTTP", 426, code="upgrade_required"
-        )
+        text = "this route requires the header `Upgrade: tcp` over plain HTTP"
+        raise RequestError(text, 426, code="upgrade_required")
 
 
 def _hijack_connection(request: web.Request) -> socket.socket:
-    """Answer 101 and take the connection of a request from aiohttp; ConnectionError if its client is gone."""
+    """Respond with 101 and take the connection of a request from aiohttp; ConnectionError if its client is gone."""
     transport = request.transport
     if transport is None or transport.is_closing():
         raise ConnectionResetError("the client is gone")

@@ -38,8 +38,8 @@ MANIFEST_PARAMS = (
     QueryParam("unless", "`root` from an earlier response; if nothing has changed since then, no files are listed"),
     QueryParam(
         "since",
-        "`root` from an earlier response; if possible, only the changes since then are returned, with the fields "
-        "`since` and `gone` (removed files)",
+        "`root` from an earlier response; if possible, only the changes since then are returned, "
+        "with the fields `since` and `gone` (removed files)",
     ),
 )
 CHUNKS = (QueryParam("bytes", "chunk size: a power of two from 65536 to 1048576 (the default)", number=True),)
@@ -50,6 +50,10 @@ WATCH = (
     QueryParam("offset", "number of bytes of that snapshot that the caller already has", number=True),
     QueryParam("copied", "version of the copy of the state on the caller's disk; 0: none", number=True),
     QueryParam("zlib", "1: the caller can read compressed responses", number=True),
+)
+SHARD_PARAMS = (
+    QueryParam("game", "only of this game"),
+    QueryParam("after", "only those made since this unix time", number=True),
 )
 FROM = (QueryParam("from", "the calling node's address as it appears in the peer lists"),)
 LANE = (QueryParam("lane", "`control` or `file` (default): whose limits apply"),)
@@ -72,8 +76,8 @@ PEER_ROUTES = (
     ),
     get(
         "/blobs/{sha256}",
-        "a file that this node holds; accepts a byte Range (206, 416). With `Prefer: wait=5`, also "
-        "one that is still being fetched: each chunk is sent as soon as it arrives, if that takes at most 5 s",
+        "a file that this node holds; accepts a byte Range (206, 416). With `Prefer: wait=5`, also one that is still "
+        "being fetched: each chunk is sent as soon as it arrives, if that takes at most 5 s",
         None,
         FETCHERS,
     ),
@@ -164,10 +168,7 @@ PEER_ROUTES = (
         "the recent shards of an audited guest, for trainers and auditors",
         ShardListing,
         NODES,
-        (
-            QueryParam("game", "only of this game"),
-            QueryParam("after", "only those made since this unix time", number=True),
-        ),
+        SHARD_PARAMS,
     ),
     without_guests(
         Route(
@@ -247,8 +248,8 @@ PEER_ROUTES = (
     ),
     get(
         "/cluster/voters",
-        "the voters, their leader, any missing voters, and what a pending voter change is "
-        "waiting for; queries the other voters",
+        "the voters, their leader, any missing voters, and what a pending voter change is waiting for; "
+        "queries the other voters",
         VotersResponse,
         READERS,
     ),

@@ -20,7 +20,7 @@ from ringrift_core.config.input_coercion import match_choice
 from ringrift_core.game.config_key import ConfigKey
 
 CACHE_TTL_S = 1.0  # how long a list of nets or ratings is cached
-THREAD_S = 30.0  # for a thread to be free and the disk to answer
+THREAD_S = 30.0  # for a thread to be free and the disk to respond
 DIGITS_MIN = 8  # of a digest
 HEX_DIGITS = frozenset("0123456789abcdef")
 
@@ -90,7 +90,7 @@ def parse_choice(request: web.Request, name: str, choices: tuple[str, ...]) -> s
 
 
 def parse_digest_prefix(text: str) -> str:
-    """The first digits of a digest; RequestError if it is none."""
+    """The first digits of a digest; RequestError if the text is not a digest prefix."""
     if not (DIGITS_MIN <= len(text) <= 64 and HEX_DIGITS.issuperset(text.lower())):
         raise RequestError(f"{text[:80]!r} is not a digest; use at least {DIGITS_MIN} of its 64 hex digits")
     return text.lower()

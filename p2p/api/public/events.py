@@ -57,13 +57,13 @@ def encode_event_page(page: JournalPage) -> str:
 
 
 def parse_since_param(request: web.Request) -> Cursor | None:
-    """The query parameter `since`, None if it is absent; RulesError if it is not a cursor."""
+    """The query parameter `since`, None if it is absent; InvalidArgumentError if it is not a cursor."""
     text = json_io.get_query_param(request, "since")
     return parse_cursor(text) if text else None
 
 
 def parse_event_filter(request: web.Request) -> EventFilter:
-    """The filter in a query; RulesError or RequestError for one that can fit no event."""
+    """The filter in a query; RulesError or RequestError for one that can match no event."""
     return EventFilter(
         parse_event_types(request),
         parse_weights_param(request),
@@ -81,12 +81,12 @@ def parse_weights_param(request: web.Request) -> frozenset[Importance]:
 
 
 def parse_list_param(request: web.Request, name: str) -> list[str]:
-    """The words of a query parameter, which are separated by commas."""
+    """The comma-separated values of a query parameter."""
     return [value.strip() for value in (json_io.get_query_param(request, name) or "").split(",") if value.strip()]
 
 
 def parse_event_types(request: web.Request) -> frozenset[EventType]:
-    """The event types in the query; an empty set means all. RulesError for an unknown type, with similar names."""
+    """The event types in the query; an empty set means all. InvalidArgumentError for an unknown one."""
     names = parse_list_param(request, "types")
     if len(names) > TYPES_MAX:
         raise RequestError(f"at most {TYPES_MAX} event types can be requested at once")

@@ -1,6 +1,6 @@
 """Handlers for recorded and live games, wherever in the cluster they are.
 
-GET /games, /games/live             lists: this node asks some others and joins their answers
+GET /games, /games/live             lists: this node queries some others and merges their responses
 GET /games/ID, /games/live/ID       one game: from this node, else from one that has it
 GET /models/NEW/against/OLD         positions that decided their gauntlet
 
@@ -10,6 +10,7 @@ A node that is queried by another node reports only its own games.
 import asyncio
 import json
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import TypeVar, cast, get_args
 from urllib.parse import urlencode
@@ -40,7 +41,7 @@ from ringrift_core.play.api_records import (
 from ringrift_core.play.games_query import GamesQuery, matches_query
 
 KINDS = ("selfplay", "gauntlet", "person")
-QUERIED_NODES_MAX = 16  # other nodes that are asked for a list
+QUERIED_NODES_MAX = 16  # other nodes that are queried for a list
 QUERY_S = 5.0
 LIST_BYTES_MAX = 4 << 20
 GAME_BYTES_MAX = 64 << 20
@@ -79,9 +80,8 @@ class GamesApi:
         pages = [GamesResponse.model_validate_json(own), *await self._query_nodes(others, request, GamesResponse)]
         ends = (response.next for response in pages if response.next is not None)
         end = max(ends, key=lambda it: parse_cursor(it)[0], default="")  # older games of that node are still missing
-        rows = (
-            row for response in pages for row in response.games if matches_query(row, query)
-        )  # older nodes filter less
+        # Older nodes apply fewer filters
+        rows = (row for response in pages for row in response.games if matches_query(row, query))
         return json_io.json_response(paginate_games(deduplicate_games(rows), end, query.limit))
 
     async def _list_live_games(self, request: web.Request) -> web.Response:
@@ -95,10 +95,8 @@ class GamesApi:
         own = await self._list_local_live_games()
         busy = (job.node for job in self._node.state.jobs.active.values() if job.kind in KINDS)
         nodes = [node for node in dict.fromkeys(busy) if node in self._exchange.live_peers()]
-        pages = [
-            LiveGamesResponse.model_validate_json(own),
-            *await self._query_nodes(nodes, request, LiveGamesResponse),
-        ]
+        pages = [LiveGamesResponse.model_validate_json(own)]
+        pages += await self._query_nodes(nodes, request, LiveGamesResponse)
         rows = sorted(deduplicate_games(row for response in pages for row in response.games), key=newest_first_key)
         return LiveGamesResponse(games=tuple(rows)).model_dump_json().encode()
 
@@ -121,38 +119,32 @@ class GamesApi:
         response = await self._play.request("against", new=new, old=old)
         gauntlet_nodes = self._find_gauntlet_nodes(new)
         path = f"/models/{new}/against/{old}"
-        return json_io.raw_json_response(
-            await self._fall_back_to_holders(response, path, gauntlet_nodes, own_only=SENDER in request)
-        )
+        content = await self._fall_back_to_holders(response, path, gauntlet_nodes, own_only=SENDER in request)
+        return json_io.raw_json_response(content)
 
     async def _fall_back_to_holders(
         self, response: PlayResponse, path: str, holders: Iterable[str], *, own_only: bool
     ) -> bytes:
-        """The answer of this node or, if the game is not here, of one that has it."""
+        """The response of this node or, if the game is not here, of one that has it."""
         if response.status != 404 or own_only:
             return unwrap_response(response)
         missing = json.loads(response.content)
         named = (missing["node"], *self._exchange.peers.holders_by_stem(missing["stem"])) if missing["stem"] else ()
-        others = self._exchange.live_peers()
+        others, calls = self._exchange.live_peers(), self._exchange.calls
         for node in dict.fromkeys((missing["node"], *named, *holders)):
             if node in others:
-                try:
-                    return await self._exchange.calls.request(
-                        node, "GET", path, timeout_s=4 * QUERY_S, bytes_max=GAME_BYTES_MAX
-                    )
-                except CallError:
-                    continue
+                with suppress(CallError):
+                    return await calls.request(node, "GET", path, timeout_s=4 * QUERY_S, bytes_max=GAME_BYTES_MAX)
         return unwrap_response(response)
 
     async def _query_nodes(self, nodes: Iterable[str], request: web.Request, kind: type[GameListT]) -> list[GameListT]:
-        """The answers of other nodes to the same question; those that do not answer are left out."""
+        """The responses of other nodes to the same query; nodes that do not respond are left out."""
         path = request.path + (f"?{urlencode(request.query)}" if request.query else "")
+        calls = self._exchange.calls
 
         async def query_node(node: str) -> GameListT | None:
             try:
-                content = await self._exchange.calls.request(
-                    node, "GET", path, timeout_s=QUERY_S, bytes_max=LIST_BYTES_MAX
-                )
+                content = await calls.request(node, "GET", path, timeout_s=QUERY_S, bytes_max=LIST_BYTES_MAX)
                 return await asyncio.to_thread(kind.model_validate_json, content)
             except (CallError, ValidationError):
                 return None
@@ -177,7 +169,7 @@ class GamesApi:
 
 
 def parse_games_query(request: web.Request) -> GamesQuery:
-    """The games that a request asks for; RequestError if a parameter is not valid."""
+    """The filters and page of a request; RequestError if a parameter is not valid."""
     cursor, model = json_io.get_query_param(request, "cursor"), json_io.get_query_param(request, "model")
     try:
         after = None if cursor is None else parse_cursor(cursor)
@@ -200,14 +192,14 @@ def parse_games_query(request: web.Request) -> GamesQuery:
 
 
 def unwrap_response(response: PlayResponse) -> bytes:
-    """The JSON of an answer; RequestError if it is an error."""
+    """The JSON of a response; RequestError if it is an error."""
     if response.status != 200:
         raise RequestError(json.loads(response.content)["message"], response.status)
     return response.content
 
 
 def parse_first_ply(request: web.Request) -> int:
-    """The query parameter `from`: the number of the first ply that is asked for."""
+    """The query parameter `from`: the number of the first ply to return."""
     return json_io.parse_int_param(request, "from", 0, 999_999)
 
 

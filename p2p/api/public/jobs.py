@@ -1,6 +1,6 @@
 """Handlers of jobs: lists, details, curves of training runs, and cancellation.
 
-A curve is on the node that has run the job; this node asks it (peer_queries.py). When that fails, the coarser curve in
+A curve is on the node that has run the job; this node queries it (peer_queries.py). If that fails, the coarser curve in
 the replicated state is used.
 """
 
@@ -19,7 +19,13 @@ from managers.state.records.run_history import LOSSES
 from managers.state.records.tasks import TrainingOutcome, TrainingTask
 from p2p.api.node_facade import NodeFacade
 from p2p.api.peer_queries import PeerQueries
-from p2p.api.public import elo_and_config
+from p2p.api.public.elo_and_config import (
+    parse_choice,
+    parse_digest_prefix,
+    parse_game_param,
+    respond_in_thread,
+    run_in_thread,
+)
 from p2p.api.schemas.requests import NO_REASON, CancelJobRequest
 from p2p.api.schemas.responses import JobResponse, JobsResponse, LossCurvePoint, LossCurveResponse
 from p2p.transport.server.error_responses import RequestError, parse_request_body
@@ -37,22 +43,16 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
 
     async def jobs(request: web.Request) -> web.Response:
         state, work, limit = source.state, source.job_activity, parse_limit_param(request)
-        rows = partial(
-            job_details.list_job_rows,
-            build_eta_estimator(state, source.settings, source.clock(), work),
-            work,
-            _parse_job_filter(request),
-            limit,
-        )
+        eta, wanted = build_eta_estimator(state, source.settings, source.clock(), work), _parse_job_filter(request)
 
         def make() -> JobsResponse:
-            found, total = rows()
+            found, total = job_details.list_job_rows(eta, work, wanted, limit)
             return JobsResponse(jobs=found, total=total)
 
-        return await elo_and_config.respond_in_thread(make)
+        return await respond_in_thread(make)
 
     async def job(request: web.Request) -> web.Response:
-        return await elo_and_config.respond_in_thread(_job_detail_builder(source, require_job(source, request)))
+        return await respond_in_thread(_job_detail_builder(source, require_job(source, request)))
 
     async def curve(request: web.Request) -> web.Response:
         found = require_job(source, request)
@@ -62,9 +62,8 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
         try:
             if peers.should_query(request, node):
                 return json_response(await peers.fetch_record(node, f"/jobs/{found.id}/curve", LossCurveResponse))
-            return await elo_and_config.respond_in_thread(
-                partial(_read_loss_curve, source.folder, found, source.job_activity.get(found.id))
-            )
+            activity = source.job_activity.get(found.id)
+            return await respond_in_thread(partial(_read_loss_curve, source.folder, found, activity))
         except RequestError:
             if (replicated := _read_curve_from_state(source, found)) is None:
                 raise
@@ -76,10 +75,9 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
         if not result.accepted:
             raise RequestError(result.reason, 409)
         ended = source.state.jobs.get(found.id) or found
-        response = await elo_and_config.run_in_thread(_job_detail_builder(source, ended))
-        return json_response(
-            response.model_copy(update={"why": f"{response.why}; {job_details.describe_cancel_effect(ended)}"})
-        )
+        response = await run_in_thread(_job_detail_builder(source, ended))
+        reason = f"{response.why}; {job_details.describe_cancel_effect(ended)}"
+        return json_response(response.model_copy(update={"why": reason}))
 
     return {
         "GET /jobs": jobs,
@@ -90,19 +88,9 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
 
 
 def _parse_job_filter(request: web.Request) -> job_details.JobFilter:
-    """The jobs that a query asks for; RequestError if it cannot be understood."""
-    status, kind, net = (
-        elo_and_config.parse_choice(request, "status", STATUSES),
-        elo_and_config.parse_choice(request, "kind", KINDS),
-        get_query_param(request, "model"),
-    )
-    return job_details.JobFilter(
-        status,
-        elo_and_config.parse_game_param(request),
-        kind,
-        get_query_param(request, "node"),
-        None if net is None else elo_and_config.parse_digest_prefix(net),
-    )
+    status, kind = parse_choice(request, "status", STATUSES), parse_choice(request, "kind", KINDS)
+    net, game, node = get_query_param(request, "model"), parse_game_param(request), get_query_param(request, "node")
+    return job_details.JobFilter(status, game, kind, node, None if net is None else parse_digest_prefix(net))
 
 
 def require_job(source: NodeFacade, request: web.Request) -> Job:
@@ -123,13 +111,13 @@ def require_job_node(source: NodeFacade, job: Job) -> str:
 
 
 def _job_detail_builder(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
-    """A function for a thread that makes the answer from what is known now."""
-    local, doubted = source.local, source.local.membership.reliability.quarantined
-    around = job_details.DispatchContext(
-        source.state, source.clock(), local.unfit_nodes, local.machines, source.settings, doubted
+    """Capture the current state in a function that builds the response in a thread."""
+    local, quarantined = source.local, source.local.membership.reliability.quarantined
+    context = job_details.DispatchContext(
+        source.state, source.clock(), local.unfit_nodes, local.machines, source.settings, quarantined
     )
     work, entries = source.job_activity.get(job.id), source.journal.latest(EVENTS_KEPT_MAX)
-    return lambda: JobResponse(**dict(job_details.build_job_detail(job, work, around, entries)))
+    return lambda: JobResponse(**dict(job_details.build_job_detail(job, work, context, entries)))
 
 
 def _read_loss_curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> LossCurveResponse:
@@ -138,9 +126,8 @@ def _read_loss_curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> 
         points = read_loss_curve(folder.run(job.id), POINTS_MAX)
     except StorageError:
         if work is None:
-            raise RequestError(
-                f"the files of {job.id} have been deleted, or the job has not run any training steps yet", 404
-            ) from None
+            text = f"the files of {job.id} have been deleted, or the job has not run any training steps yet"
+            raise RequestError(text, 404) from None
         points = ()
     rows = (LossCurvePoint(step=it.step, at=it.at, loss=dict(it.loss), rows_per_s=it.rows_per_s) for it in points)
     return LossCurveResponse(points=tuple(rows), steps=next(_total_step_estimates(job, work)))
@@ -157,7 +144,7 @@ def _read_curve_from_state(source: NodeFacade, job: Job) -> LossCurveResponse | 
 
 
 def _total_step_estimates(job: Job, work: JobActivity | None) -> Iterator[int]:
-    """How many steps a run makes, the surest figure first: it may make fewer than its task allows."""
+    """A run's total steps, the most reliable figure first: it may take fewer than its task allows."""
     if isinstance(job.outcome, TrainingOutcome):
         yield job.outcome.steps
     steps = None if work is None else work.report.get("steps")

@@ -22,9 +22,8 @@ def curves_handlers(source: NodeFacade) -> Handlers:
     async def curves(request: web.Request) -> web.Response:
         game = parse_game_param(request) or list_cluster_games(source.state, source.settings)[0]
         samples = source.board.curve_samples(game)
-        return await respond_in_thread(
-            partial(build_live_curves, source.state, game, samples, gate_options(source.settings))
-        )
+        gate = gate_options(source.settings)
+        return await respond_in_thread(partial(build_live_curves, source.state, game, samples, gate))
 
     def load(request: web.Request) -> learning_curves.LearningCurves:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
@@ -35,16 +34,13 @@ def curves_handlers(source: NodeFacade) -> Handlers:
 
     async def as_csv(request: web.Request) -> web.Response:
         history = await asyncio.to_thread(load, request)
-        return _download_response(
-            await asyncio.to_thread(learning_curves.encode_csv, history), f"{history.game}-curves.csv", "text/csv"
-        )
+        content = await asyncio.to_thread(learning_curves.encode_csv, history)
+        return _download_response(content, f"{history.game}-curves.csv", "text/csv")
 
     async def as_tensorboard(request: web.Request) -> web.Response:
         history = await asyncio.to_thread(load, request)
-        return _download_response(
-            await asyncio.to_thread(learning_curves.encode_tensorboard, history),
-            learning_curves.tensorboard_filename(history.game),
-        )
+        content = await asyncio.to_thread(learning_curves.encode_tensorboard, history)
+        return _download_response(content, learning_curves.tensorboard_filename(history.game))
 
     return {
         "GET /curves": curves,

@@ -29,8 +29,8 @@ from p2p.transport.server.json_io import Handlers, json_response, parse_int_para
 from ringrift_core.errors import StorageError
 
 BYTE_MAX = 10**15  # of a log
-FOLLOW_S = 2.0  # between two polls of a log that is followed: a node takes only some 30 calls a second of another one
-QUIET_POLLS = 7  # without a line, after which a comment shows that the stream lives
+FOLLOW_S = 2.0  # between polls of a followed log: a node accepts only about 30 calls a second from another one
+QUIET_POLLS = 7  # without a line, after which a comment shows that the stream is alive
 HOLDERS_QUERIED = 7  # more than get a copy, because the ranking changes as nodes come and go
 HOLDER_S = 2.0
 NODE_LINES, NODE_LINES_MAX = 200, 5000
@@ -97,12 +97,11 @@ class LogsApi:
             remote = await self._peers.fetch_record(node, f"/jobs/{job.id}/log?from={first}", JobLogResponse)
             return remote.model_copy(update={"node": node, "note": ""})
         is_over = job.status in ENDED and job.id not in source.local.jobs.running
-        page = await run_in_thread(
-            lambda: read_log_page(source.folder.job_logs / f"{job.id}.log", first, is_over=is_over)
-        )
+        path = source.folder.job_logs / f"{job.id}.log"
+        page = await run_in_thread(lambda: read_log_page(path, first, is_over=is_over))
         own = source.settings.node.node_id
         if page is None:
-            if not is_over:  # it begins now
+            if not is_over:  # the job is just starting
                 return JobLogResponse(lines=(), next=0, ended=False, node=own)
             raise RequestError(f"{own} no longer has the log of {job.id}", 404)
         return JobLogResponse(lines=page.lines, next=page.next, ended=is_over and page.is_end, node=own)
@@ -198,10 +197,8 @@ class LogsApi:
     # ---- the log of a node ----
 
     async def _get_node_log(self, request: web.Request) -> web.Response:
-        node, count = (
-            require_member(self._source, request),
-            parse_int_param(request, "lines", 1, NODE_LINES_MAX, NODE_LINES),
-        )
+        node = require_member(self._source, request)
+        count = parse_int_param(request, "lines", 1, NODE_LINES_MAX, NODE_LINES)
         if self._peers.should_query(request, node):
             lines = (await self._peers.fetch_record(node, f"/nodes/{node}/log?lines={count}", NodeLogResponse)).lines
         else:

@@ -30,8 +30,8 @@ from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.errors import StorageError
 
-HOLDERS_MAX = 3  # nodes that are asked for the same thing
-GAPS_MAX = 5  # ancestors that other nodes are asked about
+HOLDERS_MAX = 3  # nodes that are queried for the same thing
+GAPS_MAX = 5  # ancestors that other nodes are queried about
 
 
 class FileHolders(Protocol):
@@ -52,15 +52,14 @@ def model_handlers(
 
     async def models(request: web.Request) -> web.Response:
         wanted, found = parse_game_param(request), await all_models()
-        return await respond_in_thread(
-            lambda: ModelsResponse(models=tuple(row for row in found if wanted in {None, row.game}))
-        )
+        rows = (row for row in found if wanted in {None, row.game})
+        return await respond_in_thread(lambda: ModelsResponse(models=tuple(rows)))
 
     async def model(request: web.Request) -> web.Response:
         return json_response(await find_model(request))
 
     async def gate(request: web.Request) -> web.Response:
-        found = await history.fetch_gate_report(await find_model(request), may_ask=SENDER not in request)
+        found = await history.fetch_gate_report(await find_model(request), may_query=SENDER not in request)
         return json_response(GateResponse(**dict(found)))
 
     async def parents(request: web.Request) -> web.Response:
@@ -89,14 +88,14 @@ def list_models(node: NodeFacade) -> tuple[ModelRow, ...]:
 
 
 class ModelHistory:
-    """Why nets became champions, and what they come from; `may_ask`: whether other nodes may be asked."""
+    """Why nets became champions, and what they come from; `may_query`: whether other nodes may be queried."""
 
     def __init__(self, source: NodeFacade, peers: PeerQueries, files: FileHolders) -> None:
         self._source = source
         self._peers = peers
         self._files = files
 
-    async def fetch_gate_report(self, row: ModelRow, *, may_ask: bool) -> model_history.GateReport:
+    async def fetch_gate_report(self, row: ModelRow, *, may_query: bool) -> model_history.GateReport:
         """The latest gauntlet of a net; RequestError with the reason if there is none, or it is not kept."""
         state, game = self._source.state, row.game
         found = await run_in_thread(lambda: model_history.gate_report_from_state(state, game, row.sha256))
@@ -108,29 +107,26 @@ class ModelHistory:
             raise RequestError(explain_missing_gauntlet(row), 404)
         with suppress(StorageError):
             return await run_in_thread(lambda: model_history.gate_report_from_file(self._source.folder, game, stem))
-        found_file = self._files.find_by_stem("gauntlet", game, stem) if may_ask else None
+        found_file = self._files.find_by_stem("gauntlet", game, stem) if may_query else None
         for node in () if found_file is None else found_file[1][:HOLDERS_MAX]:
             with suppress(RequestError):
                 return await self._peers.fetch_record(node, f"/models/{row.sha256}/gate", GateResponse)
-        raise RequestError(
-            f"the gauntlet result {stem} is stored only on nodes that are not responding; its summary: "
-            f"{row.reason or 'nothing'}",
-            404,
-        )
+        text = f"the gauntlet result {stem} is stored only on nodes that are not responding"
+        raise RequestError(f"{text}; its summary: {row.reason or 'nothing'}", 404)
 
     async def fetch_lineage(self, row: ModelRow, *, may_query: bool) -> tuple[model_history.NetAncestor, ...]:
-        """A net and its ancestors; nodes that hold a checkpoint are asked for what is not known here."""
+        """A net and its ancestors; nodes that hold a checkpoint are queried for what is not known here."""
         state, registry = self._source.state, self._source.registry
         chain = await run_in_thread(lambda: model_history.trace_lineage(state, registry, row.game, row.sha256))
         found = {net.sha256: net for net in chain}
         gaps = [net.sha256 for net in chain if net.rules is None] if may_query else []
         for gap in gaps[:GAPS_MAX]:
-            if found[gap].rules is None:  # no earlier answer had it
+            if found[gap].rules is None:  # no earlier response had it
                 found.update(await self._fetch_remote_ancestors(gap))
         return tuple(found.values())
 
     async def _fetch_remote_ancestors(self, sha256: str) -> dict[str, model_history.NetAncestor]:
-        """What the first holder of a checkpoint that answers knows from checkpoints: of this net and its ancestors."""
+        """The net and its ancestors, as read from checkpoints by the first holder that responds."""
         for node in self._files.holders(sha256)[:HOLDERS_MAX]:
             with suppress(RequestError):
                 response = await self._peers.fetch_record(node, f"/models/{sha256}/lineage", LineageResponse)

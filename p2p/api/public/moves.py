@@ -31,7 +31,7 @@ OPENING_PLIES = 8  # by which games are told apart
 
 
 class LoadedChampion(NamedTuple):
-    """A champion as answers describe it, and its net."""
+    """A champion as responses describe it, and its net."""
 
     player: schemas.ServedPlayer
     file: ChampionFile
@@ -66,9 +66,8 @@ def move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handl
         except schemas.UnplayableError as error:
             raise RequestError(str(error), 409, code=error.code) from None
         async with cancel_on_disconnect(request):
-            response = await workers.request(
-                task, encode_worker_request(search), champion and champion.file, game_affinity_hash(body)
-            )
+            file = champion and champion.file
+            response = await workers.request(task, encode_worker_request(search), file, game_affinity_hash(body))
         return raw_json_response(unwrap_worker_response(response))
 
     async def position(request: web.Request) -> web.Response:
@@ -136,7 +135,7 @@ def encode_worker_request(record: BaseModel) -> bytes:
 
 
 def unwrap_worker_response(response: PlayResponse) -> bytes:
-    """The JSON of a worker's answer; RequestError if it is an error."""
+    """The JSON of a worker's response; RequestError if it is an error."""
     if response.status != 200:
         error = json.loads(response.content)
         raise RequestError(error["message"], response.status, code=error["code"])

@@ -4,7 +4,7 @@ Only the leader knows the machines of all nodes, so other nodes forward its resp
 they know.
 
 Each node stores two days of its own samples. The leader's record of heartbeats serves the overview of all machines, and
-stands in for a node that is down or too old to be asked.
+stands in for a node that is down or too old to be queried.
 """
 
 import asyncio
@@ -48,13 +48,13 @@ from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, get_query_param, json_response, parse_int_param, raw_json_response
 
 ROWS_TTL_S = 1.0
-LEADER_S = 2.0  # for the leader's answer; after that this node says what it knows itself
-TOTALS_MARKER = b'"causes":'  # behind the rows; an older leader gives rows alone, and cannot choose among them
+LEADER_S = 2.0  # for the leader's response; after that this node reports what it knows itself
+TOTALS_MARKER = b'"causes":'  # follows the rows; an older leader sends only rows, and cannot filter them
 TOTALS_BYTES_MAX = 1000
 ANY = "any"
 CAUSES = (ANY, *get_args(CauseKind))
 FIELDS = frozenset(NodeRow.model_fields)
-NAME = "node_id"  # in every row, whatever fields are asked for
+NAME = "node_id"  # in every row, whatever fields are requested
 SAMPLE_S = 10.0
 USAGE_TTL_S = 1.0
 RECENT_MINUTES_MIN, RECENT_MINUTES_MAX = 5, 60
@@ -65,7 +65,7 @@ NON_VOTER_ROLES = {NodeOrigin.OWN: "worker", NodeOrigin.RENTED: "rented", NodeOr
 
 @dataclass(frozen=True, slots=True)
 class NodesQuery:
-    """Which rows and which of their fields are asked for."""
+    """Which rows and which of their fields are requested."""
 
     cause: str | None = None
     cursor: str = ""  # the name of the last node of the page before
@@ -75,7 +75,7 @@ class NodesQuery:
 
 class NodeRowCache:
     """The rows of all nodes. While no member changes they are kept for a second, or longer if they take long to make:
-    however many people look at a large cluster, that costs a tenth of a core.
+    however many people watch a large cluster, that costs a tenth of a core.
     """
 
     def __init__(self, source: NodeFacade, monotonic: Callable[[], float]) -> None:
@@ -100,8 +100,8 @@ class NodeRowCache:
     def _make_row_builder(self, state: ClusterState) -> Callable[[], tuple[NodeRow, ...]]:
         source = self._source
         own, silent = source.settings.node.node_id, source.local.silent_nodes
-        place = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.wait_conditions)
-        return lambda: add_slowdown_causes(build_node_rows(state, own, silent, OWN_VERSIONS, place.seen), place)
+        inputs = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.wait_conditions)
+        return lambda: add_slowdown_causes(build_node_rows(state, own, silent, OWN_VERSIONS, inputs.seen), inputs)
 
 
 def nodes_handlers(source: NodeFacade, peers: PeerQueries, table: NodeRowCache) -> Handlers:
@@ -115,11 +115,11 @@ def nodes_handlers(source: NodeFacade, peers: PeerQueries, table: NodeRowCache) 
                 if TOTALS_MARKER in content[-TOTALS_BYTES_MAX:]:
                     return raw_json_response(content)
         rows, caller = await table.get_rows(), request.get(SENDER, source.settings.node.node_id)
-        return raw_json_response(
-            await run_in_thread(
-                lambda: encode_nodes_response(build_nodes_page(mark_self_row(rows, caller), query), query.fields)
-            )
-        )
+
+        def encode() -> str:
+            return encode_nodes_response(build_nodes_page(mark_self_row(rows, caller), query), query.fields)
+
+        return raw_json_response(await run_in_thread(encode))
 
     return {"GET /nodes": nodes}
 
@@ -133,12 +133,12 @@ def require_member(source: NodeFacade, request: web.Request) -> str:
 
 
 def mark_self_row(rows: Sequence[NodeRow], node: str) -> Sequence[NodeRow]:
-    """The rows with `self` as it is on the node that asks, which passes them on."""
+    """The rows with `self` set for the calling node, which passes them on."""
     return [row if row.self is (row.node_id == node) else row.model_copy(update={"self": not row.self}) for row in rows]
 
 
 def encode_nodes_response(response: NodesResponse, fields: frozenset[str]) -> str:
-    """The answer as JSON, with these fields of the rows."""
+    """The response as JSON, with these fields of the rows."""
     if fields == FIELDS:
         return response.model_dump_json()
     others = dict.fromkeys(NodesResponse.model_fields.keys() - {"nodes"}, True)
@@ -147,10 +147,10 @@ def encode_nodes_response(response: NodesResponse, fields: frozenset[str]) -> st
 
 def build_nodes_page(rows: Sequence[NodeRow], query: NodesQuery) -> NodesResponse:
     """A page of the rows, with figures over all of them. Pages are in the order of names, so that none is left out."""
-    fitting = [row for row in rows if query.cause is None or any(query.cause in {ANY, it.kind} for it in row.causes)]
-    page, next_cursor = fitting, None
+    matching = [row for row in rows if query.cause is None or any(query.cause in {ANY, it.kind} for it in row.causes)]
+    page, next_cursor = matching, None
     if query.limit is not None:
-        later = sorted((row for row in fitting if row.node_id > query.cursor), key=lambda row: row.node_id)
+        later = sorted((row for row in matching if row.node_id > query.cursor), key=lambda row: row.node_id)
         page = later[: query.limit]
         next_cursor = page[-1].node_id if len(later) > query.limit else None
     expected = [row.expected_per_h for row in rows]
@@ -158,7 +158,7 @@ def build_nodes_page(rows: Sequence[NodeRow], query: NodesQuery) -> NodesRespons
     return NodesResponse(
         nodes=tuple(page),
         next=next_cursor,
-        total=len(fitting),
+        total=len(matching),
         causes=Counter(kind for row in rows for kind in {it.kind for it in row.causes}),
         expected_per_h=None if None in expected else sum(it for it in expected if it is not None),
         games_per_h=sum(rates) if rates else None,
@@ -166,11 +166,11 @@ def build_nodes_page(rows: Sequence[NodeRow], query: NodesQuery) -> NodesRespons
 
 
 def parse_nodes_query(request: web.Request) -> NodesQuery:
-    """The rows and fields that a query asks for; RequestError if it cannot be understood."""
+    """The rows and fields that a query selects; RequestError if it is invalid."""
     cursor, names = get_query_param(request, "cursor") or "", request.query.get("fields")
-    fields = (
-        FIELDS if names is None or names == "null" else frozenset(map(str.strip, names.lower().split(","))) | {NAME}
-    )
+    fields = FIELDS
+    if names is not None and names != "null":
+        fields = frozenset(map(str.strip, names.lower().split(","))) | {NAME}
     if unknown := sorted(fields - FIELDS):
         raise RequestError(f"unknown field {unknown[0][:40]!r}; choose from {', '.join(sorted(FIELDS))}")
     limit = parse_int_param(request, "limit", 1) if get_query_param(request, "limit") else None
@@ -207,9 +207,8 @@ class ResourceUsageApi:
 
     async def _record_samples(self) -> None:
         local = self._local
-        self._history.record(
-            local.clock(), self._collect_current_samples() if local.is_leader else {}, local.state.members
-        )
+        samples = self._collect_current_samples() if local.is_leader else {}
+        self._history.record(local.clock(), samples, local.state.members)
 
     def _collect_current_samples(self) -> dict[str, bytes]:
         """The samples of this node, and of those whose heartbeat it has received within a lease period."""

@@ -1,7 +1,7 @@
-"""Handlers for people who play: games against computer players, lessons, game reviews and puzzles.
+"""Handlers for people who play: games, lessons, reviews and puzzles. A child process does the work.
 
 POST /play              {"game": "hex8_2p", "seats": [{"who": "person"}, {"who": "champion", "sims": 64}]}
-GET  /play/ID?from=PLY  the game now; ask again while `thinking` is true
+GET  /play/ID?from=PLY  the game now; poll while `thinking` is true
 POST /play/ID/ply       {"text": "P 0,0 2"}
 """
 
@@ -46,7 +46,7 @@ SEARCHING = "heuristic"  # the built-in player that can search; for the others `
 
 
 class LessonsApi:
-    """The handlers of one node."""
+    """The handlers of lessons, reviews and puzzles."""
 
     def __init__(self, play: PlayProcessClient, games: GamesApi) -> None:
         self._play = play
@@ -85,7 +85,7 @@ class LessonsApi:
 
 
 class PlayApi:
-    """The handlers of one node."""
+    """The handlers of games between people and computer players."""
 
     def __init__(self, node: NodeFacade, play: PlayProcessClient, games: GamesApi) -> None:
         self._node = node
@@ -95,15 +95,13 @@ class PlayApi:
     @property
     def handlers(self) -> Handlers:
         """The handlers, by route."""
+        actions = ("undo", "takeback", "resign", "hint", "save")
         return {
             "POST /play": self._start_game,
             "GET /play/players": self._list_players,
             "GET /play/{id}": self._get_game_state,
             "POST /play/{id}/ply": self._play_ply,
-            **{
-                f"POST /play/{{id}}/{action}": self._run_game_action
-                for action in ("undo", "takeback", "resign", "hint", "save")
-            },
+            **{f"POST /play/{{id}}/{action}": self._run_game_action for action in actions},
             "DELETE /play/{id}": self._end_game,
         }
 
@@ -140,19 +138,18 @@ class PlayApi:
             return {"who": PERSON, "row": SeatInfo(name=PERSON).model_dump()}
         if seat.who in BUILT_IN_PLAYERS:
             known = BUILT_IN_PLAYERS[seat.who]
-            row = SeatInfo(name=known.label, sha256=known.sha256)
+            info = SeatInfo(name=known.label, sha256=known.sha256)
             if seat.who == SEARCHING and (seat.sims or seat.seconds):
-                row = row.model_copy(
-                    update={"sims": seat.sims or None, "seconds": seat.seconds, "search": NEWEST_SEARCH}
-                )
-            return {"who": seat.who, "row": row.model_dump()}
+                search = {"sims": seat.sims or None, "seconds": seat.seconds, "search": NEWEST_SEARCH}
+                info = info.model_copy(update=search)
+            return {"who": seat.who, "row": info.model_dump()}
         if seat.who.startswith(LEVEL_PREFIX):
             name = _level_display_name(find_level(key, seat.who.removeprefix(LEVEL_PREFIX)))
             return {"who": seat.who, "row": SeatInfo(name=name).model_dump()}
         sims = NET_SIMS if seat.sims is None and seat.seconds is None else seat.sims
         if seat.who == EXPERT:
-            row = SeatInfo(name=EXPERT, sims=sims, seconds=seat.seconds, search=NEWEST_SEARCH)
-            return {"who": EXPERT, "row": row.model_dump()}
+            info = SeatInfo(name=EXPERT, sims=sims, seconds=seat.seconds, search=NEWEST_SEARCH)
+            return {"who": EXPERT, "row": info.model_dump()}
         sha256 = self._node.state.learner(str(key)).champion if seat.who == CHAMPION else seat.who
         if sha256 is None:
             raise RequestError(f"{key} has no champion yet; play against {EXPERT} for now", 409)
@@ -163,7 +160,7 @@ class PlayApi:
                 await self._node.intake.inputs.fetch_net(str(key), net.sha256)
             except RingriftError as error:
                 raise RequestError(f"the file of this net cannot be fetched: {error}", 503) from error
-        row = SeatInfo(
+        info = SeatInfo(
             name=_net_display_name(net),
             sha256=net.sha256,
             version=net.generation,
@@ -171,7 +168,7 @@ class PlayApi:
             seconds=seat.seconds,
             search=NEWEST_SEARCH,
         )
-        return {"who": str(path), "row": row.model_dump()}
+        return {"who": str(path), "row": info.model_dump()}
 
     async def _list_nets(self, key: ConfigKey) -> tuple[ModelRow, ...]:
         state, registry = self._node.state, self._node.registry
@@ -214,12 +211,10 @@ class PlayApi:
 
     async def _play_ply(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, PlyRequest)
-        return raw_json_response(
-            unwrap_response(await self._play.request("ply", table=request.match_info["id"], text=body.text))
-        )
+        response = await self._play.request("ply", table=request.match_info["id"], text=body.text)
+        return raw_json_response(unwrap_response(response))
 
     async def _run_game_action(self, request: web.Request) -> web.Response:
-        """Do what the last part of the path names."""
         await parse_request_body(request, EmptyBody)
         action = request.path.rpartition("/")[2]
         return raw_json_response(unwrap_response(await self._play.request(action, table=request.match_info["id"])))

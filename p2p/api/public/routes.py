@@ -21,14 +21,16 @@ PROBE_ROUTES = (
     get("/livez", "liveness probe: 200 while the process responds", ProbeResponse, EVERYBODY, aliased=True),
     get("/readyz", "readiness probe: 503 while requests cannot be served", ProbeResponse, EVERYBODY, aliased=True),
 )
+LIMIT = QueryParam("limit", "maximum results, 1 to 1000 (default 100)", number=True)
+CURSOR = QueryParam("cursor", "cursor for the next page: `next` from an earlier response")
 STATUS_PARAMS = (QueryParam("peers", "`full`: all other nodes; default: at most 50"),)
 EVENT_PARAMS = (
     QueryParam(
         "since",
-        "only events after this sequence number, or after `next` from an earlier response; default: from the "
-        "earliest event kept",
+        "only events after this sequence number, or after `next` from an earlier response; "
+        "default: from the earliest event kept",
     ),
-    QueryParam("limit", "maximum results, 1 to 1000 (default 100)", number=True),
+    LIMIT,
     QueryParam("newest", "1: the last `limit` matching events instead of the first", number=True),
     QueryParam("types", "only these event types, separated by commas"),
     QueryParam(
@@ -50,11 +52,11 @@ JOB_PARAMS = (
         "model",
         "only jobs that trained or tested this net, or started playing with it (8 or more digits of its digest)",
     ),
-    QueryParam("limit", "maximum results, 1 to 1000 (default 100)", number=True),
+    LIMIT,
 )
 NODE_PARAMS = (
     QueryParam("limit", "maximum results, 1 to 1000, ordered by name; default: all", number=True),
-    QueryParam("cursor", "cursor for the next page: `next` from an earlier response"),
+    CURSOR,
     QueryParam("cause", "only machines slowed down by this cause, such as `heat`; `any`: by any cause"),
     QueryParam("fields", "fields to return, separated by commas; `node_id` is always included"),
 )
@@ -71,8 +73,8 @@ GAMES = (
     QueryParam(
         "surprise_min", "0 to 100; with 90, only games whose winner was down to a 10% chance or less", number=True
     ),
-    QueryParam("cursor", "cursor for the next page: `next` from an earlier response"),
-    QueryParam("limit", "maximum results, 1 to 1000 (default 100)", number=True),
+    CURSOR,
+    LIMIT,
 )
 PLIES = (QueryParam("from", "number of the first ply to return, counting from 0", number=True),)
 MOVE_ROUTES = (  # `ringrift serve` has them too
@@ -264,8 +266,8 @@ PUBLIC_ROUTES = (
         "POST",
         "/play",
         READERS,
-        "start a game on this node, optionally from a position of a recorded one; `who` is `person`, `champion`, "
-        "`expert`, a digest, a built-in player or a level such as `level:beginner`",
+        "start a game on this node, optionally from a position of a recorded one; "
+        "`who` is `person`, `champion`, `expert`, a digest, a built-in player or a level such as `level:beginner`",
         play.PlayState,
         NewGameRequest,
     ),

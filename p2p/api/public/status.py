@@ -1,4 +1,4 @@
-"""Handlers that say how a node and its cluster are doing: health, status, advice, metrics and the raw state.
+"""Handlers that say how a node and its cluster are doing: health, status, advice, metrics and the state for backups.
 
 The leader has the fullest view, so other nodes forward its advice and add their own problems. If the leader does not
 respond in time, a node reports only what it knows itself.
@@ -43,7 +43,6 @@ THREAD_S = 10.0  # for a thread to be free
 
 def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: FetchNodeRows) -> Handlers:
     """The handler, by route; `via_leader` returns a handler that forwards its requests to the leader."""
-
     cached: tuple[NodeStatus, Sequence[NodeRow], bytes] | None = None  # the latest, and what it was made of
 
     async def local_advice(_request: web.Request) -> web.Response:
@@ -57,16 +56,14 @@ def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: Fe
     query_leader = via_leader(local_advice)
 
     async def get_advice(request: web.Request) -> web.StreamResponse:
-        with suppress(RequestError, TimeoutError, ValidationError):  # an older version has no advice, or another form
+        with suppress(RequestError, TimeoutError, ValidationError):  # an older version has no advice, or another schema
             async with asyncio.timeout(LEADER_S):
                 response, _ = await asyncio.gather(query_leader(request), source.board.refresh_if_stale())
             if isinstance(response, web.Response) and response.status == 200 and isinstance(response.body, bytes):
                 if cached is not None and response.body is cached[2]:
                     return response  # this node leads
-                from_leader = Advice.model_validate_json(response.body)
-                return json_response(
-                    merge_advice(from_leader, build_advice(source.board.status), source.board.status.node_id)
-                )
+                from_leader, status = Advice.model_validate_json(response.body), source.board.status
+                return json_response(merge_advice(from_leader, build_advice(status), status.node_id))
         return await local_advice(request)
 
     return {"GET /advice": get_advice}
@@ -114,12 +111,9 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
         await source.board.refresh_if_stale()
         if peers is None:
             return raw_json_response(source.board.content)
+        inputs = source.board.status, source.state, source.local.silent_nodes
         async with asyncio.timeout(THREAD_S):
-            return raw_json_response(
-                await asyncio.to_thread(
-                    encode_full_status, source.board.status, source.state, source.local.silent_nodes
-                )
-            )
+            return raw_json_response(await asyncio.to_thread(encode_full_status, *inputs))
 
     async def scrape(_request: web.Request) -> web.Response:
         await source.board.refresh_if_stale()

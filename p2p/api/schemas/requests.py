@@ -157,7 +157,7 @@ class RollbackRequest(StateRecord):
 
     @staticmethod
     def from_target(key: ConfigKey, to: str | None, reason: str) -> "RollbackRequest":
-        """The order to return to a version number or to the first digits of a digest; RulesError if `to` is neither."""
+        """A rollback to a version number or a digest prefix; InvalidArgumentError if `to` is neither."""
         if to is None:
             return RollbackRequest(model_id=str(key), reason=reason)
         if to.isdecimal() and len(to) < DIGITS_MIN:

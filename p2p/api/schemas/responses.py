@@ -73,9 +73,9 @@ class NodesResponse(StateRecord):
 
     nodes: tuple[NodeRow, ...]
     next: str | None = None  # the cursor of the next page
-    total: int = 0  # nodes that fit, on all pages
+    total: int = 0  # matching nodes, on all pages
     causes: dict[str, int] = Field(default_factory=dict)  # by kind: how many machines it keeps from playing more
-    expected_per_h: float | None = None  # new games, as the next; None: not known of some machine
+    expected_per_h: float | None = None  # new games per hour; None: unknown for some machine
     games_per_h: float | None = None
 
 
@@ -143,7 +143,7 @@ class LossCurveResponse(StateRecord):
     """The curve of a training run."""
 
     points: tuple[LossCurvePoint, ...]
-    steps: int  # that the run makes in all
+    steps: int  # of the whole run
 
 
 class GateResponse(GateReport):
@@ -156,7 +156,7 @@ class LineageResponse(StateRecord):
     nets: tuple[NetAncestor, ...]
 
 
-# ---- ratings, settings, orders ----
+# ---- ratings, settings, admin requests ----
 
 
 class EloResponse(StateRecord):
@@ -264,7 +264,7 @@ class SyncResponse(StateRecord):
 
     done: bool
     files: int
-    nodes: tuple[str, ...]  # that can be asked
+    nodes: tuple[str, ...]  # that can be fetched from
     problems: tuple[str, ...]
 
     @property

@@ -70,10 +70,10 @@ def restore(
     from dataclasses import asdict
 
     from managers.machine.node_folder import NodeFolder
-    from p2p.backup.restore import restore as fill
+    from p2p.backup.restore import restore as restore_folder
 
     folder = NodeFolder(data_dir.absolute())
-    done = fill(source.absolute(), folder)
+    done = restore_folder(source.absolute(), folder)
     for text in done.damaged:
         typer.echo(f"left out: {text}", err=True)
     if as_json:
@@ -102,9 +102,8 @@ def _run_backup(root: Path, target: Path, games_gb: float | None, *, is_quiet: b
 
 def _print_verification(verification: "BackupVerification") -> None:
     made_at = datetime.fromtimestamp(verification.at, UTC)
-    typer.echo(
-        f"backup of {made_at:%Y-%m-%d %H:%M} UTC; intact files: {verification.files}; games: {verification.games}"
-    )
+    contents = f"intact files: {verification.files}; games: {verification.games}"
+    typer.echo(f"backup of {made_at:%Y-%m-%d %H:%M} UTC; {contents}")
     if not verification.has_inventory:
         typer.echo("this backup has no inventory, so deleted games and results cannot be detected")
     for problem in verification.problems:

@@ -39,11 +39,8 @@ def daemons(
         )
     node = choose_node(url, data_dir)
     if every or syncs or trains:
-        _start_stopped_daemons(
-            node,
-            () if every else (*(SYNC_DAEMONS if syncs else ()), *(TRAINING_DAEMONS if trains else ())),
-            as_json=as_json,
-        )
+        names = () if every else (*(SYNC_DAEMONS if syncs else ()), *(TRAINING_DAEMONS if trains else ()))
+        _start_stopped_daemons(node, names, as_json=as_json)
         return
     if name is None or action is None:
         _print_daemons(node, as_json=as_json)
@@ -62,7 +59,7 @@ def daemons(
 
 
 def _start_stopped_daemons(node: NodeTarget, names: Sequence[str], *, as_json: bool) -> None:
-    """Start those of some daemons, by default of all, that are down, and show them."""
+    """Start and show the named daemons that are down; no names means all."""
     from p2p.api.schemas.responses import DaemonsResponse
     from p2p.client.daemons import UP
 

@@ -12,6 +12,7 @@ from p2p.cli.exit_codes import NO_NODE
 from p2p.cli.options import (
     SEED_MAX,
     BoardOption,
+    GameListOption,
     NodeConfOption,
     PlayersOption,
     ProfileOption,
@@ -33,9 +34,7 @@ T = TypeVar("T")
 
 
 def loop(
-    game: Annotated[
-        str | None, typer.Option("--game", help="Games to train, separated by commas, such as hex8_2p,square8_2p.")
-    ] = None,
+    game: GameListOption = None,
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
     config: Annotated[Path | None, typer.Option(help="Settings file, such as config/unified_loop.yaml.")] = None,
@@ -69,9 +68,8 @@ def loop(
         raise typer.BadParameter("--url can be used only with --halt or --resume, and not with --data-dir")
     flags = {"node.data_dir": None if data_dir is None else str(data_dir), "seed": seed, "node.cores": cores}
     overrides = {path: value for path, value in flags.items() if value is not None}
-    loaded = load_cli_settings(
-        config, profile, assignments or [], overrides, parse_game_options(game, board_type, num_players), node_conf
-    )
+    games = parse_game_options(game, board_type, num_players)
+    loaded = load_cli_settings(config, profile, assignments or [], overrides, games, node_conf)
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
     if halt or resume:
@@ -159,7 +157,7 @@ def run_in_foreground(
         with ExitStack() as stack:
             stack.enter_context(log_to_folder(logs, debug=settings.monitoring.debug, secrets=secrets))
             display = choose_display(stack, LOOP_RENDERER, JsonLinesDisplay if as_json else None, plain=plain)
-            gc.freeze()  # a full collection would stop the node for 0.1 s to look at modules, which stay anyway
+            gc.freeze()  # a full collection would stop the node for 0.1 s to scan modules, which stay anyway
             return run_coroutine(run_node(settings, limits, display, loaded.provenance))
     except FolderInUseError:
         require_no_running_loop(settings)
@@ -186,7 +184,7 @@ def require_no_running_loop(settings: "Settings") -> None:
     )
 
 
-# ---- questions and orders ----
+# ---- status, halt and resume ----
 
 
 def show_status(settings: "Settings", *, as_json: bool) -> None:
@@ -238,14 +236,14 @@ async def read_stored_status(settings: "Settings") -> "NodeStatus":
         state = consensus.state
         settings = resolve_settings(apply_stored_node_id(settings, next(iter(state.members), None)), state)
         member = state.members.get(settings.node.node_id)
-        sight = StatusInputs(
+        inputs = StatusInputs(
             state=state,
             settings=settings,
             now=SteadyClock(at_least=state.now)(),
             games=tuple(sorted(state.learners)) or settings.games,
             session=0 if member is None else member.session,
         )
-        return build_node_status(sight)
+        return build_node_status(inputs)
 
 
 def print_halt_or_resume(

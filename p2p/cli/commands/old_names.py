@@ -38,11 +38,8 @@ def old_names(
 
     def describe(row: Documented) -> str:
         where = f" ({row.target.partition(':')[0]})" if row.target else ""
-        return (
-            f"{row.replacement.replace('`', '')}{where}"
-            if row.available
-            else f"not in this version; {row.replacement.replace('`', '')}"
-        )
+        replacement = row.replacement.replace("`", "")
+        return f"{replacement}{where}" if row.available else f"not in this version; {replacement}"
 
     if as_json:
         rows = [{"name": row.documented_name, "now": row.available, "use": describe(row)} for row in found]

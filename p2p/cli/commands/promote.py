@@ -28,12 +28,12 @@ ToVersionOption = Annotated[
     ),
 ]
 ConfigOption = Annotated[
-    Path | None,
-    typer.Option(help="Settings file (default for --daemon: config/promotion_daemon.yaml, if it exists)."),
+    Path | None, typer.Option(help="Settings file (default for --daemon: config/promotion_daemon.yaml, if it exists).")
 ]
 ForceOption = Annotated[
     bool, typer.Option("--force", help="Promote without playing games, even if the net is blocked.")
 ]
+ReasonOption = Annotated[str, typer.Option(help="Reason for --force or --rollback, kept in the history.")]
 UrlOption = Annotated[
     str | None,
     typer.Option("--url", help="URL of a remote node that does the work; a local --model is uploaded to it."),
@@ -50,9 +50,7 @@ def promote(
     games: GamesOption = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Play the gauntlet without promoting the net.")] = False,
     force: ForceOption = False,
-    reason: Annotated[
-        str, typer.Option(help="Reason for --force or --rollback, kept in the history.")
-    ] = DEFAULT_REASON,
+    reason: ReasonOption = DEFAULT_REASON,
     sync_to_cluster: SyncOption = False,
     rollback: Annotated[bool, typer.Option("--rollback", help="Undo a promotion and block that net.")] = False,
     to_version: ToVersionOption = None,
@@ -66,9 +64,8 @@ def promote(
     """Make a net champion if it passes a gauntlet, or by force; or return to an earlier champion."""
     if sum((model is not None, candidate is not None, rollback, daemon)) != 1:
         raise typer.BadParameter("use only one of --model, --candidate, --rollback and --daemon")
-    _validate_mode_flags(
-        force=force, plays=gauntlet or dry_run, has_model=model is not None, has_net=not (rollback or daemon)
-    )
+    plays = gauntlet or dry_run
+    _validate_mode_flags(force=force, plays=plays, has_model=model is not None, has_net=not (rollback or daemon))
     if to_version is not None and not rollback:
         raise typer.BadParameter("--to-version needs --rollback")
     if url is not None and data_dir is not None:
@@ -85,9 +82,8 @@ def promote(
     settings = command.load_promote_settings(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
     http = None if url is None else choose_node(url, None).http
     if rollback and game is None and (board_type is None or num_players is None):
-        key = command.choose_rollback_game(
-            run_interruptible(games_with_champions(settings, http)), board_type, num_players, key
-        )
+        with_champions = run_interruptible(games_with_champions(settings, http))
+        key = command.choose_rollback_game(with_champions, board_type, num_players, key)
     if http is None:
         compile_kernels()
         key = key if named or path is None else command.read_net_config_key(path, key)
@@ -97,13 +93,11 @@ def promote(
         if daemon:
             code = command.run_daemon(settings, interval, http)
         elif path is None:
-            code = command.roll_back(
-                settings, RollbackRequest.from_target(key, to_version, reason), as_json=as_json, http=http
-            )
+            target = RollbackRequest.from_target(key, to_version, reason)
+            code = command.roll_back(settings, target, as_json=as_json, http=http)
         else:
-            request = PromotionRequest.from_key(
-                key, resolve_model_path(path, key, http), gauntlet_games=games, force=force, reason=reason
-            )
+            model_path = resolve_model_path(path, key, http)
+            request = PromotionRequest.from_key(key, model_path, gauntlet_games=games, force=force, reason=reason)
             code = command.promote_net(settings, request, dry=dry_run, sync=sync_to_cluster, as_json=as_json, http=http)
     raise typer.Exit(code)
 

@@ -1,4 +1,4 @@
-"""`ringrift serve`: runs a server that answers requests for moves."""
+"""`ringrift serve`: runs an HTTP server for moves and analyses."""
 
 from pathlib import Path
 from typing import Annotated

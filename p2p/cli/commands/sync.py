@@ -24,7 +24,7 @@ def sync(
 
 
 def sync_once(node: NodeTarget, what: str, *, as_json: bool) -> None:
-    """Ask a node once, and print what came."""
+    """Request one sync, and print what the node has received."""
     content = call_node(node, "/admin/sync", "POST", {"what": what})
     if as_json:
         typer.echo(content)
@@ -34,10 +34,7 @@ def sync_once(node: NodeTarget, what: str, *, as_json: bool) -> None:
 
     found = parse_json(SyncResponse, content)
     more = "" if found.done else "; the node is still fetching more"
-    typer.echo(
-        f"asked {len(found.nodes)} other nodes and received {found.files} files{more}"
-        if found.nodes
-        else "this cluster has no other nodes"
-    )
+    summary = f"asked {len(found.nodes)} other nodes and received {found.files} files{more}"
+    typer.echo(summary if found.nodes else "this cluster has no other nodes")
     for problem in found.problems:
         typer.echo(one_line(problem))

@@ -188,7 +188,6 @@ def _choose_game(data_dir: Path | None, game: str | None, board_type: str | None
 def _open_training_shards(
     paths: list[Path] | None, data_dir: Path | None, game: str, run: Path
 ) -> Iterator[tuple[Path, ...]]:
-    """The folders that a training run reads."""
     from managers.machine.node_folder import NodeFolder
     from ringrift_core.commands.shard_snapshot import snapshot_shards
     from ringrift_core.commands.train import shard_folders

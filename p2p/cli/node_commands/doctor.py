@@ -100,15 +100,14 @@ def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str,
     plan = GpuBenchmarkPlan(game=str(ConfigKey.parse_typed(game)), size=size)
     probe = GpuProbe(time.monotonic, visible=visible_gpus(), programs=True)
     with tempfile.TemporaryDirectory(prefix="ringrift-doctor-") as folder:
-        trial = GpuBenchmark(settings, plan, Path(folder), probe, lambda line: typer.echo(line, err=True))
-        found = asyncio.run(trial.run())
+        benchmark = GpuBenchmark(settings, plan, Path(folder), probe, lambda line: typer.echo(line, err=True))
+        found = asyncio.run(benchmark.run())
     findings = check_all_gpus(found)
     passed = all(finding.severity is not Severity.CRITICAL for finding in findings)
     if as_json:
         rows = [result_to_dict(finding) for finding in findings]
-        typer.echo(
-            json.dumps({"form": GPU_JSON_FORMAT, "ok": passed, "findings": rows, "measured": found.model_dump()})
-        )
+        report = {"form": GPU_JSON_FORMAT, "ok": passed, "findings": rows, "measured": found.model_dump()}
+        typer.echo(json.dumps(report))
     else:
         typer.echo("\n".join(format_findings(findings)))
     return NO_GPU if not has_usable_gpu(found) else 0 if passed else FAILED

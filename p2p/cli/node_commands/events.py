@@ -11,7 +11,7 @@ import typer
 from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, choose_node, parse_json
 from p2p.transport.client.errors import NodeUnreachable
 
-PAGE = 200  # events in an answer
+PAGE = 200  # events in a response
 PAUSE_S = 1.0  # between two requests when there was nothing new
 OUTAGE_MAX_S = 60.0  # how long --follow waits for a node that is not responding, such as during a restart
 
@@ -36,10 +36,8 @@ def events(
 ) -> None:
     """Print the events of a node; --follow continues after a restart of the node."""
     node = choose_node(url, data_dir)
-    try:
+    with suppress(KeyboardInterrupt):
         _print_events(node, since, types or [], as_json=as_json, follow=follow)
-    except KeyboardInterrupt:
-        return
 
 
 def incidents(
@@ -91,7 +89,7 @@ def _print_events(node: NodeTarget, since: str | None, types: list[str], *, as_j
 
 
 def build_events_path(since: str | None, types: list[str]) -> str:
-    """The path and query that ask for the events after a number."""
+    """The path and query for the events after a number."""
     query = {"limit": str(PAGE)}
     if since is not None:
         query["since"] = since

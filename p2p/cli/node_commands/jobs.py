@@ -1,6 +1,7 @@
 """The commands `ringrift-p2p jobs`: list the jobs or show one, read what it prints, cancel it."""
 
 import time
+from contextlib import suppress
 from typing import Annotated
 from urllib.parse import quote, urlencode
 
@@ -74,10 +75,8 @@ def log(
             raise typer.BadParameter("--previous cannot be combined with --follow")
         _print_saved_log_tails(choose_node(url, data_dir), job_id, as_json=as_json)
         return
-    try:
+    with suppress(KeyboardInterrupt):
         _print_log(choose_node(url, data_dir), job_id, follow=follow, as_json=as_json)
-    except KeyboardInterrupt:
-        return
 
 
 @jobs.command()

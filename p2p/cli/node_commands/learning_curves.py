@@ -66,9 +66,8 @@ def _write_export_file(path: Path, content: bytes) -> None:
 def _print_runs_table(history: "LearningCurves") -> None:
     from p2p.cli.views.table import TerminalTable
 
-    table = TerminalTable(
-        "run", "net", "size", "samples", "dollars", "policy (validation)", "value (validation)", "Elo"
-    )
+    losses = ("policy (validation)", "value (validation)")
+    table = TerminalTable("run", "net", "size", "samples", "dollars", *losses, "Elo")
     for run in history.runs:
         figures = ((run.dollars, 2), (run.validation.get("policy"), 3), (run.validation.get("value"), 3), (run.elo, 0))
         cells = (None if value is None else f"{value:.{digits}f}" for value, digits in figures)

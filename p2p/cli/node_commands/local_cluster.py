@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.options import ProfileOption, SetOption
+from p2p.cli.options import GameListOption, ProfileOption, SetOption
 
 if TYPE_CHECKING:
     from p2p.local_cluster.plan import NodePlan, SharedOptions
@@ -43,9 +43,7 @@ def up(
     tls: Annotated[
         bool, typer.Option("--tls", help="Use https, with a self-signed certificate that is created once.")
     ] = False,
-    game: Annotated[
-        str | None, typer.Option("--game", help="Games to train, separated by commas, such as hex8_2p,square8_2p.")
-    ] = None,
+    game: GameListOption = None,
     config: Annotated[Path | None, typer.Option(help="Settings file, such as config/unified_loop.yaml.")] = None,
     assignments: SetOption = None,
     plain: Annotated[bool, typer.Option("--plain", help="Print plain lines instead of a live display.")] = False,
@@ -73,10 +71,8 @@ def up(
         ensure_cluster_token(plans[0].token_file)
         ensure_certificate(plans[0])
         for leftover in find_leftover_folders(plans):
-            typer.echo(
-                f"note: {leftover} is left over from a larger cluster and was not started; use --nodes to start it",
-                err=True,
-            )
+            note = f"note: {leftover} is left over from a larger cluster and was not started; use --nodes to start it"
+            typer.echo(note, err=True)
         spec = build_cluster_spec(loaded, plans, shared, minutes, until_champion=until_champion)
         spec = replace(spec, stays=stay and sys.stdout.isatty())
         raise typer.Exit(run_and_display(spec, node.data_dir.absolute(), plain=plain, as_json=as_json))
@@ -171,7 +167,7 @@ def build_cluster_spec(
     *,
     until_champion: bool,
 ) -> "LocalClusterSpec":
-    """Put together what `run` needs."""
+    """Build the spec for `run_cluster`."""
     from p2p.local_cluster.child_process import node_environment
     from p2p.local_cluster.plan import build_node_arguments
     from p2p.local_cluster.runner import LocalClusterSpec
@@ -212,9 +208,8 @@ def run_and_display(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_j
         stack.enter_context(log_to_folder(folder / "logs", debug=False))
         display = choose_display(stack, CLUSTER_RENDERER, JsonClusterDisplay if as_json else None, plain=plain)
         display.show_message(f"dashboard: {spec.plans[0].url}/dashboard (available as soon as the nodes have started)")
-        display.show_message(
-            f"{len(spec.plans)} nodes are training {', '.join(spec.games)} in {folder}; press Ctrl-C to stop"
-        )
+        games = ", ".join(spec.games)
+        display.show_message(f"{len(spec.plans)} nodes are training {games} in {folder}; press Ctrl-C to stop")
         if (first := spec.plans[0]).tls is not None:
             display.show_message(f"to query a node: SSL_CERT_FILE={first.tls[0]} ringrift-p2p status --url {first.url}")
         result = asyncio.run(run_cluster(spec, display))
@@ -233,26 +228,20 @@ def list_champion_files(spec: "LocalClusterSpec", result: "LocalClusterResult") 
     """Paths of the installed champions on the nodes, by game."""
     from p2p.local_cluster.cluster_view import installed_champion
 
-    return {
-        game: found
-        for game in spec.games
-        if (
-            found := tuple(
-                str(node.plan.folder / "models" / f"canonical_{game}.pth")
-                for node in result.view.nodes
-                if installed_champion(node, game) is not None
-            )
-        )
-    }
+    files = {}
+    for game in spec.games:
+        folders = [node.plan.folder for node in result.view.nodes if installed_champion(node, game) is not None]
+        if folders:
+            files[game] = tuple(str(folder / "models" / f"canonical_{game}.pth") for folder in folders)
+    return files
 
 
 def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
     """The final lines: how long it took, where the champions are, and how to play against one."""
     from managers.report.learning.milestones import format_short_duration
 
-    lines = [
-        f"took {format_short_duration(result.seconds)}, and {format_short_duration(cpu_s)} of CPU time across all processes"
-    ]
+    wall, cpu = format_short_duration(result.seconds), format_short_duration(cpu_s)
+    lines = [f"took {wall}, and {cpu} of CPU time across all processes"]
     for game, paths in files.items():
         lines += [f"champion of {game}: {path}" for path in paths]
     for game, paths in files.items():

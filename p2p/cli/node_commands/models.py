@@ -52,11 +52,10 @@ def list_models(
         key = ConfigKey.parse(game)
         body = {"board_type": key.board_type, "num_players": key.players, "size": grow}
         content = call_node(node, "/admin/train", "POST", body)
-        typer.echo(
-            content
-            if as_json
-            else f"{parse_json(QueuedJobResponse, content).job} will train the net of {key} as a {grow} net"
-        )
+        if as_json:
+            typer.echo(content)
+        else:
+            typer.echo(f"{parse_json(QueuedJobResponse, content).job} will train the net of {key} as a {grow} net")
         return
     content = call_node(node, "/models")
     if as_json:

@@ -22,7 +22,7 @@ from p2p.cli.node_target import (
 from p2p.cli.options import parse_duration
 
 POLL_S = 1.0
-RETRY_MAX_S = 30.0  # for a new leader, once an order has been accepted
+RETRY_MAX_S = 30.0  # for a new leader, once a request has been accepted
 
 nodes = typer.Typer(
     help="List the nodes of the cluster; drain, pause, resume or remove one, or read its log.",
@@ -160,7 +160,7 @@ def _run_node_action(
     wait: bool = False,
     as_json: bool,
 ) -> None:
-    """Send an order, again and again until it is done if `wait` is set; print how it goes."""
+    """Send an admin request and print its progress; with `wait`, repeat it until it is done."""
     path, shown = f"/admin/nodes/{_validate_node_name(node)}/{action}", ""
     content = call_node(target, path, "POST", dict(body))
     while True:
@@ -178,7 +178,7 @@ def _run_node_action(
 
 
 def _post_with_retries(target: NodeTarget, path: str, body: Mapping[str, object]) -> bytes:
-    """Repeat an order that was accepted before; another node may have to become leader first."""
+    """Repeat a request that was accepted before; another node may have to become leader first."""
     from ringrift_core.errors import RingriftError
 
     until = time.monotonic() + RETRY_MAX_S
@@ -192,7 +192,7 @@ def _post_with_retries(target: NodeTarget, path: str, body: Mapping[str, object]
 
 
 def _format_progress(progress: dict[str, object]) -> str:
-    """The node's state in words, and a line for each thing that is still to be done."""
+    """The node's state, and a line for each pending step."""
     from managers.state.printable_line import one_line
 
     waits = progress.get("waits")

@@ -69,9 +69,8 @@ def rent(
     except NodeUnreachable:
         if url is not None or (file is None and not end_all):
             raise
-        raise typer.Exit(
-            destroy_all_without_node(loaded) if end_all else run_renting_node(loaded, as_json=as_json)
-        ) from None
+        code = destroy_all_without_node(loaded) if end_all else run_renting_node(loaded, as_json=as_json)
+        raise typer.Exit(code) from None
     if as_json:
         typer.echo(costs.model_dump_json())
     else:
@@ -100,7 +99,7 @@ def load_rental_settings(file: Path | None, data_dir: Path | None) -> "LoadedSet
 def fetch_costs(
     target: NodeTarget, path: str = "/costs", method: str = "GET", body: dict[str, object] | None = None
 ) -> "CostReport":
-    """The costs, as a node answers."""
+    """Send a request whose response is the cost report."""
     from managers.rental.cost_report import CostReport
 
     return parse_json(CostReport, call_node(target, path, method, body))
@@ -144,18 +143,16 @@ def show_forecast(loaded: "LoadedSettings", costs: "CostReport", *, as_json: boo
     from p2p.rental.providers.api_keys import read_api_keys
     from ringrift_core.config.environment import process_environment
 
-    settings = loaded.settings
-    forecast = asyncio.run(
-        fetch_forecast(settings.rental, len(settings.games), read_api_keys(process_environment()), costs)
-    )
+    settings, api_keys = loaded.settings, read_api_keys(process_environment())
+    forecast = asyncio.run(fetch_forecast(settings.rental, len(settings.games), api_keys, costs))
     typer.echo(forecast.model_dump_json() if as_json else "\n".join(format_forecast(forecast)), err=to_stderr)
 
 
 def warn_keep_awake(loaded: "LoadedSettings", reason: str) -> None:
     """Tell the user to keep the node's machine awake."""
     typer.echo(
-        f"warning: {reason}. Keep the node's machine awake: while it sleeps, rented machines are still billed, and they "
-        f"shut down after {loaded.settings.rental.lost_minutes} minutes.",
+        f"warning: {reason}. Keep the node's machine awake: while it sleeps, rented machines are still billed, "
+        f"and they shut down after {loaded.settings.rental.lost_minutes} minutes.",
         err=True,
     )
 
@@ -193,7 +190,7 @@ def create_admin_token(path: Path) -> None:
     create_private_file(path, f"{secrets.token_urlsafe(TOKEN_BYTES)}\n".encode())
 
 
-# ---- the end ----
+# ---- destroying all machines ----
 
 
 def destroy_all_via_node(target: NodeTarget) -> "CostReport":
@@ -217,13 +214,10 @@ def destroy_all_without_node(loaded: "LoadedSettings") -> int:
     from p2p.rental.providers.api_keys import read_api_keys
     from ringrift_core.config.environment import process_environment
 
-    settings = loaded.settings
-
     def show(ledger: "Ledger") -> None:
         typer.echo(f"{len(ledger.rentals)} machines are not yet confirmed destroyed", err=True)
 
-    asyncio.run(
-        destroy_all_machines(open_ledger_file(loaded), settings.rental, read_api_keys(process_environment()), show)
-    )
+    file, api_keys = open_ledger_file(loaded), read_api_keys(process_environment())
+    asyncio.run(destroy_all_machines(file, loaded.settings.rental, api_keys, show))
     typer.echo("no rented machines are left")
     return 0

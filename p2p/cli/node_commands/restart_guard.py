@@ -13,13 +13,13 @@ def guard(context: typer.Context) -> None:
     """Run a node, and restart it when it exits or hangs; takes all options of ringrift-p2p."""
     import asyncio
 
-    from p2p.local_cluster.watchdog import run_with_watchdog as keep_running
+    from p2p.local_cluster.watchdog import run_with_watchdog
     from ringrift_core.config.environment import ensure_temporary_folder, process_environment
 
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--data-dir", type=Path, default=Path())
     ensure_temporary_folder(parser.parse_known_args(context.args)[0].data_dir)
-    raise typer.Exit(asyncio.run(keep_running(context.args, process_environment(), LinePrinter())))
+    raise typer.Exit(asyncio.run(run_with_watchdog(context.args, process_environment(), LinePrinter())))
 
 
 class LinePrinter:

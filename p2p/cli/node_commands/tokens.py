@@ -45,7 +45,7 @@ def create(
             f"a token can last from {FOR_S_MIN // 60} minute to {FOR_S_MAX / 86_400:g} days, not {for_time}",
             param_hint="--for",
         )
-    body = {"for_s": for_s, "uses": uses, **({"look": True} if look else {})}  # older nodes know no look
+    body = {"for_s": for_s, "uses": uses, **({"look": True} if look else {})}  # older nodes refuse `look`
     _print_tokens(call_node(choose_node(url, data_dir), "/admin/tokens", "POST", body), as_json=as_json)
 
 

@@ -39,14 +39,13 @@ def list_voters(url: UrlOption = None, data_dir: FolderOption = None, as_json: R
 @voters.command()
 def recover(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Start a new cluster from the state of this stopped node, when most voters are permanently lost."""
-    from p2p.membership.repair.quorum_recovery import prepare_recovery
-    from p2p.membership.repair.quorum_recovery import recover_as_new_cluster as go_on
+    from p2p.membership.repair.quorum_recovery import prepare_recovery, recover_as_new_cluster
 
     root = data_dir.absolute()
     with prepare_recovery(root) as found:
         typer.echo("\n".join(found.summary_lines()))
         _require_confirmation(found.node, yes=yes, what="the name of this node")
-        done = go_on(found, datetime.now(UTC))
+        done = recover_as_new_cluster(found, datetime.now(UTC))
     typer.echo(
         f"this node now forms the new cluster {done.cluster_id} by itself; its old data is kept in {done.archived}"
     )
@@ -60,16 +59,15 @@ def recover(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> Non
 @voters.command()
 def leave(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Take a stopped node out of its cluster and set its log aside; it can then join a cluster with --peers."""
-    from p2p.membership.repair.leave_cluster import leave_cluster as forget
-    from p2p.membership.repair.leave_cluster import prepare_leave
+    from p2p.membership.repair.leave_cluster import leave_cluster, prepare_leave
 
     with prepare_leave(data_dir.absolute()) as found:
         typer.echo("\n".join(found.summary_lines()))
         _require_confirmation(found.node, yes=yes, what="the name of this node")
-        kept = forget(found, datetime.now(UTC))
+        archived = leave_cluster(found, datetime.now(UTC))
     typer.echo("this node has left its cluster; its key, nets and games are unchanged")
-    if kept is not None:
-        typer.echo(f"its old log is kept in {kept}")
+    if archived is not None:
+        typer.echo(f"its old log is kept in {archived}")
 
 
 @voters.command("forget-id")
@@ -83,9 +81,8 @@ def forget_id(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> N
             return
         cluster_id = found.adoption.cluster_id
         typer.echo(f"this node has adopted the cluster id {cluster_id}, proposed by {found.adoption.proposer}")
-        _require_confirmation(
-            cluster_id[:ID_CHARS], yes=yes or not _has_terminal(), what="the first digits of the cluster id"
-        )
+        skip_prompt = yes or not _has_terminal()
+        _require_confirmation(cluster_id[:ID_CHARS], yes=skip_prompt, what="the first digits of the cluster id")
         forget_cluster_id(found)
     typer.echo(f"the node has forgotten the cluster id {cluster_id}; it will adopt another one the next time it starts")
 

@@ -10,7 +10,7 @@ import typer
 from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, choose_node, parse_json
 
 BYTES_MAX = 5_000_000
-HEADER_BYTES = 1000  # in which a report says that it is one
+HEADER_BYTES = 1000  # within which a report has its marker
 
 
 def report(
@@ -46,7 +46,7 @@ def report(
 
 
 def choose_data_source(node: NodeTarget) -> Callable[[str], bytes]:
-    """Sends GET requests to a node; if none runs in its data folder, the folder answers what it can."""
+    """Sends GET requests to a node; if none runs in its data folder, they are served from that folder's files."""
     from p2p.transport.client.errors import NodeUnreachable
 
     try:

@@ -1,4 +1,4 @@
-"""Answers GET requests for a report from the folder of a node that is not running."""
+"""Serves GET requests for a report from the folder of a node that is not running."""
 
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -48,7 +48,7 @@ class OfflineNode:
     spending: SpendingHistory = field(default_factory=SpendingHistory)
 
     def handle_get(self, path: str) -> bytes:
-        """The JSON that the node would answer; RingriftError if the folder does not hold it."""
+        """The JSON that the node would respond with; RingriftError if the folder does not hold it."""
         return self._build_response(path).model_dump_json(by_alias=True).encode()
 
     def _build_response(self, path: str) -> BaseModel:
@@ -74,9 +74,8 @@ class OfflineNode:
                 if (gate := gate_report_from_state(self.state, games[sha256], sha256)) is not None:
                     return gate
             case ["jobs"]:
-                jobs, total = list_job_rows(
-                    EtaEstimator(self.state, self.status.at), {}, JobFilter(), int(query["limit"])
-                )
+                eta = EtaEstimator(self.state, self.status.at)
+                jobs, total = list_job_rows(eta, {}, JobFilter(), int(query["limit"]))
                 return JobsResponse(jobs=jobs, total=total)
             case ["games"]:
                 return self.games.list_games(GamesQuery(game=query["game"], limit=int(query["limit"])))
@@ -92,12 +91,10 @@ def load_offline_node(data_dir: Path) -> OfflineNode:
     folder = NodeFolder(data_dir.absolute())
     settings = load_cli_settings(None, None, [], {"node.data_dir": str(data_dir)}, None).settings
     require_data_dir(settings)
-    is_alone = (
-        not folder.node_state.exists() or detect_consensus_mode(folder, read_node_facts(folder)) is ConsensusMode.ALONE
-    )
-    state, status = (
-        run_coroutine(_load_standalone_state(settings)) if is_alone else _load_member_state(settings, folder)
-    )
+    if not folder.node_state.exists() or detect_consensus_mode(folder, read_node_facts(folder)) is ConsensusMode.ALONE:
+        state, status = run_coroutine(_load_standalone_state(settings))
+    else:
+        state, status = _load_member_state(settings, folder)
     compile_kernels()
     folders = GameFolders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)
@@ -116,6 +113,5 @@ def _load_member_state(settings: Settings, folder: NodeFolder) -> tuple[ClusterS
     with prepare_recovery(folder.root) as found:
         state, settings = found.state, resolve_settings(apply_stored_node_id(settings, found.node), found.state)
     games = tuple(sorted(state.learners)) or settings.games
-    return state, build_node_status(
-        StatusInputs(state=state, settings=settings, now=max(now_s(), state.now), games=games)
-    )
+    inputs = StatusInputs(state=state, settings=settings, now=max(now_s(), state.now), games=games)
+    return state, build_node_status(inputs)

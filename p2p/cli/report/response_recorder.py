@@ -1,4 +1,4 @@
-"""Asks a node for what the views of its dashboard show, and keeps the answers for a report.
+"""Requests what the views of a node's dashboard show, and records the responses for a report.
 
 The most important data is requested first, so that a large cluster leaves out old games and logs rather than a view.
 """
@@ -25,29 +25,29 @@ from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.api_records import DecisivePositionsResponse, GameRecording, GamesResponse, LiveGamesResponse
 
-ROWS_MAX = 1000  # of a list, as the views ask for
-EVENTS_MAX = 8000  # that are looked through; nodes keep some thousand
-STEPS_MAX = 200  # events that are neither an outcome nor trouble
+ROWS_MAX = 1000  # of a list, as the views request
+EVENTS_MAX = 8000  # that are scanned; nodes keep some thousand
+STEPS_MAX = 200  # events that are neither outcomes nor problems
 NETS_MAX = 6  # of a board, with gate and ancestors
 GAMES_MAX = 24
 LIVE_MAX = 3
 JOBS_MAX = 24  # with history and log
-KINDS = ("training", "gauntlet")  # jobs that are more than one of many
-RECORDING_S = 60.0  # after which nothing more is asked: nodes that do not answer take long
+KINDS = ("training", "gauntlet")  # jobs that are recorded first
+RECORDING_S = 60.0  # after which nothing more is requested: unresponsive nodes take long
 
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
 class ResponseRecorder:
-    """Answers by route, without a slash before them; `room_bytes` are left."""
+    """Records responses by route, without the leading slash, within `free_bytes` and RECORDING_S."""
 
     def __init__(
-        self, ask: Callable[[str], bytes], free_bytes: int, monotonic: Callable[[], float] = time.monotonic
+        self, fetch: Callable[[str], bytes], free_bytes: int, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
-        """`ask` returns the JSON of a GET request, or raises RingriftError."""
+        """`fetch` returns the JSON of a GET request, or raises RingriftError."""
         self.responses: dict[str, bytes] = {}
         self.left_out = 0
-        self.fetch = ask
+        self.fetch = fetch
         self._free_bytes = free_bytes
         self._monotonic = monotonic
         self._deadline = monotonic() + RECORDING_S
@@ -68,7 +68,7 @@ class ResponseRecorder:
         return found if self.store_if_fits(route, content) else None
 
     def store_if_fits(self, route: str, content: bytes) -> bool:
-        """Keep an answer if there is room."""
+        """Store a response if there is space left."""
         size = len(encode_response(route, content))
         if size > self._free_bytes:
             self.left_out += 1
@@ -79,7 +79,7 @@ class ResponseRecorder:
 
 
 def record_dashboard_data(recorder: ResponseRecorder, status: NodeStatus) -> None:
-    """Ask for all that the views show besides the status."""
+    """Record all that the views show besides the status."""
     games = [game.game for game in status.games]
     recorder.record(Advice, "advice")
     models = recorder.record(responses.ModelsResponse, "models")
@@ -99,7 +99,7 @@ def record_dashboard_data(recorder: ResponseRecorder, status: NodeStatus) -> Non
 
 
 def record_events(recorder: ResponseRecorder) -> None:
-    """The latest events, in one answer; steps are many, so few of them."""
+    """The latest events, as one response; routine steps are frequent, so only a few are kept."""
     path = f"/events?limit={ROWS_MAX}"
     with suppress(RingriftError):  # without them the other views are still worth it
         page = parse_json(responses.EventsResponse, recorder.fetch(path))

@@ -1,4 +1,4 @@
-"""Renders the answers of a node as tables and lines for a terminal."""
+"""Renders the responses of a node as tables and lines for a terminal."""
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -54,9 +54,8 @@ def jobs_table(jobs: Iterable[JobStatusRow], total: int) -> TerminalTable:
 
 def nodes_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> TerminalTable:
     """Members, a line each; the leader and the voters come first."""
-    table = TerminalTable(
-        "node", "state", "role", "version", "address", "cores", *USAGE_HEADINGS, "jobs", right=NUMERIC_COLUMNS
-    )
+    headings = ("node", "state", "role", "version", "address", "cores", *USAGE_HEADINGS, "jobs")
+    table = TerminalTable(*headings, right=NUMERIC_COLUMNS)
     roles = {node: row.role for node, row in usage.items()}
     for node in sorted(nodes, key=lambda node: (roles.get(node.node_id) != "leader", not node.voter, node.node_id)):
         row = usage.get(node.node_id)
@@ -93,27 +92,11 @@ def hardware_groups_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsag
     groups: dict[tuple[str, int, int], list[NodeRow]] = {}
     for node in nodes:
         groups.setdefault((node.hardware, node.cores, node.gpus), []).append(node)
-    table = TerminalTable(
-        "machines",
-        "up",
-        "hardware",
-        "cores each",
-        "GPUs each",
-        "games per hour",
-        *USAGE_HEADINGS,
-        right=NUMERIC_COLUMNS,
-    )
+    headings = ("machines", "up", "hardware", "cores each", "GPUs each", "games per hour", *USAGE_HEADINGS)
+    table = TerminalTable(*headings, right=NUMERIC_COLUMNS)
     for (hardware, cores, gpus), group in sorted(groups.items(), key=lambda it: -len(it[1])):
-        games = f"{sum(it.games_per_h or 0.0 for it in group):.0f}"
-        table.add_row(
-            len(group),
-            sum(it.alive for it in group),
-            hardware or UNKNOWN,
-            cores,
-            gpus,
-            games,
-            *_format_usage(group, usage),
-        )
+        alive, games = sum(it.alive for it in group), f"{sum(it.games_per_h or 0.0 for it in group):.0f}"
+        table.add_row(len(group), alive, hardware or UNKNOWN, cores, gpus, games, *_format_usage(group, usage))
     return table
 
 
@@ -122,9 +105,8 @@ def render_members(
 ) -> list[TerminalTable | str]:
     """What `ringrift-p2p nodes` prints; of many nodes, the voters, those with a problem, and groups by hardware."""
     if list_all or len(nodes) <= LISTED_MAX:
-        return [
-            it for it in (nodes_table(nodes, usage), gpus_table(nodes), slowdown_causes_table(nodes)) if it is not None
-        ]
+        all_tables = (nodes_table(nodes, usage), gpus_table(nodes), slowdown_causes_table(nodes))
+        return [it for it in all_tables if it is not None]
     odd = [it for it in nodes if not it.alive or it.draining or it.unfit or any(gpu.trouble for gpu in it.gpu_devices)]
     leaders = {name for name, row in usage.items() if row.role == "leader"}
     names = leaders | {node.node_id for node in odd[:LISTED_MAX]}

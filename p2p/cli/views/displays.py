@@ -12,7 +12,6 @@ import threading
 from collections.abc import Callable, Hashable
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
-from types import TracebackType
 from typing import Generic, Self, TextIO
 
 from rich.console import Console, RenderableType
@@ -40,9 +39,7 @@ class BackgroundWriter:
         self._thread.start()
         return self
 
-    def __exit__(
-        self, _kind: type[BaseException] | None, _error: BaseException | None, _trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         while True:
             try:
                 self._queue.put_nowait(None)
@@ -53,10 +50,8 @@ class BackgroundWriter:
 
     def enqueue(self, piece: Callable[[], None]) -> None:
         """Queue a piece of output; dropped if too many wait."""
-        try:
+        with suppress(queue.Full):
             self._queue.put_nowait(piece)
-        except queue.Full:
-            return
 
     def _drop_oldest(self) -> None:
         """Drop the oldest piece; the queue may be empty by now, since the thread takes pieces too."""
@@ -83,7 +78,7 @@ class PlainTextDisplay(Generic[StatusT]):
         self._writer = writer
         self._out = out
         self._renderer: StatusRenderer[StatusT] = renderer
-        self._summed_at = -math.inf
+        self._summarized_at = -math.inf
         self._summary: dict[Hashable, str] = {}
 
     def show_outcome(self, outcome: ActivityLine) -> None:
@@ -93,8 +88,8 @@ class PlainTextDisplay(Generic[StatusT]):
 
     def show(self, shown: StatusT, /) -> None:
         """Print the lines of the summary that have changed."""
-        if shown.uptime_s - self._summed_at >= self._renderer.summary_s:
-            self._summed_at = shown.uptime_s
+        if shown.uptime_s - self._summarized_at >= self._renderer.summary_s:
+            self._summarized_at = shown.uptime_s
             previous, self._summary = self._summary, self._renderer.summary(shown)
             for line in (line for key, line in self._summary.items() if key not in previous):
                 self.show_message(line)
@@ -145,9 +140,7 @@ class LiveDisplay(Generic[StatusT]):
         self._writer.enqueue(lambda: self._live.start(refresh=True))
         return self
 
-    def __exit__(
-        self, _kind: type[BaseException] | None, _error: BaseException | None, _trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._writer.enqueue(self._stop_and_print_last)
 
     def show_outcome(self, _outcome: ActivityLine) -> None:
@@ -172,7 +165,7 @@ class LiveDisplay(Generic[StatusT]):
 def choose_display(
     stack: ExitStack, renderer: StatusRenderer[StatusT], json: type[JsonLinesDisplay[StatusT]] | None, *, plain: bool
 ) -> LiveDisplay[StatusT] | PlainTextDisplay[StatusT] | JsonLinesDisplay[StatusT]:
-    """Choose the screen: the one for `json` if it is given, a live one in a terminal, else plain lines."""
+    """Choose the display: the one for `json` if it is given, a live one in a terminal, else plain lines."""
     writer, console = stack.enter_context(BackgroundWriter()), Console()
     if json is not None:
         return json(writer, sys.stdout, lambda: datetime.now(UTC).timestamp())
@@ -183,7 +176,5 @@ def choose_display(
 
 def redirect_to_devnull(out: TextIO) -> None:
     """Redirect a stream to /dev/null, so that flushing it at the end of the process raises no error."""
-    try:
+    with suppress(OSError, ValueError):
         os.dup2(os.open(os.devnull, os.O_WRONLY), out.fileno())
-    except (OSError, ValueError):
-        return

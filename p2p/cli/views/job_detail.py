@@ -84,9 +84,8 @@ def _format_fields(fields: Mapping[str, object], indent: str = "") -> Iterator[s
 
 
 def _drop_empty_fields(fields: Mapping[str, object]) -> dict[str, object]:
-    return {
-        one_line(name).replace("_", " "): value for name, value in fields.items() if value not in (None, "", [], {})
-    }
+    empty: tuple[object, ...] = (None, "", [], {})
+    return {one_line(name).replace("_", " "): value for name, value in fields.items() if value not in empty}
 
 
 def _format_value(value: object) -> str:

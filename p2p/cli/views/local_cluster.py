@@ -49,33 +49,33 @@ def render_cluster(view: LocalClusterView) -> RenderableType:
     """Render the whole cluster."""
     if view.is_starting:
         return Group(_render_header(view), Text(STARTING))
-    leading = view.leader_status
+    leader = view.leader_status
     parts: list[RenderableType] = [_render_header(view)]
-    if leading is not None:
-        parts += [*render_advice(leading), games_table(leading), render_section("expected", format_forecasts(leading))]
+    if leader is not None:
+        parts += [*render_advice(leader), games_table(leader), render_section("expected", format_forecasts(leader))]
         parts.append(render_section("busy", list(_format_running_jobs(view))))
     parts += [
         _render_nodes_table(view),
         render_section("leader", [describe_leader(view)]),
-        render_section("waiting", _format_cluster_waits(view, leading)),
+        render_section("waiting", _format_cluster_waits(view, leader)),
     ]
-    if leading is not None:
-        parts.append(render_section("recent", [format_outcome(it) for it in leading.recent[-RECENT_MAX:]]))
+    if leader is not None:
+        parts.append(render_section("recent", [format_outcome(it) for it in leader.recent[-RECENT_MAX:]]))
     return Group(*parts)
 
 
 def describe_leader(view: LocalClusterView) -> str:
-    """Describe who leads."""
-    leading = view.leader_status
-    if leading is None:
+    """The leader with its epoch and term, or why there is none."""
+    leader = view.leader_status
+    if leader is None:
         return "none: no node has responded yet"
     if len(view.cluster_ids) > 1:
         clusters = f"they are in {len(view.cluster_ids)} clusters"
-        return f"the nodes have not found each other: {clusters}; showing {leading.node_id}"
-    if leading.leader_id is None:
-        return f"none yet; {leading.node_id} is shown"
-    term = "" if leading.term is None else f", term {leading.term}"
-    return f"{leading.leader_id}, epoch {leading.epoch}{term}"
+        return f"the nodes have not found each other: {clusters}; showing {leader.node_id}"
+    if leader.leader_id is None:
+        return f"none yet; {leader.node_id} is shown"
+    term = "" if leader.term is None else f", term {leader.term}"
+    return f"{leader.leader_id}, epoch {leader.epoch}{term}"
 
 
 def summarize_cluster(view: LocalClusterView) -> dict[Hashable, str]:
@@ -83,13 +83,13 @@ def summarize_cluster(view: LocalClusterView) -> dict[Hashable, str]:
     lines = [view.kernels] if view.kernels else []
     if view.is_starting:
         return {line: line for line in (STARTING, *lines)}
-    leading, responding = view.leader_status, sum(node.status is not None for node in view.nodes)
+    leader, responding = view.leader_status, sum(node.status is not None for node in view.nodes)
     lines.append(f"{responding} of {len(view.nodes)} nodes responding; leader: {describe_leader(view)}")
     lines += [f"{node.plan.name}: {_liveness_label(node)}" for node in view.nodes if not node.is_healthy]
-    if view.goal and leading is not None and leading.champions:
+    if view.goal and leader is not None and leader.champions:
         lines += describe_missing_champions(view)
     summary: dict[Hashable, str] = {line: line for line in lines}
-    return summary if leading is None else summary | summarize_games(leading)
+    return summary if leader is None else summary | summarize_games(leader)
 
 
 def describe_liveness(node: NodeView) -> str:
@@ -113,10 +113,10 @@ def _render_header(view: LocalClusterView) -> Text:
     header.append(f"  up {format_short_duration(view.uptime_s)}{rate}{aim}", "dim")
     if view.ready:
         header.append(f"\n{view.ready}", "bold magenta")
-    leading = view.leader_status
-    if leading is not None and leading.halt is not None:
-        text = one_line(f"halted by {leading.halt.by}: {leading.halt.reason}")
-        header.append(f"\n{text}; resume with `ringrift loop --resume --data-dir {leading.data_dir}`", "bold yellow")
+    leader = view.leader_status
+    if leader is not None and leader.halt is not None:
+        text = one_line(f"halted by {leader.halt.by}: {leader.halt.reason}")
+        header.append(f"\n{text}; resume with `ringrift loop --resume --data-dir {leader.data_dir}`", "bold yellow")
     return header
 
 
@@ -127,10 +127,10 @@ def _format_running_jobs(view: LocalClusterView) -> Iterator[str]:
     yield from (f"{name}: {job.kind} of {job.game}: {job.progress or 'starting'}" for name, job in found[:BUSY_MAX])
 
 
-def _format_cluster_waits(view: LocalClusterView, leading: NodeStatus | None) -> list[str]:
+def _format_cluster_waits(view: LocalClusterView, leader: NodeStatus | None) -> list[str]:
     lines = list(describe_missing_champions(view)) if view.goal else []
-    if leading is not None:
-        lines += format_waits(leading)
+    if leader is not None:
+        lines += format_waits(leader)
     return [*lines, view.kernels] if view.kernels else lines
 
 
@@ -203,9 +203,9 @@ class JsonClusterDisplay(JsonLinesDisplay[LocalClusterView]):
     def show(self, view: LocalClusterView, /) -> None:
         """Print the cluster if a node's state has changed or REPEAT_S have passed."""
         line = build_cluster_json_line(view, self._wall())
-        standing = (line.leader_id, line.missing, *((it.pid, it.process, it.alive, it.role) for it in line.nodes))
-        if standing != self._shown or view.uptime_s - self._shown_at >= REPEAT_S:
-            self._shown, self._shown_at = standing, view.uptime_s
+        state = (line.leader_id, line.missing, *((it.pid, it.process, it.alive, it.role) for it in line.nodes))
+        if state != self._shown or view.uptime_s - self._shown_at >= REPEAT_S:
+            self._shown, self._shown_at = state, view.uptime_s
             self._print_record(line)
 
 
@@ -222,15 +222,15 @@ class FinalJsonLine(StateRecord):
 
 def build_cluster_json_line(view: LocalClusterView, at: float) -> ClusterJsonLine:
     """The state of a cluster as a record."""
-    leading = view.leader_status
+    leader = view.leader_status
     return ClusterJsonLine(
         at=at,
         uptime_s=view.uptime_s,
-        leader_id=None if leading is None else leading.leader_id,
-        epoch=0 if leading is None else leading.epoch,
+        leader_id=None if leader is None else leader.leader_id,
+        epoch=0 if leader is None else leader.epoch,
         cluster_ids=view.cluster_ids,
         games_per_s=view.games_per_s,
-        champions={} if leading is None else {game: it.sha256 for game, it in leading.champions.items()},
+        champions={} if leader is None else {game: it.sha256 for game, it in leader.champions.items()},
         missing=tuple(describe_missing_champions(view)),
         nodes=tuple(
             NodeJsonLine(

@@ -76,11 +76,8 @@ def _progress_key(game: GameStatus) -> Hashable:
 
 
 def _summarize_game(game: GameStatus) -> str:
-    parts = (
-        []
-        if game.champion is None
-        else [f"champion {short_digest(game.champion.sha256)} Elo {format_elo(game.champion)}"]
-    )
+    champion = game.champion
+    parts = [] if champion is None else [f"champion {short_digest(champion.sha256)} Elo {format_elo(champion)}"]
     parts.append(game.training if game.step is None else game.step.text)
     if game.games_per_h:
         parts.append(f"{game.games_per_h:,.0f} games/h")
@@ -149,10 +146,8 @@ def _format_champion(champion: ChampionStatus) -> str:
 
 def _format_win_rates(champion: ChampionStatus) -> list[str]:
     """Share of games won, with its bounds at 95 %, by opponent."""
-    return [
-        f"{row.opponent} {100 * row.share:.0f} % ({100 * row.low:.0f}-{100 * row.high:.0f})"
-        for row in champion.win_rates
-    ]
+    rates = champion.win_rates
+    return [f"{it.opponent} {100 * it.share:.0f} % ({100 * it.low:.0f}-{100 * it.high:.0f})" for it in rates]
 
 
 def format_forecasts(status: NodeStatus) -> list[str]:
@@ -165,7 +160,7 @@ def format_waits(status: NodeStatus) -> list[str]:
     counts = {game.game: game.step.text for game in status.games if game.step and game.step.number == 0}
     lines = []
     for wait in status.waits:
-        # The leader counts only saved games, while the rest of the screen includes those of running jobs.
+        # The leader counts only saved games, while the rest of the display includes those of running jobs.
         reason = counts.get(wait.game, wait.why) if re.fullmatch(r"\d+ of \d+ new games", wait.why) else wait.why
         lines.append(f"{wait.game}: {wait.what}: {reason}")
     more = len(lines) - WAITS_SHOWN_MAX

@@ -64,7 +64,7 @@ def _format_cell(cell: object) -> str:
 
 
 def _fit_column_widths(columns: Sequence[Sequence[str]], width_max: int) -> list[int] | None:
-    """Room for the longest word of each column, and the rest for longer cells; None if the words do not fit."""
+    """Each column gets the width of its longest word, and longer cells share the rest; None if words do not fit."""
     widths = [min(WORD_MAX, max(cell_len(word) for cell in it for word in cell.split())) for it in columns]
     if sum(widths) > width_max:
         return None
