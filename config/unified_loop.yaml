@@ -1,4 +1,4 @@
-# What `ringrift loop` does without a file, written down; docs/reference/configuration.md has every setting.
+# The defaults of `ringrift loop`; docs/reference/configuration.md has every setting.
 profile: local  # or demo, production
 
 execution_backend: auto

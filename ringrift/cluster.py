@@ -41,7 +41,7 @@ class Cluster:
         if self._node.http is None:
             content = fetch_blocking(self._node.data_dir, *request, timeout_s=EXPORT_S)
         else:
-            content = replace(self._node.http, timeout_s=EXPORT_S).ask(*request)
+            content = replace(self._node.http, timeout_s=EXPORT_S).request(*request)
         export = parse_json(ExportResponse, content)
         if not export.shards:
             raise StorageError("; ".join(export.problems))

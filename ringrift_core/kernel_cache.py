@@ -44,8 +44,17 @@ from ringrift_core.search.kernels import (
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
 
 FIRST_GAMES = (
-    ("judge_decisions", "apply_many", "replay_games", "rank_many", "hash_many"),
-    ("advance_many", "begin_game", "gather_many", "collect", "feed", "gather_ids", "least_choice", "read_roots"),
+    ("score_decisions", "apply_many", "replay_games", "rank_many", "hash_many"),
+    (
+        "advance_many",
+        "begin_game",
+        "gather_many",
+        "collect",
+        "feed",
+        "gather_root_ids",
+        "count_legal_decisions",
+        "read_roots",
+    ),
 )
 """Entries for games of the heuristic player, which are played before there is a net. One group per process."""
 REPLAY = (
@@ -53,7 +62,7 @@ REPLAY = (
     ("apply_decision", "begin_game", "claim_cells", "hash_state", "ranking"),
 )
 """Entries that replay a game for people to watch. One group per process."""
-SEARCH = ("mark_wins", "solve_turns", "collect_leaves", "feed_leaves", "read_results")
+SEARCH = ("mark_winning_decisions", "solve_turns", "collect_leaves", "feed_leaves", "read_results")
 """About half of the remaining work; the second process compiles these entries, and the first one all others."""
 GC_THRESHOLD = 100_000  # allocations between garbage collections; at Python's 700 they slow the compiler down
 NICE_LOWEST = 19  # niceness: the lowest priority

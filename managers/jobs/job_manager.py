@@ -323,10 +323,10 @@ class JobManager:
         links = [net for it in self._running.values() if not it.stop_reason for net in it.net_links]
         self._net_updater.update(state, links, group, inputs)
 
-    async def close(self, state: ClusterState, write_error: Callable[[], str] = lambda: "") -> None:
+    async def close(self, state: ClusterState, trouble: Callable[[], str] = lambda: "") -> None:
         """Stop all jobs and release them; where the state cannot be written, the node's next start does that.
 
-        `write_error` returns why the state cannot be written, "" when it can.
+        `trouble` returns why the state cannot be written, "" when it can.
         """
         self._closing = True
         self._net_updater.close()
@@ -336,7 +336,7 @@ class JobManager:
             for running in self._running.values():
                 self._request_stop(running, "the node is shutting down", group)
         if tasks := {it.task for it in self._running.values()}:
-            for task in await self._wait_for_jobs(tasks, write_error):
+            for task in await self._wait_for_jobs(tasks, trouble):
                 task.cancel()
             await asyncio.wait(tasks)
         with suppress(StorageError, TimeoutError):

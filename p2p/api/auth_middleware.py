@@ -88,26 +88,26 @@ class RequestRefusedError(RequestError):
         self.end_cookie = end_cookie  # name of a cookie that the browser should delete
 
 
-def auth_middleware(auth: AuthContext) -> Middleware:
+def auth_middleware(gate: AuthContext) -> Middleware:
     """The middleware; it goes directly inside `error_middleware`."""
-    proxies = LocalProxyDetector(auth.monotonic)
+    proxies = LocalProxyDetector(gate.monotonic)
 
     @web.middleware
     async def check_request(request: web.Request, handler: Handler) -> web.StreamResponse:
-        peer = await _identify_peer(auth, proxies, request)
+        peer = await _identify_peer(gate, proxies, request)
         try:
-            host = _validate_host(auth, request, peer)
+            host = _validate_host(gate, request, peer)
             if request.method == "OPTIONS" and (methods := allowed_methods(_path_without_query(request))):
                 return web.Response(status=204, headers={"Allow": ",".join(methods)})  # for haproxy's health check
-            await _authorize_request(auth, request, peer, host)
+            await _authorize_request(gate, request, peer, host)
             if SENDER in request:
-                return await _handle_with_schema_check(auth.fence, request, handler)
+                return await _handle_with_schema_check(gate.fence, request, handler)
             return await handler(request)
         except RequestRefusedError as error:
             # A closed connection cannot be recognized as local, so a client that timed out seems to lack a token
             is_abandoned = request.transport is None or request.transport.is_closing()
             if not (is_abandoned and error.refusal.code == NO_CREDENTIAL):
-                auth.refusals.record(error.refusal, request.method, request.raw_path, peer.address)
+                gate.refusals.record(error.refusal, request.method, request.raw_path, peer.address)
             return _refusal_response(error, peer)
 
     return check_request

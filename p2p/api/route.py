@@ -45,7 +45,7 @@ GAME = (QueryParam("game", "a configuration"),)
 def get(
     pattern: str,
     summary: str,
-    response: type[BaseModel] | None,
+    answer: type[BaseModel] | None,
     principals: frozenset[Principal] = VIEWERS,
     queries: tuple[QueryParam, ...] = (),
     *,
@@ -53,7 +53,7 @@ def get(
     forwarded: bool = False,
 ) -> Route:
     """A GET route."""
-    return Route("GET", pattern, principals, summary, response, queries=queries, aliased=aliased, forwarded=forwarded)
+    return Route("GET", pattern, principals, summary, answer, queries=queries, aliased=aliased, forwarded=forwarded)
 
 
 def without_guests(route: Route) -> Route:

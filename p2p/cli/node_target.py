@@ -97,7 +97,7 @@ def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[st
 
     try:
         if node.http is not None:
-            return node.http.ask(method, path, body)
+            return node.http.request(method, path, body)
         return _call_via_socket(node.data_dir, path, method, body)
     except RingriftError as error:
         if str(error) == NO_PATH:

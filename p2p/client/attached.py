@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class Attached:
+class AttachedNode:
     """A running node, and the thread of its event loop."""
 
     pipeline: "Pipeline"
@@ -51,12 +51,12 @@ class Attached:
             raise NodeRefusal(str(refusal), refusal.status, refusal.code) from None
 
 
-_attached_nodes: list[Attached] = []
+_attached_nodes: list[AttachedNode] = []
 
 
 def attach(node: "Pipeline") -> None:
     """Register a node of this process; call it on the node's event loop. Accessors use the latest registered node."""
-    _attached_nodes.append(Attached(node, threading.get_ident()))
+    _attached_nodes.append(AttachedNode(node, threading.get_ident()))
 
 
 def detach(node: "Pipeline") -> None:
@@ -64,7 +64,7 @@ def detach(node: "Pipeline") -> None:
     _attached_nodes[:] = [it for it in _attached_nodes if it.pipeline is not node]
 
 
-def attached() -> Attached | None:
+def attached() -> AttachedNode | None:
     """The node of this process; None if there is none, and accessors must use HTTP."""
     return _attached_nodes[-1] if _attached_nodes else None
 

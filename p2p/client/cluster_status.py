@@ -20,7 +20,7 @@ CHAMPION_AFFIXES = (("canonical_", ".pth"), ("ringrift_best_", ".pth"))  # of pr
 
 def status() -> dict[str, object]:
     """The response of GET /status (docs/formats/status.md)."""
-    found: dict[str, object] = json.loads(node_http().ask("GET", STATUS))
+    found: dict[str, object] = json.loads(node_http().request("GET", STATUS))
     return found
 
 
@@ -59,12 +59,12 @@ async def wait_for_model_distribution(
         if found.nodes and not found.awaited:
             return
         if monotonic() >= deadline:
-            missing = ", ".join(with_reports(found.awaited, found.reports))
+            missing = ", ".join(describe_pending_nodes(found.awaited, found.reports))
             raise TimeoutError(f"{model} is not on all nodes after {timeout:g} s: missing on {missing}")
         await asyncio.sleep(CHECK_S)
 
 
-def game_of(model: str) -> ConfigKey:
+def parse_champion_filename(model: str) -> ConfigKey:
     """The configuration in the file name of a production net; InvalidArgumentError for other files."""
     name = model.rpartition("/")[2]
     for prefix, suffix in CHAMPION_AFFIXES:
@@ -74,7 +74,7 @@ def game_of(model: str) -> ConfigKey:
 
 
 def _fetch_net_availability(model: str) -> Availability:
-    key = game_of(model)
+    key = parse_champion_filename(model)
     found = node_http().get(STATUS, NodeStatus)
     champion = found.champions.get(str(key))
     if champion is None:
@@ -88,6 +88,6 @@ def _fetch_net_availability(model: str) -> Availability:
     return Availability(nodes, frozenset((found.node_id, *found.alive_peers)), where.awaited)
 
 
-def with_reports(nodes: Iterable[str], reports: Mapping[str, PendingNetDownload]) -> list[str]:
+def describe_pending_nodes(nodes: Iterable[str], reports: Mapping[str, PendingNetDownload]) -> list[str]:
     """The nodes, each followed by what is known of a net that it does not have."""
     return [f"{node} ({reports[node]})" if node in reports else node for node in nodes]

@@ -9,7 +9,7 @@ from managers.runtime.service import ServiceState
 from p2p.api.schemas.responses import DaemonResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.cluster_status import STATUS
-from p2p.client.node_http import node_http, segment
+from p2p.client.node_http import node_http, quote_path_segment
 from p2p.transport.client.errors import NodeRefusal
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 
@@ -128,7 +128,7 @@ def _raise_if_known_absent(name: str) -> None:
 
 def _send_daemon_action(daemon: str, action: str) -> None:
     try:
-        name = segment(_resolve_daemon_alias(daemon))
+        name = quote_path_segment(_resolve_daemon_alias(daemon))
         node_http().post(f"/admin/daemons/{name}/{action}", DaemonResponse, {})
     except NodeRefusal as refusal:
         if refusal.status == 404:

@@ -39,7 +39,7 @@ class Documented:
         return self.documented_name.rpartition(".")[2]
 
 
-def later(documented_name: str, replacement: str) -> Documented:
+def unavailable(documented_name: str, replacement: str) -> Documented:
     """A documented name that this version does not have."""
     return Documented(documented_name, replacement, available=False)
 
@@ -336,7 +336,7 @@ MODULES = (
     Documented("app/training/promotion_controller.py", f"`{CLIENT}.PromotionController`"),
     Documented("app/training/rollback_manager.py", f"`{CLIENT}.RollbackManager`"),
     Documented("app/training/unified_signals.py", f"`{CLIENT}.UnifiedSignalComputer`"),
-    later("app/core/ssh.py", "nodes call each other over HTTP; SSH is not used"),
+    unavailable("app/core/ssh.py", "nodes call each other over HTTP; SSH is not used"),
     Documented("app/coordination/auto_sync_daemon.py", f"the daemons SHARD_SYNC, MODEL_SYNC and PART_SYNC; {SYNC}"),
     Documented("app/coordination/daemon_adapters.py", f"`{CLIENT}.get_daemon_adapter`"),
     Documented("app/coordination/p2p_backend.py", f"`{CLIENT}`"),
@@ -395,19 +395,19 @@ DEPRECATED = (  # by the documents themselves
     Documented("RINGRIFT_UNIFIED_LOOP_LEGACY", f"not needed: {LOOP} always has `--halt` and `--resume`"),
     Documented("app/coordination/sync_coordinator.py", f"`{CLIENT}.SyncFacade`"),
     Documented("app/distributed/sync_orchestrator.py", f"`{CLIENT}.SyncFacade`"),
-    later("lambda_idle", NO_SHUTDOWN),
+    unavailable("lambda_idle", NO_SHUTDOWN),
     Documented("vast_idle", IDLE_SHUTDOWN),
     Documented("replication_monitor", "the daemon SHARD_SYNC"),
 )
 
 CLASSES = (  # which the documents describe, but do not import; loops, services and files too
-    later("PipelineOrchestrator", f"{LOOP} runs the pipeline; the `trigger_*` functions run its stages by hand"),
-    later("SyncRouter", "`SyncPlanner().generate_sync_plan()` shows which nodes each file will come from"),
+    unavailable("PipelineOrchestrator", f"{LOOP} runs the pipeline; the `trigger_*` functions run its stages by hand"),
+    unavailable("SyncRouter", "`SyncPlanner().generate_sync_plan()` shows which nodes each file will come from"),
     Documented("JobReaperLoop", "the daemon JOB_REAPER"),
     Documented("QueuePopulatorLoop", "the daemon QUEUE_POPULATOR"),
     Documented("IdleDetectionLoop", "the daemon DISPATCHER; for rented machines IDLE_SHUTDOWN"),
     Documented("ValidationLoop", "the daemon FEEDBACK_LOOP"),
-    later("EloSyncLoop", "not needed: ratings are part of the replicated state"),
+    unavailable("EloSyncLoop", "not needed: ratings are part of the replicated state"),
     Documented("unified-ai-loop", SERVICE),
     Documented("model-promoter", SERVICE),
     Documented("shadow-tournament", SERVICE),

@@ -19,7 +19,7 @@ from pydantic import Field, ValidationError
 from managers.events.catalog import make_event
 from managers.events.event import Event
 from managers.events.event_router import EventRouter
-from p2p.client.node_http import NodeAnswer, NodeHttp
+from p2p.client.node_http import NodeHttp, NodeResponse
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RingriftError, RulesError
 
@@ -37,7 +37,7 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 
-class EventRow(NodeAnswer):
+class EventRow(NodeResponse):
     """An event as a node sends it."""
 
     type: str
@@ -48,7 +48,7 @@ class EventRow(NodeAnswer):
     payload: Mapping[str, object] = Field(default_factory=dict)
 
 
-class EventPage(NodeAnswer):
+class EventPage(NodeResponse):
     """The response of GET /events."""
 
     events: tuple[EventRow, ...]
@@ -65,7 +65,7 @@ class Message:
     kind: str = "message"
 
 
-def messages(lines: Iterable[bytes]) -> Iterator[Message]:
+def parse_sse_messages(lines: Iterable[bytes]) -> Iterator[Message]:
     """Parse the lines of a stream into messages (WHATWG HTML 9.2.6); an incomplete last message is dropped.
 
     RingriftError for a message that is too long to be an event.
@@ -92,7 +92,7 @@ def messages(lines: Iterable[bytes]) -> Iterator[Message]:
             kind = value
 
 
-def event_of(row: EventRow) -> Event | None:
+def parse_event(row: EventRow) -> Event | None:
     """The event object for handlers; None for an event that this version does not know."""
     try:
         event = make_event(row.type, row.payload, row.source, row.timestamp)
@@ -107,7 +107,7 @@ def event_of(row: EventRow) -> Event | None:
 
 def known_events(rows: Iterable[EventRow]) -> list[Event]:
     """The event objects for handlers, without those that this version does not know."""
-    return [event for row in rows if (event := event_of(row)) is not None]
+    return [event for row in rows if (event := parse_event(row)) is not None]
 
 
 class EventFollower:
@@ -151,7 +151,7 @@ class EventFollower:
         while not self._closed.is_set():
             try:
                 with self._http.stream(STREAM, {"since": self._cursor}, self._cursor) as lines:
-                    for message in messages(lines):
+                    for message in parse_sse_messages(lines):
                         self._handle_message(message)
                         wait_s, is_logged = FIRST_WAIT_S, False
                         if self._closed.is_set():
@@ -168,7 +168,7 @@ class EventFollower:
             logger.warning("some events were missed: the node no longer has them")
         elif message.data:
             try:
-                event = event_of(EventRow.model_validate_json(message.data))
+                event = parse_event(EventRow.model_validate_json(message.data))
             except ValidationError as error:
                 logger.warning("skipped an invalid event: %s", error.errors(include_url=False)[0]["msg"])
                 event = None
@@ -178,7 +178,7 @@ class EventFollower:
             self._cursor = message.id
 
 
-def pages(http: NodeHttp) -> Iterator[EventPage]:
+def fetch_event_pages(http: NodeHttp) -> Iterator[EventPage]:
     """All events that a node still has, oldest first, in pages."""
     since: str | int = 0
     for _ in range(PAGES_MAX):

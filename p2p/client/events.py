@@ -30,8 +30,8 @@ from managers.events.event_router import (
 from managers.events.subscriber import DeadLetter, Handler, SubscriberStatus
 from managers.state.ports import BusyError
 from p2p.client.attached import attached
-from p2p.client.event_stream import NAME, STREAM, EventFollower, EventPage, known_events, pages
-from p2p.client.node_http import NodeAnswer, NodeHttp, node_http
+from p2p.client.event_stream import NAME, STREAM, EventFollower, EventPage, fetch_event_pages, known_events
+from p2p.client.node_http import NodeHttp, NodeResponse, node_http
 from ringrift_core.errors import PreconditionError
 
 ROUTERS_MAX = 8  # one for each node that a process calls
@@ -67,18 +67,18 @@ class RemoteRouter(BaseRouter):
         try:
             asyncio.get_running_loop()
         except RuntimeError:
-            self._http.post(STREAM, NodeAnswer, body)
+            self._http.post(STREAM, NodeResponse, body)
             return PublishResult(event)
         if not self._sending.acquire(blocking=False):
             raise BusyError(
                 f"too many pending events: {SENDING_MAX} are still being sent to {self._http.url}; await them "
                 "before publishing more"
             )
-        arrived = self._sender.submit(self._http.post, STREAM, NodeAnswer, body)
+        arrived = self._sender.submit(self._http.post, STREAM, NodeResponse, body)
         arrived.add_done_callback(self._on_send_done)
         return PublishResult(event, arrived)
 
-    def _on_send_done(self, arrived: "Future[NodeAnswer]") -> None:
+    def _on_send_done(self, arrived: "Future[NodeResponse]") -> None:
         self._sending.release()
         if not arrived.cancelled() and (error := arrived.exception()) is not None:
             logger.error("an event was not delivered to the node: %s", error)
@@ -100,7 +100,7 @@ class RemoteRouter(BaseRouter):
 
     def get_recent_events(self, limit: int = 100) -> list[Event]:
         """The latest events that the node still has, oldest first."""
-        rows = (row for page in pages(self._http) for row in page.events)
+        rows = (row for page in fetch_event_pages(self._http) for row in page.events)
         return known_events(deque(rows, maxlen=max(0, limit)))
 
     def since(self, seq: int, limit: int = 100) -> list[Event]:

@@ -14,7 +14,7 @@ POLL_S = 2.0
 OUTAGE_S = 300.0  # for a node to restart while `wait` is following it
 LAG_S = 10.0  # for other nodes to learn of a new experiment
 
-Send = Callable[[str, str, Mapping[str, object] | None], bytes]  # method, path and JSON body, as in `NodeHttp.ask`
+Send = Callable[[str, str, Mapping[str, object] | None], bytes]  # method, path and JSON body, as in `NodeHttp.request`
 
 
 @dataclass(frozen=True, slots=True)

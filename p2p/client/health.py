@@ -12,15 +12,15 @@ from p2p.api.schemas.responses import HealthResponse, NodesResponse
 from p2p.client.node_http import node_http
 from ringrift_core.errors import InvalidArgumentError
 
-HealthWord = Literal["healthy", "degraded", "unhealthy", "unknown"]
-HEALTH_LABELS: Mapping[str, HealthWord] = {"ok": "healthy", "failing": "unhealthy"}
+HealthLabel = Literal["healthy", "degraded", "unhealthy", "unknown"]
+HEALTH_LABELS: Mapping[str, HealthLabel] = {"ok": "healthy", "failing": "unhealthy"}
 
 
 class NodeHealth(StateRecord):
     """The health of a node, and why it is not healthy."""
 
     node: str
-    status: HealthWord
+    status: HealthLabel
     reasons: tuple[Line, ...] = ()
 
 
@@ -43,7 +43,7 @@ def get_health_check_orchestrator() -> HealthCheckOrchestrator:
 
 def _fetch_node_health(node_id: str) -> NodeHealth:
     http = node_http()
-    own = http.get("/health", HealthResponse, fine=(503,))
+    own = http.get("/health", HealthResponse, ok_statuses=(503,))
     if own.node_id == node_id:
         return _health_from_self_report(node_id, own)
     rows = {row.node_id: row for row in http.get("/nodes", NodesResponse).nodes}

@@ -178,7 +178,7 @@ class NetClient:
             if self._http is None:
                 content = fetch_blocking(self._data_dir, method, path, body)
             else:
-                content = self._http.ask(method, path, body)
+                content = self._http.request(method, path, body)
         except NodeNotRunningError as error:
             raise NodeUnreachable(f"{error}; check --data-dir, or start a node there") from None
         except REFUSALS as error:

@@ -33,7 +33,7 @@ MESSAGE_CHARS_MAX = 1000  # characters of an error message
 TOKEN = "RINGRIFT_ADMIN_TOKEN"  # noqa: S105 - the name of the variable
 
 
-class NodeAnswer(BaseModel):
+class NodeResponse(BaseModel):
     """Base class of responses; fields that this version does not know are ignored."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -75,26 +75,26 @@ class NodeHttp:
         schema: type[ResponseT],
         query: Mapping[str, str | int] | None = None,
         *,
-        fine: tuple[int, ...] = (),
+        ok_statuses: tuple[int, ...] = (),
     ) -> ResponseT:
-        """Send a GET request and parse the response; the statuses in `fine` count as success too.
+        """Send a GET request and parse the response; the statuses in `ok_statuses` count as success too.
 
         NodeUnreachable if no node responds, InvalidArgumentError for status 400, NodeRefusal for other errors,
         RingriftError if the response does not match the schema.
         """
-        return self._parse_response(self.ask("GET", _append_query(path, query), fine=fine), schema)
+        return self._parse_response(self.request("GET", _append_query(path, query), ok_statuses=ok_statuses), schema)
 
     def post(self, path: str, schema: type[ResponseT], body: Mapping[str, object]) -> ResponseT:
         """Send a POST request and parse the response; errors as `get`."""
-        return self._parse_response(self.ask("POST", path, body), schema)
+        return self._parse_response(self.request("POST", path, body), schema)
 
-    def ask(self, method: str, path: str, body: RequestBody = None, *, fine: tuple[int, ...] = ()) -> bytes:
+    def request(self, method: str, path: str, body: RequestBody = None, *, ok_statuses: tuple[int, ...] = ()) -> bytes:
         """Send a request and return the body of the response, any JSON object; other errors as `get`."""
         with self._open_response(method, path, self.timeout_s, body) as response:
             status, content = response.status, read_response_body(response, self.url, self.timeout_s, self.monotonic)
-        if status not in fine and not 200 <= status < 300:
+        if status not in ok_statuses and not 200 <= status < 300:
             raise self._error_from_response(status, content)
-        if not is_object(content):
+        if not is_json_object(content):
             raise self._not_a_node_error(status)
         return content
 
@@ -171,18 +171,18 @@ class NodeHttp:
         return NodeUnreachable(f"what answers at {where}; {self.url_advice}")
 
 
-class OwnNode(NodeHttp):
+class InProcessNodeHttp(NodeHttp):
     """A client for the node of this process, through its Unix socket; PreconditionError on that node's thread."""
 
-    def ask(
+    def request(
         self,
         method: str,
         path: str,
         body: RequestBody = None,
         *,
-        fine: tuple[int, ...] = (),  # noqa: ARG002 - only `/health` uses it, and the socket passes its response on
+        ok_statuses: tuple[int, ...] = (),  # noqa: ARG002 - only for `/health`, whose response the socket passes on
     ) -> bytes:
-        """Send a request, as `NodeHttp.ask` does."""
+        """Send a request, as `NodeHttp.request` does."""
         here = attached()
         if here is None:
             raise NodeUnreachable("the node in this process has stopped")
@@ -192,14 +192,14 @@ class OwnNode(NodeHttp):
 def node_http() -> NodeHttp:
     """A client for the node of this process; without one, for the node at `p2p_url()`."""
     if attached() is not None:
-        return OwnNode("http://node")
+        return InProcessNodeHttp("http://node")
     http = NodeHttp(p2p_url(), read_secret(TOKEN, process_environment()))
     if http.token_warning:
         warnings.warn(http.token_warning, stacklevel=3)
     return http
 
 
-def is_object(content: bytes) -> bool:
+def is_json_object(content: bytes) -> bool:
     """Whether bytes are a JSON object."""
     try:
         return isinstance(json.loads(content), dict)
@@ -207,7 +207,7 @@ def is_object(content: bytes) -> bool:
         return False
 
 
-def segment(text: str) -> str:
+def quote_path_segment(text: str) -> str:
     """A string escaped as one segment of a path."""
     return quote(text, safe="")
 

@@ -12,9 +12,9 @@ class NotYetAvailable(RingriftError):  # noqa: N818 - an expected condition
 class NotYet:
     """Placeholder for a documented name; calling it or reading an attribute raises NotYetAvailable."""
 
-    def __init__(self, name: str, replacement: str) -> None:
+    def __init__(self, name: str, meanwhile: str) -> None:
         self._name = name
-        self._replacement = replacement
+        self._replacement = meanwhile
 
     def __call__(self, *_values: object, **_named: object) -> NoReturn:
         """Raise NotYetAvailable."""

@@ -23,7 +23,7 @@ from managers.promotion.tickets import PromotionTicket, ticket_number
 from managers.report.status_records import NodeStatus
 from p2p.api.schemas.manual_steps import CleanupResponse, NodeSchedule, SchedulingResponse
 from p2p.api.schemas.responses import JobResponse, QueuedJobResponse
-from p2p.client.node_http import node_http, segment
+from p2p.client.node_http import node_http, quote_path_segment
 from p2p.client.promotion import PromotionController
 from p2p.client.promotion_client import PROMOTE_PATH
 from p2p.client.sync_facade import SyncPlanner
@@ -128,12 +128,12 @@ class StateManager:
 
     def load_state(self) -> dict[str, object]:
         """The current state, for inspection: its fields may change between releases."""
-        state: dict[str, object] = json.loads(node_http().ask("GET", "/admin/state"))
+        state: dict[str, object] = json.loads(node_http().request("GET", "/admin/state"))
         return state
 
     def save_state(self, path: str | Path = "cluster_state.json") -> Path:
         """Write a copy of the current state to a file, and return its path."""
-        write_atomic(Path(path), node_http().ask("GET", "/admin/state"))
+        write_atomic(Path(path), node_http().request("GET", "/admin/state"))
         return Path(path)
 
 
@@ -151,7 +151,7 @@ class P2POrchestrator:
 
 def unretire(node: object) -> MemberResponse:
     """Let a drained or paused node accept jobs again; one that was only offline does so by itself."""
-    return node_http().post(f"/admin/nodes/{segment(_parse_node_id(node))}/resume", MemberResponse, {})
+    return node_http().post(f"/admin/nodes/{quote_path_segment(_parse_node_id(node))}/resume", MemberResponse, {})
 
 
 def fetch_job(job: str) -> JobResponse:
@@ -159,7 +159,7 @@ def fetch_job(job: str) -> JobResponse:
     deadline = time.monotonic() + REPLICATION_S
     while True:
         try:
-            return node_http().get(f"/jobs/{segment(job)}", JobResponse)
+            return node_http().get(f"/jobs/{quote_path_segment(job)}", JobResponse)
         except NodeRefusal as refusal:
             if refusal.status != 404 or time.monotonic() >= deadline:
                 raise

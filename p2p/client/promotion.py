@@ -9,7 +9,7 @@ from managers.state.ports import BusyError
 from p2p.api.schemas.responses import PromotionsResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
-from p2p.client.promotion_client import PROMOTE_PATH, PromotionClient, over_http
+from p2p.client.promotion_client import PROMOTE_PATH, PromotionClient, make_http_caller
 from p2p.transport.client.errors import NodeRefusal
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -50,7 +50,7 @@ class PromotionController:
 
 
 async def _promote_and_wait(request: PromotionRequest) -> PromotionResult:
-    client = PromotionClient(over_http(node_http()))
+    client = PromotionClient(make_http_caller(node_http()))
     try:
         async with asyncio.timeout(VERDICT_S):
             return await client.promote(request, lambda _: None)

@@ -22,7 +22,7 @@ from managers.promotion.result import GauntletPlan, PromotionResult
 from managers.promotion.tickets import NUMBER_MIN, PromotionRequest, PromotionTicket, TicketStatus
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.api.schemas.responses import DistributionResponse
-from p2p.client.cluster_status import with_reports
+from p2p.client.cluster_status import describe_pending_nodes
 from p2p.client.node_http import NodeHttp
 from p2p.transport.client.errors import NodeRefusal, NodeUnreachable
 from p2p.transport.client.local_node import NodeNotRunningError, request_json
@@ -40,7 +40,7 @@ ShowMessage = Callable[[str], None]  # prints a message
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
-class AskNode(Protocol):
+class NodeCaller(Protocol):
     """Sends requests to one node."""
 
     async def __call__(self, method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
@@ -49,22 +49,22 @@ class AskNode(Protocol):
 
 def promotion_client(http: NodeHttp | None, data_dir: Path) -> "PromotionClient":
     """The node at `http`; without it the one that runs in `data_dir`."""
-    return PromotionClient(_make_socket_caller(data_dir) if http is None else over_http(http))
+    return PromotionClient(_make_socket_caller(data_dir) if http is None else make_http_caller(http))
 
 
-def _make_socket_caller(data_dir: Path) -> AskNode:
+def _make_socket_caller(data_dir: Path) -> NodeCaller:
     async def call(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
         return await request_json(data_dir, method, path, body, timeout_s=REQUEST_S)
 
     return call
 
 
-def over_http(http: NodeHttp) -> AskNode:
+def make_http_caller(http: NodeHttp) -> NodeCaller:
     """A function that calls a node over HTTP."""
     patient = replace(http, timeout_s=REQUEST_S)
 
     async def call(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
-        response: dict[str, object] = json.loads(await asyncio.to_thread(patient.ask, method, path, body))
+        response: dict[str, object] = json.loads(await asyncio.to_thread(patient.request, method, path, body))
         return response
 
     return call
@@ -73,7 +73,7 @@ def over_http(http: NodeHttp) -> AskNode:
 class PromotionClient:
     """Sends promotion requests to one running node."""
 
-    def __init__(self, call_node: AskNode) -> None:
+    def __init__(self, call_node: NodeCaller) -> None:
         self._call_node = call_node
 
     async def promote(self, request: PromotionRequest, show_message: ShowMessage) -> PromotionResult:
@@ -139,7 +139,7 @@ class PromotionClient:
         found = (await self._call_node("GET", PROMOTE_PATH)).get("last_evaluation")
         return None if found is None else _parse_response(found, PromotionResult)
 
-    async def spread(self, game: ConfigKey, sha256: str, timeout_s: float) -> str:
+    async def wait_until_installed(self, game: ConfigKey, sha256: str, timeout_s: float) -> str:
         """Wait until all online nodes have installed a champion, or time is up; returns a line that lists them.
 
         RingriftError, with the node's message, if the net is not champion.
@@ -156,7 +156,7 @@ class PromotionClient:
                 offline = [node for node in found.missing if node not in alive]
                 parts = (
                     ("installed on", found.nodes),
-                    (f"not installed within {timeout_s:g} s on", tuple(with_reports(late, found.awaited))),
+                    (f"not installed within {timeout_s:g} s on", tuple(describe_pending_nodes(late, found.awaited))),
                     ("not installed on nodes that are not responding:", offline),
                 )
                 return "; ".join(f"{label} {', '.join(names)}" for label, names in parts if names)

@@ -6,7 +6,7 @@ from typing import Self
 
 from p2p.api.schemas.responses import DistributionResponse, SyncPlanResponse, SyncResponse
 from p2p.api.schemas.settings import ClusterConfig, ConfigChangeResult
-from p2p.client.cluster_status import game_of
+from p2p.client.cluster_status import parse_champion_filename
 from p2p.client.node_http import node_http
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
@@ -40,7 +40,7 @@ class SyncFacade:
         A `strategy` applies to that net on all nodes that do not have it yet.
         """
         if model_path is not None:
-            game_of(model_path)
+            parse_champion_filename(model_path)
         if strategy is not None:
             if model_path is None:
                 raise InvalidArgumentError(

@@ -299,7 +299,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
                 await self._apply_committed(message)
             case pipe_messages.InstallSnapshotChunk(version):
                 snapshot = reports.installing.feed(message)
-                if snapshot is not None and (version > self._version or message.takes_back):
+                if snapshot is not None and (version > self._version or message.rolls_back):
                     await self._load_snapshot(version, snapshot)
             case effects.VoterStatus():
                 self._handle_status(message, reports)

@@ -82,8 +82,8 @@ class ClusterLink:
         self.relays = RelayClient(caller, self.addresses_of, self, trust, pace, proofs.verify_address)
         create_calls = partial(
             SignedClient, caller, self.addresses_of,
-            tls=basics.tls, dialler=self.relays, is_there=proofs.verify_address, find_pin=self.find_tls_pin,
-            find_tls_fault=proof_calls.find_tls_failure,
+            tls=basics.tls, dialler=self.relays, verify_address=proofs.verify_address, find_pin=self.find_tls_pin,
+            find_tls_failure=proof_calls.find_tls_failure,
         )  # fmt: skip
         self.calls = create_calls(self.breaker, lane=Lane.CONTROL)
         file_breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=BREAKER_RESET_S)

@@ -122,7 +122,7 @@ async def wait_for_distribution(settings: Settings, key: ConfigKey, sha256: str,
     """Wait until all online nodes have installed a champion, or time is up; returns a line that lists them."""
     timeout_s = settings.promotion.distribution_timeout_seconds
     try:
-        return await promotion_client(http, settings.node.data_dir).spread(key, sha256, timeout_s)
+        return await promotion_client(http, settings.node.data_dir).wait_until_installed(key, sha256, timeout_s)
     except NodeNotRunningError:
         return "no node is running here, so the net is only in this folder"
     except (RequestError, NodeRefusal) as refusal:

@@ -59,7 +59,7 @@ class VoterReconciler:
 
     async def _was_removed(self, status: VoterStatus | None, state: ClusterState) -> bool:
         """Whether the group removed this voter while it was disconnected."""
-        removed = await self._removal.check_demoted(state, lonely=status is not None and status.leader is None)
+        removed = await self._removal.check_demoted(state, leaderless=status is not None and status.leader is None)
         self._consensus.problem_hint = self._removal.message
         return removed
 

@@ -21,7 +21,7 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.storage import exists
 
 REFUSED = 3  # exit code; differs from that of a crash, since a broken release must not block its own rollback
-QUERY = "from managers.state.schema_detection import SCHEMA_NEWEST; print(SCHEMA_NEWEST)"
+QUERY = "from managers.state.schema import SCHEMA_NEWEST; print(SCHEMA_NEWEST)"
 QUERY_S = 60.0
 
 

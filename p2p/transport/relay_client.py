@@ -46,11 +46,11 @@ class RelayClient:
         source: StateSource,
         trust: RelayedNodeVerifier | None = None,
         pace: relay_server.Throttle | None = None,
-        is_there: signed_calls.VerifyAddress = signed_calls.trust_any_address,
+        verify_address: signed_calls.VerifyAddress = signed_calls.trust_any_address,
     ) -> None:
         """`trust` verifies the certificates of nodes that are called through relays; None: plain HTTP.
 
-        `pace` limits what this node copies for others; `is_there` is that of SignedClient.
+        `pace` limits what this node copies for others; `verify_address` is that of SignedClient.
         """
         self.relay = relay_server.RelayServer(pace)
         self.trust = trust
@@ -59,7 +59,7 @@ class RelayClient:
         self._source = source
         self._calls = {
             lane: signed_calls.SignedClient(
-                caller, addresses_of, CircuitBreaker(reset_timeout_seconds=BUSY_S), is_there=is_there
+                caller, addresses_of, CircuitBreaker(reset_timeout_seconds=BUSY_S), verify_address=verify_address
             )
             for lane in Lane
         }

@@ -51,7 +51,7 @@ def run_verification(spec: VerificationSpec, emit: EmitReport, stopped: Callable
     checked, fault = 0, ""
     try:
         matches = verify_gauntlet(requested, request.out, spec.result)
-        checkers = ExaminerCache(key, nets, request.sims, request.search, make_stop_check(stopped))
+        checkers = CheckerCache(key, nets, request.sims, request.search, make_stop_check(stopped))
         book = OpeningBook.of(key, requested.settings.book)
         checked = audit_decisions(
             book, matches, spec.blocks, checkers.for_match, np.random.default_rng(), spec.search_s
@@ -66,7 +66,7 @@ def run_verification(spec: VerificationSpec, emit: EmitReport, stopped: Callable
     emit({"event": "done", "fault": fault, "decisions": checked})
 
 
-def make_net_examiner(net: Net, sims: int, search: int = NEWEST_SEARCH) -> DecisionChecker:
+def make_net_checker(net: Net, sims: int, search: int = NEWEST_SEARCH) -> DecisionChecker:
     """Checks the decisions of a net that may have played in any precision.
 
     int8 rounds in the same way on every machine. A GPU's rounding cannot be repeated, so noise stands in for it.
@@ -79,7 +79,7 @@ def make_net_examiner(net: Net, sims: int, search: int = NEWEST_SEARCH) -> Decis
     return reduce(either_agent_checker, checkers + [noisy] * NOISY_SEARCHES)
 
 
-class ExaminerCache:
+class CheckerCache:
     """The decision checkers of the agents of a gauntlet; each net is read once."""
 
     def __init__(
@@ -101,7 +101,7 @@ class ExaminerCache:
     def _get_or_load(self, agent: MatchAgent) -> DecisionChecker | None:
         if agent.sha256 in self._nets and agent.sha256 not in self._by_digest:
             net = load_checkpoint(self._nets[agent.sha256], self._key).net
-            self._by_digest[agent.sha256] = self._with_heartbeat(make_net_examiner(net, self._sims, self._search))
+            self._by_digest[agent.sha256] = self._with_heartbeat(make_net_checker(net, self._sims, self._search))
         return self._by_digest.get(agent.sha256)
 
     def _with_heartbeat(self, checker: DecisionChecker) -> DecisionChecker:

@@ -93,7 +93,7 @@ def score_positions(weights: FeatureWeights, positions: Positions) -> HeuristicS
     board = positions.board
     states = np.require(positions.states, np.int16, ("C", "W"))
     table = weights.to_array(positions.players)
-    one_ply.judge_decisions(
+    one_ply.score_decisions(
         jit.as_kernel_arg(board.flat),
         jit.as_kernel_arg(states),
         jit.as_kernel_arg(positions.rows),

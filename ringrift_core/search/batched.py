@@ -235,7 +235,7 @@ class BatchedSearch(ABC):
         rows = np.array(states, np.int16)  # a copy, since the kernel is compiled for writable arrays
         counts = np.zeros(k, np.int64)
         arrays = (jit.as_kernel_arg(array) for array in (rows, self._w, self._out, counts))
-        if tree_search.least_choice(self._g, *arrays) < 2:
+        if tree_search.count_legal_decisions(self._g, *arrays) < 2:
             raise InvalidArgumentError(
                 "a search needs a position with a choice: play forced decisions first, and do not search a "
                 "finished game"

@@ -75,7 +75,7 @@ class GumbelSearch(BatchedSearch):
         offsets = np.zeros(k + 1, np.int64)
         np.cumsum(self._trees["node"][slots, 0, tree.COUNT], out=offsets[1:])
         ids: Uint16Array = np.zeros(offsets[-1], np.uint16)
-        tree_search.gather_ids(self._tree, jit.as_kernel_arg(slots), jit.as_kernel_arg(ids))
+        tree_search.gather_root_ids(self._tree, jit.as_kernel_arg(slots), jit.as_kernel_arg(ids))
         target, visits = np.zeros(offsets[-1], np.float32), np.zeros(offsets[-1], np.int64)
         values = np.zeros((k, tree.AGENTS_MAX), np.float32)
         surprise = np.zeros(k, np.float32)

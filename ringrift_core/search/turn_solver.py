@@ -20,7 +20,7 @@ from ringrift_core.game.state_vector import scratch_length, state_length
 from ringrift_core.search.gumbel import RootResults
 from ringrift_core.search.kernels import bitboard, turn_claims, turn_frames
 from ringrift_core.search.kernels.turn_solver import WIN, SolverArrays, solve_turns
-from ringrift_core.search.kernels.winning_turn import mark_wins
+from ringrift_core.search.kernels.winning_turn import mark_winning_decisions
 
 DEFAULT_EFFORT = 4096
 EFFORT_MAX = 1 << 20
@@ -77,7 +77,7 @@ def winning_decisions(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bool_]
     """For each id of `batch.legal(rows)`, whether a win in this turn was found after it."""
     legal, states, board = batch.legal(rows), batch.states[rows], batch.board
     wins = np.zeros(len(legal.ids), np.int8)
-    mark_wins(
+    mark_winning_decisions(
         jit.as_kernel_arg(board.flat),
         jit.as_kernel_arg(states),
         jit.as_kernel_arg(legal.offsets),

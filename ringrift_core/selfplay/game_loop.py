@@ -124,12 +124,12 @@ class SelfplayCounts:
     simulations: int = 0
     distinct: int = 0  # distinct positions in the trees, summed over decisions
     batch_positions: int = 0
-    batch_capacity: int = 0  # games in play at the start of the tick, summed over the batches
+    batch_room: int = 0  # games in play at the start of the tick, summed over the batches
 
     @property
     def batch_fill_ratio(self) -> float:
         """The mean share of the games in play that had a position in a batch; each model has its own batches."""
-        return self.batch_positions / self.batch_capacity if self.batch_capacity else 0.0
+        return self.batch_positions / self.batch_room if self.batch_room else 0.0
 
 
 class Selfplay:
@@ -182,13 +182,13 @@ class Selfplay:
         for slot, game in enumerate(games):
             self._assign_slot(slot, ActiveGame.from_unfinished(game))
 
-    def change(self, evaluators: Sequence[Evaluator]) -> None:
+    def change(self, judges: Sequence[Evaluator]) -> None:
         """Continue all games with another table of players of the same length; call it between two ticks of `play`.
 
         Running searches start again, and evaluations by the previous players are no longer used.
         """
         self._first_evaluator += len(self._evaluators)
-        self._evaluators = evaluators
+        self._evaluators = judges
         self._searching[:] = -1
         for game in filter(None, self._games):
             game.takeover = len(game.choices)
@@ -281,7 +281,7 @@ class Selfplay:
                 self.search.feed_evaluation(evaluator.evaluate(positions))
             if in_play:
                 self.tally.batch_positions += len(positions)
-                self.tally.batch_capacity += in_play
+                self.tally.batch_room += in_play
             self._play_search_results(self.search.finished(slots), learner=player == LEARNER)
 
     def _play_search_results(self, slots: IntArray, *, learner: bool) -> None:

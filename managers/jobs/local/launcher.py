@@ -120,21 +120,21 @@ class LocalLauncher:
                 self._writer.shutdown(wait=False)
                 self._sampler.shutdown(wait=False, cancel_futures=True)
 
-    async def start(self, request: LaunchRequest) -> LocalChild:
+    async def start(self, order: LaunchRequest) -> LocalChild:
         """Start a job; see `managers.state.ports.Launcher.start`."""
-        if request.folder.parent != self._jobs_folder:
-            raise InvariantError(f"job {request.name}: {request.folder} is not in {self._jobs_folder}")
-        if request.name in self._starting or request.name in self._children:
-            raise PreconditionError(f"job {request.name} is already running here: stop it first")
-        if any(request.folder == child.request.folder for child in self._children.values()):
-            raise PreconditionError(f"job {request.name}: another job is running in {request.folder}")
-        self._starting.add(request.name)
+        if order.folder.parent != self._jobs_folder:
+            raise InvariantError(f"job {order.name}: {order.folder} is not in {self._jobs_folder}")
+        if order.name in self._starting or order.name in self._children:
+            raise PreconditionError(f"job {order.name} is already running here: stop it first")
+        if any(order.folder == child.request.folder for child in self._children.values()):
+            raise PreconditionError(f"job {order.name}: another job is running in {order.folder}")
+        self._starting.add(order.name)
         try:
-            job_log = RotatingJobLog(self._log_folder / f"{request.name}.log", self._settings.log_bytes_max)
-            group = await self._spawn_in_writer(partial(self._spawn, request, job_log))
-            return self._register_child(request, group, job_log)
+            job_log = RotatingJobLog(self._log_folder / f"{order.name}.log", self._settings.log_bytes_max)
+            group = await self._spawn_in_writer(partial(self._spawn, order, job_log))
+            return self._register_child(order, group, job_log)
         finally:
-            self._starting.discard(request.name)
+            self._starting.discard(order.name)
 
     async def sweep(self) -> list[LeftoverJob]:
         """End leftover processes of this node's earlier sessions; PreconditionError when jobs of this session run."""

@@ -21,13 +21,13 @@ NOBODY = "nobody"
 PERMISSIONS = {"look": VIEWERS, "play": READERS, "change": ADMINS}  # who may use the routes for it
 
 
-def session_handlers(auth: auth_middleware.AuthContext, random_bytes: Callable[[int], bytes]) -> Handlers:
-    """The handlers, by route; `random_bytes` works like `secrets.token_bytes`."""
+def session_handlers(gate: auth_middleware.AuthContext, chance: Callable[[int], bytes]) -> Handlers:
+    """The handlers, by route; `chance` works like `secrets.token_bytes`."""
 
     async def login(request: web.Request) -> web.Response:
         body = await parse_request_body(request, LoginRequest)
-        grant = await auth_middleware.authenticate_token(auth, body.token)
-        name = auth.sessions.create(grant, random_bytes(NAME_BYTES), auth.monotonic())
+        grant = await auth_middleware.authenticate_token(gate, body.token)
+        name = gate.sessions.create(grant, chance(NAME_BYTES), gate.monotonic())
         response = json_response(LoginResponse(principal=grant.principal.value))
         response.set_cookie(
             auth_middleware.session_cookie_name(request),
@@ -42,7 +42,7 @@ def session_handlers(auth: auth_middleware.AuthContext, random_bytes: Callable[[
         return response
 
     async def describe(request: web.Request) -> web.Response:
-        caller = auth_middleware.identify_caller(auth, request)
+        caller = auth_middleware.identify_caller(gate, request)
         name = NOBODY if caller is Principal.ANYBODY else caller.value
         permissions = tuple(it for it, who in PERMISSIONS.items() if caller in who)
         response = json_response(WhoAmIResponse(principal=name, may=permissions))
@@ -51,7 +51,7 @@ def session_handlers(auth: auth_middleware.AuthContext, random_bytes: Callable[[
 
     async def logout(request: web.Request) -> web.Response:
         name = auth_middleware.session_cookie_name(request)
-        ended = auth.sessions.revoke(request.cookies.get(name, ""))
+        ended = gate.sessions.revoke(request.cookies.get(name, ""))
         response = json_response(LogoutResponse(ended=ended))
         response.del_cookie(name, path=auth_middleware.cookie_path(request[auth_middleware.PEER]))
         return response

@@ -118,13 +118,13 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         calls: NodeRequester,
         contacts: Iterable[str],
         node: str,
-        random: Callable[[], float],
+        chance: Callable[[], float],
         timing: NonVoterTiming | None = None,
         copy: Path | None = None,
         *,
         schema_min: int = 1,
     ) -> None:
-        """`contacts` are polled while the state names no voter; `random` returns random numbers from 0 to 1.
+        """`contacts` are polled while the state names no voter; `chance` returns random numbers from 0 to 1.
 
         `copy` is the file for a copy of the state; None: there is none. `schema_min` is the state schema that the
         cluster had in this node's last run.
@@ -133,7 +133,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         self._calls = calls
         self._contacts = tuple(dict.fromkeys(contacts))
         self._node = node
-        self._random = random
+        self._random = chance
         self._timing = timing or NonVoterTiming()
         self._copy = copy
         self._schema_min = schema_min

@@ -62,11 +62,11 @@ class WatchFeed(Generic[S]):
     """Serves the records of one replica from now on, and snapshots of its state."""
 
     def __init__(
-        self, replica: WatchedReplica[S], serialize: Callable[[S], bytes], settings: WatchFeedLimits | None = None
+        self, replica: WatchedReplica[S], dump: Callable[[S], bytes], settings: WatchFeedLimits | None = None
     ) -> None:
-        """`serialize` makes a snapshot of a state; it runs in a thread."""
+        """`dump` makes a snapshot of a state; it runs in a thread."""
         self._replica = replica
-        self._serialize = serialize
+        self._serialize = dump
         self._settings = settings or WatchFeedLimits()
         self._records: deque[bytes] = deque()
         self._bytes = 0

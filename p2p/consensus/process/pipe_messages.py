@@ -141,7 +141,7 @@ class RaftProcessFailed:
 class InstallSnapshotChunk(SnapshotChunk):
     """A part of the snapshot that replaces the applied state."""
 
-    takes_back: bool = False  # see SnapshotInstalled
+    rolls_back: bool = False  # see SnapshotInstalled
 
 
 @dataclass(frozen=True, slots=True)

@@ -249,7 +249,7 @@ class VoterRunner:
         elif isinstance(effect, SnapshotInstalled):
             chunks = pipe_messages.split_snapshot(pipe_messages.InstallSnapshotChunk, effect.version, effect.content)
             for chunk in chunks:
-                self._pipe.send(replace(chunk, takes_back=effect.takes_back))
+                self._pipe.send(replace(chunk, rolls_back=effect.rolls_back))
         else:
             self._pipe.send(effect)
 

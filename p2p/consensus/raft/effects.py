@@ -34,7 +34,7 @@ class SnapshotInstalled:
 
     version: int  # number of payloads applied to reach this state
     content: bytes
-    takes_back: bool = False  # a leader sent it: a state of a higher version that was applied before does not count
+    rolls_back: bool = False  # a leader sent it: a state of a higher version that was applied before does not count
 
 
 @dataclass(frozen=True, slots=True)

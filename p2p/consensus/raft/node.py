@@ -97,7 +97,7 @@ class RaftNode:
         if store.is_new:
             self._vote_hold.release()
         if store.snapshot is not None:
-            self._emit_snapshot(takes_back=store.must_not_vote)
+            self._emit_snapshot(rolls_back=store.must_not_vote)
 
     def set_timeouts(self, timing: RaftTiming) -> None:
         """Use other timeouts from the next deadline on; heartbeats keep their pace."""
@@ -264,7 +264,7 @@ class RaftNode:
         if self._snapshots.installed:
             self._snapshots.installed = self._needs_resync = False
             core.on_snapshot_installed()
-            self._emit_snapshot(takes_back=True)
+            self._emit_snapshot(rolls_back=True)
         elif isinstance(message, messages.InstallSnapshot):
             self._send(peer, messages.AppendResponse(core.term, core.log_end.index + 1, reset=False, success=False))
 
@@ -450,12 +450,12 @@ class RaftNode:
         self._effects.append(SnapshotRequested(version))
         self._applied_entries = self._applied_bytes = 0
 
-    def _emit_snapshot(self, *, takes_back: bool) -> None:
+    def _emit_snapshot(self, *, rolls_back: bool) -> None:
         base = self._store.snapshot
         assert base is not None
         self._emit_committed()
         self._version = base.version
-        self._effects.append(SnapshotInstalled(base.version, base.content, takes_back))
+        self._effects.append(SnapshotInstalled(base.version, base.content, rolls_back))
         self._applied_entries = self._applied_bytes = 0
 
     def _emit_committed(self) -> None:

@@ -46,10 +46,10 @@ class DemotionDetector:
         self._turn = 0
         self.message = ""
 
-    async def check_demoted(self, state: ClusterState, *, lonely: bool) -> bool:
-        """Whether the other voters have replaced this node; `lonely` is whether it has no leader now."""
+    async def check_demoted(self, state: ClusterState, *, leaderless: bool) -> bool:
+        """Whether the other voters have replaced this node; `leaderless` is whether it has no leader now."""
         now = self._monotonic()
-        if not lonely:
+        if not leaderless:
             self._leaderless_since, self.message = None, ""
             return False
         if self._leaderless_since is None:

@@ -151,26 +151,26 @@ class SignedClient:
         *,
         tls: ssl.SSLContext | None = None,
         dialler: RelayDialler | None = None,
-        is_there: VerifyAddress = trust_any_address,
+        verify_address: VerifyAddress = trust_any_address,
         find_pin: FindPin = no_pin,
-        find_tls_fault: Callable[[str], TlsFailure | None] = lambda _address: None,
+        find_tls_failure: Callable[[str], TlsFailure | None] = lambda _address: None,
         lane: Lane = Lane.CONTROL,
     ) -> None:
         """`addresses_of` gives a node's addresses as HOST:PORT, best first; with `tls`, nodes are called over https.
 
         `dialler` reaches nodes that cannot be dialled; None: they cannot be called. An instance serves one `lane`.
-        `is_there` returns whether a node has proven that it is at an address.
-        `find_tls_fault` explains a failed proof there. `find_pin` takes the name of a node.
+        `verify_address` returns whether a node has proven that it is at an address.
+        `find_tls_failure` explains a failed proof there. `find_pin` takes the name of a node.
         """
         self._caller = caller
         self._get_addresses = addresses_of
         self._breaker = breaker
         self.tls = tls
         self._is_relaying = dialler is not None
-        self._verify_address = is_there
+        self._verify_address = verify_address
         self._http = HttpClient(tls, per_node_max=CONNECTIONS_PER_NODE_MAX, dialler=dialler, lane=lane)
         self._find_pin = find_pin
-        self._find_tls_failure = find_tls_fault
+        self._find_tls_failure = find_tls_failure
         self._offsets: OrderedDict[str, float] = OrderedDict()  # seconds by which a node's clock is ahead
         self._error_codes: OrderedDict[str, frozenset[str]] = OrderedDict()  # of the latest failed call
         self._failed: OrderedDict[str, None] = OrderedDict()  # nodes, since `pop_failed_nodes` was called

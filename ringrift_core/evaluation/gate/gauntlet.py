@@ -75,9 +75,9 @@ class GauntletSettings:
             return self.games
         return GAMES_MIN if self.games_max is None else min(GAMES_MIN, self.games_max)
 
-    def blocks(self, rule: MatchupRule, players: int) -> tuple[int, int]:
+    def blocks(self, row: MatchupRule, players: int) -> tuple[int, int]:
         """Minimum and maximum number of blocks of a matchup; InvalidArgumentError if no whole number fits."""
-        least, most = -(-self.games_min // players), (self.games_max or rule.cap) // players
+        least, most = -(-self.games_min // players), (self.games_max or row.cap) // players
         if self.games_max is None:
             most = max(least, most)
         elif self.games is None:

@@ -18,7 +18,7 @@ FORCED_MAX = 32  # forced decisions played after one that is scored
 
 
 @entry("g states longs longs s s ids ids longs longs longs_rows longs_rows")
-def judge_decisions(
+def score_decisions(
     g: Table,
     states: Rows,
     rows: Words,

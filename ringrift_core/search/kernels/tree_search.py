@@ -151,7 +151,7 @@ def append_leaf(leaf: int, legal: Words, count: int, k: int, ids: Words, leaves:
 
 
 @entry("g states states ids longs")
-def least_choice(g: Table, states: Rows, w: Rows, out: Words, counts: Words) -> int:
+def count_legal_decisions(g: Table, states: Rows, w: Rows, out: Words, counts: Words) -> int:
     """Write the number of legal decisions of each state; return the smallest, 2 where all have that many or more."""
     least = 2
     for i in range(len(states)):
@@ -190,7 +190,7 @@ def collect(g: Table, t: Tree, slots: Words, w: Rows, out: Words, ids: Words, le
 
 
 @entry("tree longs ids")
-def gather_ids(t: Tree, slots: Words, ids: Words) -> None:
+def gather_root_ids(t: Tree, slots: Words, ids: Words) -> None:
     """Write the legal ids of the roots of the given slots one after the other."""
     k = 0
     for i in range(len(slots)):

@@ -46,7 +46,7 @@ def leads_to_win(
 
 
 @entry("g states longs ids int s states lists longs flags")
-def mark_wins(
+def mark_winning_decisions(
     g: Table, states: Rows, offsets: Words, ids: Words, tries: int, w: Words, path: Rows, lists: Rows, left: Words,
     wins: Words,
 ) -> None:  # fmt: skip
