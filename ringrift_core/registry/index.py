@@ -228,8 +228,13 @@ def _decode_version(row: sqlite3.Row) -> ModelVersion:
 def _decode_transition(row: sqlite3.Row) -> Transition:
     source = row["from_stage"]
     with _wrap_decode_errors():
-        stages = None if source is None else Stage(source), Stage(row["to_stage"])
-        return Transition(row["sha256"], *stages, datetime.fromisoformat(row["at"]), row["reason"])
+        return Transition(
+            sha256=row["sha256"],
+            from_stage=None if source is None else Stage(source),
+            to_stage=Stage(row["to_stage"]),
+            at=datetime.fromisoformat(row["at"]),
+            reason=row["reason"],
+        )
 
 
 def _decode_metrics(row: sqlite3.Row) -> Measured:

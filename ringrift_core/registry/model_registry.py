@@ -190,8 +190,9 @@ class ModelRegistry:
             version = tables.find_by_digest(sha256)
             if version is None:
                 return False
-            pending = (install.sha256 for install in tables.pending_installs(version.key))
-            if version.stage is Stage.PRODUCTION or sha256 in pending:
+            if version.stage is Stage.PRODUCTION or any(
+                install.sha256 == sha256 for install in tables.pending_installs(version.key)
+            ):
                 raise PreconditionError(
                     f"{version.key} version {version.version} is in production: install another one first"
                 )
