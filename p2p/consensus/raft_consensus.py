@@ -283,7 +283,8 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         paths = str(it.key_path.absolute()), str(it.store.absolute())
         child.send(pipe_messages.StartRaft(it.cluster_id, it.node, *paths, it.voters, it.profile, founded=founded))
         if self._base is not None:
-            version, snapshot = self._base[0], await asyncio.to_thread(self._base[1])
+            version, dump = self._base
+            snapshot = await asyncio.to_thread(dump)
             for part in pipe_messages.split_snapshot(pipe_messages.InitialSnapshotChunk, version, snapshot):
                 await child.send_and_drain(part)
         child.send(self._peers)

@@ -72,8 +72,10 @@ class AuditPolicySync:
         if self._outdated:
             node, _ = min(self._outdated)
             remedy = f"upgrade or remove {node}, and any other node of an earlier release"
-            text = "all games of rented machines wait for verification on your own nodes"
-            text += ", which cannot keep up with many GPUs"
+            text = (
+                "all games of rented machines wait for verification on your own nodes, "
+                "which cannot keep up with many GPUs"
+            )
             yield Condition(type=ConditionType.GAMES_UNVERIFIED, message=text, remedy=remedy, node=node)
 
     def is_audited(self, node: str) -> bool:

@@ -118,7 +118,11 @@ class ShardReplicator:
         self._replaced = self._superseded_shards(mine, holders, alive)
         silent = self._files.peers.files_on_silent_nodes(self._node.state.members)
         is_audited = self._files.policy.is_audited  # their copies are not listed, so nothing is known of them
-        silent = {it: silent[it] for it in silent if not (it in withdrawn or is_audited(it) or is_audited(alive.me))}
+        silent = {
+            node: refs
+            for node, refs in silent.items()
+            if not (node in withdrawn or is_audited(node) or is_audited(alive.me))
+        }
         self._table.missing = await asyncio.to_thread(find_unavailable_shards, silent, available, self._replaced)
         wanted, errors = self._shards_to_fetch(mine, holders, alive), self._fetch_errors
         wanted_digests = {ref.sha256 for ref in wanted}

@@ -197,8 +197,10 @@ class GossipService:
                 for socket in self._sockets.pop(peer, ()):
                     socket.close()
             case events.IsolationChanged(isolated):
-                lost, back = "has lost contact with many members at once", "is in contact with the other members again"
-                logger.warning("this node %s", lost if isolated else back)
+                if isolated:
+                    logger.warning("this node has lost contact with many members at once")
+                else:
+                    logger.warning("this node is in contact with the other members again")
             case events.SessionSuperseded(epoch):
                 self._duplicate = Condition(
                     type=ConditionType.NODE_DUPLICATED,
