@@ -111,8 +111,10 @@ class LeaderForwarder:
         """RequestError if the cluster accepts no changes from the sender of a request that this node has admitted."""
         shown = self._build_auth_header(request).get("Authorization", "")
         if not await self._cluster.accepts_admin_token(parse_bearer_token(shown)):
-            text = f"the cluster accepts changes only with its admin token, and {self._node} has a different token"
-            raise RequestError(f"{text} or none: {ADVICE}", 401, code=NO_CREDENTIAL)
+            text = (
+                f"the cluster accepts changes only with its admin token, and {self._node} has a different token or none"
+            )
+            raise RequestError(f"{text}: {ADVICE}", 401, code=NO_CREDENTIAL)
 
     async def _forward(self, request: web.Request, translation: BodyTranslation) -> web.Response:
         leader, problem = self._voters.leader, self._local.consensus.write_problem
@@ -160,8 +162,9 @@ class LeaderForwarder:
             raise RequestError(text, 503, code="leader_unreachable") from error
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
             reason = one_line(str(error)) or f"no answer in {RESPONSE_S:g} s"
-            text = f"the leader {leader.node} did not respond ({reason}); "
-            text += "the request may or may not have been carried out"
+            text = (
+                f"the leader {leader.node} did not respond ({reason}); the request may or may not have been carried out"
+            )
             raise RequestError(text, 503, code="leader_unreachable") from error
         finally:
             suspect_timer.cancel()

@@ -96,7 +96,9 @@ class NodeMetricsCollector:
         yield gauge("training_loss", "Total validation loss of the latest candidate.", "config", losses)
 
     def _collect_model_metrics(self) -> Iterator[Metric]:
-        ratings = labelled_gauge("elo_rating", "Current Elo of each net and player.", "model", "config")
+        ratings = GaugeMetricFamily(
+            "ringrift_elo_rating", "Current Elo of each net and player.", labels=("model", "config")
+        )
         best = []
         for game, learner in self._state.learners.items():
             known = {it.sha256: learner.rating(it.sha256) for it in learner.ratings}
@@ -114,7 +116,9 @@ class NodeMetricsCollector:
         then = ((game, self._baselines.get(game, champion.elo_at_start)) for game, champion in champions)
         yield gauge("production_model_baseline_elo", "Elo of the champion when it was promoted.", "model_id", then)
         meaning = "Unix time at which the champion was promoted."
-        since = labelled_gauge("production_model_since_seconds", meaning, "model_id", "version", "how")
+        since = GaugeMetricFamily(
+            "ringrift_production_model_since_seconds", meaning, labels=("model_id", "version", "how")
+        )
         for game, champion in champions:
             since.add_metric([game, f"v{champion.version}", champion.kind], champion.since)
         yield since
@@ -124,7 +128,7 @@ class NodeMetricsCollector:
     def _collect_job_metrics(self) -> Iterator[Metric]:
         jobs = self._state.jobs.active.values()
         found = Counter((job.kind, job.status) for job in jobs)
-        by_stage = labelled_gauge("jobs", "Jobs that have not finished.", "kind", "stage")
+        by_stage = GaugeMetricFamily("ringrift_jobs", "Jobs that have not finished.", labels=("kind", "stage"))
         for kind, (status, stage) in product(JOB_KINDS, JOB_STAGES.items()):
             by_stage.add_metric([kind, stage], found[kind, status])
         yield by_stage
@@ -159,15 +163,17 @@ class NodeMetricsCollector:
 
     def _collect_local_metrics(self) -> Iterator[Metric]:
         status, host = self._status, self._status.node_id
-        info = labelled_gauge("node_info", "Name and version of this node.", "host", "version")
+        info = GaugeMetricFamily("ringrift_node_info", "Name and version of this node.", labels=("host", "version"))
         info.add_metric([host, status.versions.ringrift], 1)
         yield info
-        services = labelled_gauge("service_up", "Whether a service of this node is working.", "host", "service")
+        services = GaugeMetricFamily(
+            "ringrift_service_up", "Whether a service of this node is working.", labels=("host", "service")
+        )
         for name, row in status.daemons.items():
             services.add_metric([host, name], row.state in HEALTHY_STATES and not row.stalled)
         yield services
         meaning = "Whether the champion file installed on this node differs from the cluster's champion."
-        wrong = labelled_gauge("canonical_wrong", meaning, "host", "config")
+        wrong = GaugeMetricFamily("ringrift_canonical_wrong", meaning, labels=("host", "config"))
         found = {it.game for it in status.findings if it.what in CANONICAL}
         for game in sorted({it.game for it in status.games} | found):
             wrong.add_metric([host, game], game in found)
@@ -216,14 +222,9 @@ def counter(name: str, meaning: str, labels: tuple[str, ...]) -> CounterMetricFa
     return CounterMetricFamily(f"ringrift_{name}", meaning, labels=labels)
 
 
-def labelled_gauge(name: str, meaning: str, *labels: str) -> GaugeMetricFamily:
-    """A gauge without samples."""
-    return GaugeMetricFamily(f"ringrift_{name}", meaning, labels=labels)
-
-
 def gauge(name: str, meaning: str, label: str, values: Iterable[tuple[str, float | None]]) -> GaugeMetricFamily:
     """A gauge with one label; unknown values (None) are left out."""
-    family = labelled_gauge(name, meaning, label)
+    family = GaugeMetricFamily(f"ringrift_{name}", meaning, labels=(label,))
     for subject, value in values:
         if value is not None:
             family.add_metric([subject], value)

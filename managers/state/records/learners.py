@@ -366,8 +366,15 @@ def record_verdict(learner: Learner, task: tasks.GauntletTask, outcome: tasks.Ga
     status = NetStatus.PASSED if outcome.verdict == "passed" else NetStatus.NOT_PASSED
     if net.status in {NetStatus.PROMOTED, NetStatus.ROLLED_BACK}:  # by a person, while the gauntlet ran
         status = net.status
-    verdict = {"status": status, "gauntlet": outcome.result, "against": task.champion, "reason": outcome.reason}
-    updated = net.model_copy(update={**verdict, "aborted": None})
+    updated = net.model_copy(
+        update={
+            "status": status,
+            "gauntlet": outcome.result,
+            "against": task.champion,
+            "reason": outcome.reason,
+            "aborted": None,
+        }
+    )
     return replace_ratings(with_net(learner, updated), outcome.ratings, task.search, at)
 
 
