@@ -59,9 +59,11 @@ class DnsResolver(AbstractResolver):
     ) -> list[ResolveResult]:
         """`lookup` for aiohttp."""
         return [
-            ResolveResult(hostname=host, host=_format_ip(address), port=port, family=found, proto=proto, flags=NUMERIC)
-            for found, _, proto, _, address in await self.lookup(host, port)
-            if family in {socket.AF_UNSPEC, found}
+            ResolveResult(
+                hostname=host, host=_format_ip(address), port=port, family=ip_family, proto=proto, flags=NUMERIC
+            )
+            for ip_family, _, proto, _, address in await self.lookup(host, port)
+            if family in {socket.AF_UNSPEC, ip_family}
         ]
 
     async def close(self) -> None:

@@ -143,14 +143,15 @@ def format_compact(value: float) -> str:
 def _x_scale(curve: LearningCurve) -> AxisScale:
     places = [point.x for point in curve.points]
     start, end = LEFT_PX + INSET_PX, RIGHT_PX - INSET_PX
-    is_linear = curve.axis is CurveXAxis.VERSION
-    return padded_axis(places, start, end, 0.0) if is_linear else axis_from_zero(places, start, end)
+    by_version = curve.axis is CurveXAxis.VERSION
+    return padded_axis(places, start, end, 0.0) if by_version else axis_from_zero(places, start, end)
 
 
 def _subheading(curve: LearningCurve) -> str:
-    anchor = "has" if curve.anchored else "did not play; the average rating is set to"
+    unanchored = "heuristic-v1 did not play; the average rating is set to 1200 Elo"
+    anchor = "heuristic-v1 has 1200 Elo" if curve.anchored else unanchored
     games = f"{curve.tally.games:,} games of {len(curve.tally.agents)} agents, rated together"
-    return f"{games}; heuristic-v1 {anchor} 1200 Elo; bars: 95 % confidence"
+    return f"{games}; {anchor}; bars: 95 % confidence"
 
 
 def _draw_legend(curve: LearningCurve) -> list[str]:
