@@ -3,7 +3,8 @@
 python -m benchmarks.beside_net [--games hex8_2p,hexagonal_2p] [--sims 16] [--slots 1024] [--other CHECKOUT]
 
 Tree, rules, encoding and packing are those of selfplay on a GPU; the answers are drawn in advance. With `--other` both
-versions take turns, and a line says how much of the other's time this one needs. That checkout needs no environment.
+versions take turns, and a line says how much of the other's time this one needs. That checkout runs its own copy
+of this script, and needs no environment.
 """
 
 import argparse
@@ -25,8 +26,8 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.nn import net_evaluator
 from ringrift_core.nn.backends import device_transfer
+from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Evaluation, Positions
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 
@@ -41,8 +42,7 @@ class NullEvaluator:
     """An evaluator that encodes and packs positions and answers them without a net."""
 
     def __init__(self, key: ConfigKey, spent: Spent) -> None:
-        # by its name in this module, where older versions have it, too
-        self._encoder: Any = vars(net_evaluator)["PositionEncoder"](Board.of(key.board_type))
+        self._encoder = PositionEncoder(Board.of(key.board_type))
         rng = np.random.default_rng(1)
         self._logits = rng.normal(0, 1.5, ANSWERS).astype(np.float32)
         self._win = rng.dirichlet([3.0] * key.players, SEATED).astype(np.float32)
@@ -72,7 +72,7 @@ def measured(game: str, sims: int, slots: int, seconds: float, version: int) -> 
     """Play for so many seconds of CPU time."""
     numba.set_num_threads(1)
     key, spent = ConfigKey.parse(game), Spent()
-    # unvalidated, because older checkouts have no search version
+    # unvalidated: only its search settings are read
     spec = SelfplaySpec.model_construct(game=game, model="", out=Path(), seed=5, sims=sims, search_version=version)
     search = selfplay_settings(spec, by_net=True).search
     settings = SelfplaySettings(sims=sims, opening_max=OPENING_MAX, search=search)
@@ -93,8 +93,8 @@ def measured(game: str, sims: int, slots: int, seconds: float, version: int) -> 
 
 
 def run(checkout: Path, given: argparse.Namespace, game: str) -> Mapping[str, Any]:
-    """Measure a version in a process of its own."""
-    line = [sys.executable, "-P", str(Path(__file__)), "--games", game, "--runs", "1"]
+    """Measure a checkout with its own copy of this script, in a process of its own."""
+    line = [sys.executable, "-P", str(checkout / "benchmarks" / "beside_net.py"), "--games", game, "--runs", "1"]
     for name in ("sims", "slots", "seconds", "search"):
         line += [f"--{name}", str(getattr(given, name))]
     environment = {**process_environment(), "PYTHONPATH": str(checkout), "OMP_NUM_THREADS": "1"}

@@ -34,7 +34,7 @@ def uncompiled(key: str) -> dict[str, Any]:
     code = (
         "import json; from ringrift_core.commands.bench.engine import bench_engine, report_to_dict\n"
         "from ringrift_core.game.config_key import ConfigKey\n"
-        f"print(json.dumps(json_report(bench_engine(ConfigKey.parse({key!r}), games={UNCOMPILED_GAMES}, runs=1))))"
+        f"print(json.dumps(report_to_dict(bench_engine(ConfigKey.parse({key!r}), games={UNCOMPILED_GAMES}, runs=1))))"
     )
     environment = {**os.environ, "NUMBA_DISABLE_JIT": "1"}
     done = subprocess.run(  # noqa: S603 - our own interpreter and code

@@ -1,4 +1,4 @@
-"""A cluster in virtual time that runs the shipped `GossipProtocol`; its network delays, loses, cuts and hides nodes behind NAT.
+"""The shipped `GossipProtocol` in virtual time, on a network with delays, losses, partitions and NAT.
 
 One seed decides everything. Connections are like TCP: a lost packet comes late, everything behind it waits, and a
 connection on which nothing gets through in one direction soon carries nothing in the other direction either.

@@ -1,4 +1,4 @@
-"""Runs a node like `ringrift-p2p` that says on standard error how fast it writes and plays, for measurements/broadcast_load.py.
+"""A node that reports on standard error how fast it writes and plays, for measurements/broadcast_load.py.
 
 While it leads, it writes to the replicated state all the time, once there is a champion. Each line is a
 JSON object, with the monotonic time `at`.

@@ -27,7 +27,7 @@ from ringrift_core.audit.shard_verdict import AuditCounts, CheatingTest
 from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.gauntlet_verification import make_net_examiner
+from ringrift_core.jobs.gauntlet_verification import make_net_checker
 from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
@@ -52,7 +52,7 @@ def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: i
         OpeningBook.of(net.key, BOOK_BY_SEARCH[search]),
         np.random.default_rng(1),
     )
-    examiners = [make_net_examiner(each, NET_SIMS, search) for each in nets]
+    examiners = [make_net_checker(each, NET_SIMS, search) for each in nets]
     for name in precisions:
         players = [
             SearchPlayer("net", evaluator_in(name, each), NET_SIMS, np.random.default_rng(1), default_settings(search))
@@ -65,7 +65,8 @@ def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: i
             began, by = process_time(), examiners if who == "the same nets" else examiners[::-1]
             result = recompute_decisions(book, played, dict(enumerate(by)), rng)
             print(
-                f"  by {who}: {result.mismatches} of {result.decisions} decisions are odd; {process_time() - began:.1f} s"
+                f"  by {who}: {result.mismatches} of {result.decisions} decisions are odd; "
+                f"{process_time() - began:.1f} s"
             )
 
 

@@ -1,1 +1,1 @@
-"""All tests, by floor of test: unit, property, conformance, tidy. They may import everything; nobody imports them."""
+"""All tests, by kind: unit, property, conformance, tidy. They may import everything; nobody imports them."""

@@ -1,1 +1,1 @@
-"""The dashboard in real Chromium, with answers that are prepared here."""
+"""The dashboard in real Chromium, with canned responses."""

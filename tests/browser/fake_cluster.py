@@ -330,8 +330,8 @@ class FakeCluster:
             machines=tuple(
                 MachineCosts(
                     name=f"rr-{number}", node=f"guest.{number}", provider="vast", kind=kinds[0][0],
-                    phase=RentalPhase.JOINED if number else RentalPhase.DRAINING, dollars_per_hour=0.31, dollars=1.7 * number,
-                    games=9_000, why="" if number else "it has been idle for 15 minutes",
+                    phase=RentalPhase.JOINED if number else RentalPhase.DRAINING, dollars_per_hour=0.31,
+                    dollars=1.7 * number, games=9_000, why="" if number else "it has been idle for 15 minutes",
                 )
                 for number in range(10)
             ),

@@ -82,13 +82,13 @@ def test_the_largest_chunk_and_a_download_pass_each_documented_proxy(cluster, up
         output = run(node_app, "models", "download", "candidate", "--url", url, "-o", tmp_path / "copy.pth")
         assert file_sha256(tmp_path / "copy.pth") == file_sha256(uploaded), output.output
         http, before = NodeHttp(url, ADMIN_TOKEN), list_net_files(cluster)
-        upload = json.loads(http.ask("POST", "/admin/uploads", {"size_bytes": 2 * CHUNK_BYTES_MAX}))
+        upload = json.loads(http.request("POST", "/admin/uploads", {"size_bytes": 2 * CHUNK_BYTES_MAX}))
         route, chunk = f"/admin/uploads/{upload['id']}", uploaded.read_bytes()[:CHUNK_BYTES_MAX]
-        http.ask("POST", route, chunk)
+        http.request("POST", route, chunk)
         assert [path.read_bytes() == chunk for path in list_net_files(cluster) - before] == [True]
         with pytest.raises(RingriftError, match="only 1048576 of 2097152 bytes"):
-            http.ask("POST", f"{route}/complete")
-        http.ask("DELETE", route)
+            http.request("POST", f"{route}/complete")
+        http.request("DELETE", route)
         assert list_net_files(cluster) == before
 
 

@@ -1,1 +1,1 @@
-"""A provider of rented machines that costs nothing: its account as a model, and HTTP servers on loopback before it."""
+"""A fake cloud provider: a model of its account, behind HTTP servers on loopback."""

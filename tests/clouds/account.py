@@ -124,28 +124,28 @@ class RateLimitedAccount(Account):
         self._turns = defaultdict(asyncio.Lock)
 
     async def search_offers(self, wish: OfferSearch) -> list[MachineOffer]:
-        await self._try_lock_turn(vast.OFFERS)
+        await self._take_turn(vast.OFFERS)
         return (await super().search_offers(wish))[: vast.OFFERS_MAX]
 
     async def list_machines(self) -> list[ListedMachine]:
         machines = await super().list_machines()
         for _ in range(0, len(machines) or 1, vast.PAGE):
-            await self._try_lock_turn(vast.MACHINES)
+            await self._take_turn(vast.MACHINES)
         return machines
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
-        await self._try_lock_turn(vast.RENT)
+        await self._take_turn(vast.RENT)
         return await super().rent(offer, order)
 
     async def destroy(self, machine_id: str) -> None:
-        await self._try_lock_turn(vast.DESTROY)
+        await self._take_turn(vast.DESTROY)
         await super().destroy(machine_id)
 
     async def destroy_many(self, machine_ids: Sequence[str]) -> None:
         for first in range(0, len(machine_ids), vast.DESTROY_BATCH):
-            await self._try_lock_turn(vast.DESTROY_MANY)
+            await self._take_turn(vast.DESTROY_MANY)
             await self._ask(partial(self.market.destroy_many, machine_ids[first : first + vast.DESTROY_BATCH]))
 
-    async def _try_lock_turn(self, endpoint) -> None:
+    async def _take_turn(self, endpoint) -> None:
         async with self._turns[endpoint]:
             await asyncio.sleep(endpoint.pause_s + 1.0)  # and a second for the response

@@ -2,7 +2,7 @@
 
     now = 0.0
     market = Market([Host("h1", dollars_per_hour=0.4, spot_dollars_per_hour=0.2)], lambda: now)
-    market.script("rent", Fault.LOST)               # the next order is carried out, and its answer is lost
+    market.script("rent", CallFault.LOST)           # the next order is carried out, and its answer is lost
     market.rent("h1", order)                        # raises MarketError(Fault.LOST)
     now += 120
     [machine] = market.machines()                   # as the provider lists it, which lags behind the truth
@@ -216,7 +216,7 @@ class Market:
 
     def schedule_shutdown(self, machine_id: str, until: float) -> None:
         """Stop the machine at a time, unless this is called again before."""
-        self._fault("keep_until")
+        self._fault("schedule_shutdown")
         self._existing(machine_id).stop_at = until
 
     # -- what tests decide and may know
@@ -225,7 +225,7 @@ class Market:
         """Set the faults of the next calls of a kind, by the name of the method; None: no fault."""
         self._scripted[call] += faults
 
-    def transfer_leadership(self, machine_id: str, received_bytes: float = 0, sent_bytes: float = 0) -> None:
+    def transfer(self, machine_id: str, received_bytes: float = 0, sent_bytes: float = 0) -> None:
         """Bill a machine for traffic."""
         machine = self.every[machine_id]
         price = machine.host.traffic_price
@@ -319,14 +319,14 @@ class Market:
             end = min(now, machine.ended_at)
             while machine.to_come and machine.to_come[0][0] <= min(end, machine.stop_at):
                 at, state = machine.to_come.pop(0)
-                self._charge_gpu_time(machine, at)
+                self._charge(machine, at)
                 machine.state = state
             if machine.stop_at <= end:
-                self._charge_gpu_time(machine, machine.stop_at)
+                self._charge(machine, machine.stop_at)
                 machine.state, machine.to_come, machine.stop_at = State.STOPPED, [], inf
-            self._charge_gpu_time(machine, end)
+            self._charge(machine, end)
 
-    def _charge_gpu_time(self, machine: RentedMachine, until: float) -> None:
+    def _charge(self, machine: RentedMachine, until: float) -> None:
         if until > machine.charged_at:
             machine.dollars += self.rate(machine) * (until - machine.charged_at) / HOUR
             machine.charged_at = until

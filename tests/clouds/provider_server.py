@@ -29,7 +29,7 @@ class ProviderServer:
         self.market = market
         self.clock = clock
         self.pause_s = pause_s
-        self.mismatches: deque[Callable[[], web.Response]] = deque()  # answers to the next calls, whatever they ask
+        self.odd_responses: deque[Callable[[], web.Response]] = deque()  # answers to the next calls, whatever they ask
         self.calls: list[str] = []  # method and path of every call
         self._latest: dict[str, float] = {}
 
@@ -49,8 +49,8 @@ class ProviderServer:
     def _guarded(self, route: str, handler: Handler) -> Handler:
         async def guarded(request: web.Request) -> web.StreamResponse:
             self.calls.append(f"{request.method} {request.path}")
-            if self.mismatches:
-                return self.mismatches.popleft()()
+            if self.odd_responses:
+                return self.odd_responses.popleft()()
             machine, key = request.match_info.get("machine", ""), request.headers.get("Authorization", "")
             if key != f"Bearer {KEY}" and not (machine and key == f"Bearer {own_key(machine)}"):
                 return self.refusal(CallFault.CLOSED, "")

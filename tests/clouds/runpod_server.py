@@ -38,7 +38,7 @@ class RunpodServer(ProviderServer):
     """One account."""
 
     PREFIX = "/v2"
-    list_games = 0  # machines in a part of the list; 0: all
+    page_size = 0  # machines in a part of the list; 0: all
 
     def routes(self) -> Mapping[str, Handler]:
         return {
@@ -48,7 +48,7 @@ class RunpodServer(ProviderServer):
             "GET /v2/pods/{machine}": self._show,
             "PATCH /v2/pods/{machine}": self._change,
             "DELETE /v2/pods/{machine}": self._destroy,
-            "POST /v2/pods/{machine}/action": self._handle_mismatch,
+            "POST /v2/pods/{machine}/action": self._act,
         }
 
     def refusal(self, fault: CallFault, machine_id: str) -> web.Response:
@@ -99,10 +99,10 @@ class RunpodServer(ProviderServer):
 
     async def _list(self, request: web.Request) -> web.Response:
         rows = [self._row(it) for it in self.market.machines()]
-        if not self.list_games:
+        if not self.page_size:
             return web.json_response({"pods": rows})
         begin = int(request.query.get("cursor", 0))
-        end = begin + self.list_games
+        end = begin + self.page_size
         more = {"nextCursor": str(end) if end < len(rows) else None, "hasNextPage": end < len(rows)}
         return web.json_response({"pods": rows[begin:end], "pagination": more})
 
@@ -130,7 +130,7 @@ class RunpodServer(ProviderServer):
         self.market.destroy(request.match_info["machine"])
         return web.Response(status=204)
 
-    async def _handle_mismatch(self, request: web.Request) -> web.Response:
+    async def _act(self, request: web.Request) -> web.Response:
         action = (await request.json())["action"]
         {"start": self.market.start, "stop": self.market.stop}[action](request.match_info["machine"])
         return await self._show(request)

@@ -146,7 +146,7 @@ def test_a_list_that_cannot_be_read_is_no_empty_list(cloud: Cloud):
         cloud.market.script("machines", CallFault.RETIRED)
         with pytest.raises(ProviderError, match="410"):
             await provider.list_machines()
-        cloud.server.mismatches.append(lambda: web.Response(text="<html>maintenance</html>"))
+        cloud.server.odd_responses.append(lambda: web.Response(text="<html>maintenance</html>"))
         with pytest.raises(ProviderError, match="not valid JSON"):
             await provider.list_machines()
         cloud.market.script("machines", *[CallFault.BROKEN] * 10)
@@ -159,7 +159,7 @@ def test_a_list_that_cannot_be_read_is_no_empty_list(cloud: Cloud):
 @pytest.mark.parametrize("name", SERVERS)
 def test_many_machines_are_listed_in_pages(name):
     cloud = Cloud(name, hosts=60)
-    cloud.server.list_games = 25
+    cloud.server.page_size = 25
     for host in cloud.market.hosts:
         cloud.market.rent(host, ORDER)
 

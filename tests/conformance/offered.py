@@ -15,7 +15,6 @@ from typing import Any, TypeAlias
 
 import typer
 
-import config
 import managers
 import p2p
 import ringrift_core
@@ -33,15 +32,15 @@ from ringrift_core.config.environment import VARIABLES
 from ringrift_core.config.loading import load_settings
 
 Tree: TypeAlias = Mapping[str, "Tree"]
-PACKAGES = (config, ringrift_core, managers, p2p)
+PACKAGES = (ringrift_core, managers, p2p)
 PAGE = Path(p2p.__file__).parents[1] / "docs" / "reference" / "python.md"
 MIGRATION_GUIDE = PAGE.parents[1] / "guide" / "migration.md"  # lists the names of p2p.client
 GENERATED = "<!-- generated"  # before 0.4.0, that list follows this marker in PAGE
 INTERNAL = (  # modules with names that the reference uses for other things
     "managers.promotion.result", "managers.deciders.learning.shadow_tournament", "managers.state.records.jobs",
     "p2p.cli", "p2p.consensus.raft.log_codec", "p2p.consensus.process.pipe_messages", "p2p.consensus.process.runner",
-    "p2p.consensus.raft.pysyncobj_patch", "p2p.consensus.nonvoter.watch_codec", "p2p.consensus.raft.messages", "p2p.exchange",
-    "p2p.local_cluster", "ringrift_core.commands", "ringrift_core.game.rules",
+    "p2p.consensus.raft.pysyncobj_patch", "p2p.consensus.nonvoter.watch_codec", "p2p.consensus.raft.messages",
+    "p2p.exchange", "p2p.local_cluster", "ringrift_core.commands", "ringrift_core.game.rules",
 )  # fmt: skip
 
 

@@ -157,7 +157,8 @@ ATTACKS: dict[str, tuple[Attack, int, str]] = {
     "empty credential": (ask("GET", "/status", {"Authorization": ""}), 401, "wrong_token"),
     "cluster token for an order": (ask("POST", "/admin/halt", bearer_header(CLUSTER_TOKEN)), 403, "not_allowed"),
     "two credentials": (
-        lambda node: node.request("GET", "/status", ADMIN | node.signed_header("GET", "/status")), 400, "several_credentials",
+        lambda node: node.request("GET", "/status", ADMIN | node.signed_header("GET", "/status")),
+        400, "several_credentials",
     ),
     "the same header twice": (
         send(HEAD + b"Authorization: Bearer x\r\nConnection: close\r\n\r\n"), 400, "several_credentials",

@@ -194,7 +194,7 @@ def test_a_truncated_archive_is_a_mismatch(tmp_path: Path):
     assert "damaged after line" in first
 
 
-FLIP = "        else:\n            take_marker(s, cell)\n            put_marker(s, cell, seat)\n"
+FLIP = "        else:\n            remove_marker(s, cell)\n            put_marker(s, cell, seat)\n"
 PLANTED = {  # name -> file of the rules, right text, wrong text
     "passed markers are not flipped": ("movement.py", FLIP, ""),
     "moves may be shorter than the stack is high": (
@@ -203,13 +203,13 @@ PLANTED = {  # name -> file of the rules, right text, wrong text
         "range(start, block)",
     ),
     "landing on a marker is free": ("movement.py", "    if on_marker:  # R092", "    if False:  # R092"),
-    "caps do not matter for captures": ("movement.py", " and cap(g, s, target) <= capped", ""),
+    "caps do not matter for captures": ("movement.py", " and cap_height(g, s, target) <= capped", ""),
     "dead placements are allowed": (
         "placement.py",
-        "if (free[count] >> i) & 1 == 1 or can_act(g, s, cell, count + 1, count + 1):",
+        "if (free[count] >> i) & 1 == 1 or can_move_or_capture(g, s, cell, count + 1, count + 1):",
         "if True:",
     ),
-    "the last-player count needs two rounds": ("layout.py", "\nLPS_ROUNDS = 3", "\nLPS_ROUNDS = 2"),
+    "the last-player count needs two rounds": ("array_layout.py", "\nLPS_ROUNDS = 3", "\nLPS_ROUNDS = 2"),
     "border markers stay": ("territory.py", "    for i in range(size, end):\n", "    for i in range(end, end):\n"),
     "the colour test is gone": ("territory.py", "if here >= present or", "if"),
     "a line costs nothing": ("turn.py", "if costs_ring and", "if False and"),
@@ -219,7 +219,11 @@ PLANTED = {  # name -> file of the rules, right text, wrong text
         "eliminate_top(g, s, cell)  # R145",
     ),
     "the top ring is extracted": ("stacks.py", "    if over_lowest == at.NONE:\n", "    if True:\n"),
-    "a stalemate ignores hands": ("outcome.py", "leader(s, at.ELIMINATED, True)", "leader(s, at.ELIMINATED, False)"),
+    "a stalemate ignores hands": (
+        "outcome.py",
+        "unique_leader(s, at.ELIMINATED, True)",
+        "unique_leader(s, at.ELIMINATED, False)",
+    ),
 }
 
 

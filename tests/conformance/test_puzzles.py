@@ -1,6 +1,7 @@
 """Forced wins three decisions deep and more: the search finds them, the policy alone does not.
 
-The positions come from the ends of random games, and for the swap from constructed ones; `support/builders/forced_wins.py` proves each.
+The positions come from the ends of random games, and for the swap from constructed ones;
+`support/builders/forced_wins.py` proves each.
 """
 
 import json

@@ -17,6 +17,8 @@ from managers.state.cluster_state import CommandResult
 from managers.state.codec import decode_command, decode_result, encode_command, encode_result
 from managers.state.commands import Command, CommandPayload, FinalizeUpgrade, ResumeAll
 from managers.state.machine import StateMachine
+from managers.state.records import jobs, learners, members
+from managers.state.reducers import apply
 from managers.state.refusal import RefusalCode
 from managers.state.schema1.refusals import SENTENCES
 
@@ -27,6 +29,7 @@ OLD_COMMAND = Command(version=1, client="old", sequence=1, at=0, body=ResumeAll(
 FINALIZE = encode_command(
     Command(client="new", sequence=1, at=0, body=FinalizeUpgrade(schema_version=2)), MACHINE.initial()
 )
+LIMIT_MODULES = {"apply": apply, "jobs": jobs, "learners": learners, "members": members}  # by their names in 0.3.0
 FINALIZE_EVERY = 50  # commands
 IN_FLIGHT = 15  # commands of version 1 that follow a finalization
 ENCODINGS = {  # how a snapshot shows each fact in schema 1 (None: only by inference) and in schema 2
@@ -50,7 +53,8 @@ each_log = pytest.mark.parametrize("log", RECORDING["logs"].values(), ids=RECORD
 @pytest.fixture(autouse=True)
 def recorded_limits(monkeypatch):
     for name, limit in RECORDING["limits"].items():
-        monkeypatch.setattr(f"managers.state.{name}", limit)
+        module, _, constant = name.partition(".")
+        monkeypatch.setattr(LIMIT_MODULES[module], constant, limit)
 
 
 def replay(state, steps):

@@ -128,7 +128,7 @@ TOKENS = "RINGRIFT_CLUSTER_AUTH_TOKEN=cluster-token-1234 RINGRIFT_ADMIN_TOKEN='a
 READ_PEERS = """
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.readers.node_conf import NODE_CONF
-print(load(None, node_conf=NODE_CONF).settings.node.peers)"""
+print(load_settings(None, node_conf=NODE_CONF).settings.node.peers)"""
 SETUP = "sh deploy/setup_node_resilience.sh"
 
 

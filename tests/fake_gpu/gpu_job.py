@@ -1,10 +1,9 @@
-"""`python -m tests.fake_gpu.gpu_job SPEC_FILE`: the shipped job, on the simulated GPUs that CUDA_VISIBLE_DEVICES names."""
+"""`python -m tests.fake_gpu.gpu_job SPEC_FILE`: the shipped job, on the simulated GPUs in CUDA_VISIBLE_DEVICES."""
 
 import json
 import runpy
 import sys
 import time
-from contextlib import suppress
 from pathlib import Path
 
 from tests.fake_gpu.driver import connect_visible
@@ -17,11 +16,10 @@ def plug_in(kind: str, exact_max: int = 0) -> None:
 
         install(drivers, exact_max=exact_max)
         time.perf_counter = clock = drivers[0].clock
-        with suppress(ImportError):  # 0.3.0 has no leases
-            from ringrift_core.jobs.runtime import gpu_priority
+        from ringrift_core.jobs.runtime import gpu_priority
 
-            # in real time, a lease would expire while the simulation waits for a loaded host
-            vars(gpu_priority).update(time=clock, monotonic=clock, perf_counter=clock, sleep=drivers[0].sleep)
+        # in real time, a lease would expire while the simulation waits for a loaded host
+        vars(gpu_priority).update(time=clock, monotonic=clock, perf_counter=clock, sleep=drivers[0].sleep)
 
 
 def main() -> None:

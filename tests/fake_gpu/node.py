@@ -1,4 +1,4 @@
-"""A real node with a simulated GPU. It also runs in the tree of 0.3.0 (tests/soak/gpu_sharing.py)."""
+"""A real node with a simulated GPU."""
 
 import sys
 import time
@@ -20,10 +20,10 @@ from ringrift_core.config.loading import load_settings
 from ringrift_core.config.readers.yaml_file import Plain
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
+from tests.e2e.faults.test_loop_faults import LoopFaults, node
 from tests.fake_gpu.driver import FOLDER
 from tests.fake_gpu.nvml import SimulatedNvml
 from tests.fake_gpu.simulated_gpu import SimulatedGpu
-from tests.e2e.faults.test_loop_faults import LoopFaults, node
 from tests.unit.registry.nets import saved_net
 
 GRANT_DEFAULTS = GpuAllocator.__init__.__defaults__ or ()

@@ -78,7 +78,7 @@ class SimulatedGpu:
                 if not self._real_time:
                     behind_s = max(behind_s, time.monotonic() - device.now - LAG_MAX_S)
                 horizon = self._horizon(time.monotonic() - behind_s)
-                if self._on_frame():  # the sender seemed asleep, so the horizon is wrong
+                if self._receive():  # the sender seemed asleep, so the horizon is wrong
                     self._wake()
                     continue
                 device.run(horizon)
@@ -99,7 +99,7 @@ class SimulatedGpu:
         process.offset_s = max(process.offset_s, self.device.now - cpu_s)
         return process.offset_s + cpu_s
 
-    def _on_frame(self) -> bool:
+    def _receive(self) -> bool:
         """Handle pending requests; returns whether there were any."""
         ready = self._poll.poll(0)
         for descriptor, _ in ready:

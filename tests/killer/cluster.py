@@ -321,7 +321,7 @@ class ClusterKiller:
                         f"{it['node_id']} knows seq {it['seq']}, {self.ledger.acknowledged} was told"
                     )
             for name, (jobs, rows, since) in kept.items():
-                self.ledger.faults += self.ledger.dropped_until(name, rows, since)
+                self.ledger.faults += self.ledger.forgotten(name, rows, since)
                 self.ledger.faults += self.ledger.differs(name, jobs)
             if (left := self.ledger.waiting()) is not None:
                 self.ledger.faults.append(f"{left[1]} has passed at {left[0]}, and nobody promotes it")

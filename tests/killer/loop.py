@@ -1,10 +1,10 @@
 """A loop that is killed (kill -9), itself or a child of it, at seeded instants; what it had acknowledged must be there.
 
-With `--planted BUG` (tests/e2e/programs/loop_process.py) it ends at the first fault. `--victim` and `--instant` (several: in
-turn) are drawn where they are not given. A life is a fork of this process; its jobs are real child processes.
-After each kill of the loop a copy of its log is read and compared with the ledger, then the next life begins: at once,
-or when the jobs of the last one have ended by themselves. Instants are drawn: a time, or something acknowledged or
-reported and a moment after it.
+With `--planted BUG` (tests/e2e/programs/loop_process.py) it ends at the first fault. `--victim` and `--instant`
+(several: in turn) are drawn where they are not given. A life is a fork of this process; its jobs are real child
+processes. After each kill of the loop a copy of its log is read and compared with the ledger, then the next life
+begins: at once, or when the jobs of the last one have ended by themselves. Instants are drawn: a time, or something
+acknowledged or reported and a moment after it.
 """
 
 import argparse
@@ -69,7 +69,7 @@ class LoopProcess:
     responses: int  # file to read from
     text: bytearray = field(default_factory=bytearray)
 
-    def record_heartbeat(self, timeout_s: float) -> list[dict[str, Any]] | None:
+    def read_reports(self, timeout_s: float) -> list[dict[str, Any]] | None:
         """The lines of the next moments; None when it has ended."""
         if not select.select([self.responses], [], [], max(0.0, timeout_s))[0]:
             return []
@@ -142,7 +142,7 @@ class LoopKiller:
         """Listen until something has happened; whether it did. A fault where it had to, and when the loop ends."""
         until = time.monotonic() + timeout_s
         while (left_s := until - time.monotonic()) > 0:
-            lines = life.record_heartbeat(left_s)
+            lines = life.read_reports(left_s)
             if lines is None:
                 raise AssertionError(f"life {life.number} ended by itself: see life-{life.number}.log")
             if done(self._noted(lines)):
@@ -240,7 +240,7 @@ class LoopKiller:
                     subprocess.Popen(["cat"], stdin=subprocess.PIPE, process_group=os.getpgid(child.pid))
                 )
         os.kill(life.pid, signal.SIGKILL)
-        while (lines := life.record_heartbeat(UP_S)) is not None:
+        while (lines := life.read_reports(UP_S)) is not None:
             self._noted(lines)
         self._ended(life)
         self.faults += self.ledger.lost(self.folder, state_on_disk(self.folder, self._folder / "aside"))

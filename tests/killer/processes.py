@@ -67,14 +67,12 @@ class ProcessTags:
 
     def of(self, life: str) -> list[psutil.Process]:
         """The processes of one life."""
-        return living(lambda process: self._process_id(process) == life)
+        return living(lambda process: self._life(process) == life)
 
     def left(self, but: Collection[str] = (), within_s: float = 0.0) -> list[psutil.Process]:
         """The processes of all lives but these that do not end within some time."""
         deadline = monotonic() + within_s
-        while (
-            found := living(lambda process: self._process_id(process) not in {None, *but})
-        ) and monotonic() < deadline:
+        while (found := living(lambda process: self._life(process) not in {None, *but})) and monotonic() < deadline:
             sleep(LOOK_S)
         return found
 
@@ -85,6 +83,6 @@ class ProcessTags:
             signal_process(process)
         return found
 
-    def _process_id(self, process: psutil.Process) -> str | None:
+    def _life(self, process: psutil.Process) -> str | None:
         mark: str = process.environ().get(MARKER, "")
         return mark.removeprefix(self._prefix) if mark.startswith(self._prefix) else None

@@ -18,7 +18,7 @@ class DumbBreaker:
         self.threshold, self.calls = threshold, calls
         self.history: list[tuple[int, str, str]] = []
 
-    def is_valid(self, target: str, now: int) -> tuple[str, int, bool]:
+    def stands(self, target: str, now: int) -> tuple[str, int, bool]:
         """Circuit, failures in a row, whether a call may go through."""
         failures = 0
         opened: int | None = None
@@ -59,7 +59,7 @@ class Breakers(RuleBasedStateMachine):
 
     @rule(who=TARGETS)
     def asks(self, who: str) -> None:
-        expected = self.dumb.is_valid(who, self.now)[2]
+        expected = self.dumb.stands(who, self.now)[2]
         assert self.breaker.can_execute(who) is expected
         if expected:
             self.dumb.history.append((self.now, who, "tried"))
@@ -86,11 +86,11 @@ class Breakers(RuleBasedStateMachine):
     @invariant()
     def agree(self) -> None:
         for target in ("a", "b"):
-            circuit, failures, _ = self.dumb.is_valid(target, self.now)
+            circuit, failures, _ = self.dumb.stands(target, self.now)
             assert self.breaker.circuit(target) == circuit
             told = {it.target: it.failures for it in self.breaker.status()}
             assert told.get(target, 0) == failures
-        assert self.breaker.can_execute() is all(self.dumb.is_valid(it, self.now)[2] for it in ("a", "b"))
+        assert self.breaker.can_execute() is all(self.dumb.stands(it, self.now)[2] for it in ("a", "b"))
 
 
 class ManyCalls(Breakers):

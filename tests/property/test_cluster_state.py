@@ -124,11 +124,9 @@ class Commands(RuleBasedStateMachine):
         """The next command of some client."""
         client = self.dice.one(CLIENTS)
         self.sequences[client] = self.sequences.get(client, 0) + skip
-        return self.send_to_peers(client, self.sequences[client], body, epoch)
+        return self.submit(client, self.sequences[client], body, epoch)
 
-    def send_to_peers(
-        self, client: str, sequence: int, body: asked.CommandPayload, epoch: int | None = None
-    ) -> str | None:
+    def submit(self, client: str, sequence: int, body: asked.CommandPayload, epoch: int | None = None) -> str | None:
         command = asked.Command(client=client, sequence=sequence, at=self.at, epoch=epoch, body=body)
         content = encode_command(command, self.state)
         return self.send(content, asked.decode(content))
@@ -363,7 +361,7 @@ class Commands(RuleBasedStateMachine):
     # ---- learning ----
 
     @rule(seed=seeds)
-    def learn_addresses(self, seed: int) -> None:
+    def learn(self, seed: int) -> None:
         dice = self.roll(seed)
         self.learn_from(dice.one(list(GAMES)), dice.one(NETS), dice.one(VERDICTS), dice.one(STEMS))
 
@@ -518,7 +516,7 @@ class Commands(RuleBasedStateMachine):
         dice = self.roll(seed)
         self.ask(asked.Drain(node=dice.one(NODES), draining=False), skip=2)
         last = asked.decode(self.log[-1])
-        self.send_to_peers(last.client, last.sequence - 1, asked.HaltAll(by="me", reason="late"))
+        self.submit(last.client, last.sequence - 1, asked.HaltAll(by="me", reason="late"))
 
     @rule(content=st.binary(max_size=8), version=st.sampled_from([0, SCHEMA_NEWEST + 1, None]))
     def noise(self, content: bytes, version: int | None) -> None:
@@ -537,7 +535,7 @@ class Commands(RuleBasedStateMachine):
         """Steps of all kinds, drawn by dice: hypothesis prefers a few kinds of rules in each of its runs."""
         ways = [
             self.change_members, self.change_roles, self.change_roles, self.enqueue, self.assign, self.order,
-            self.work, self.work, self.learn_addresses, self.learn_addresses, self.qualify, self.judge, self.judge, self.crown,
+            self.work, self.work, self.learn, self.learn, self.qualify, self.judge, self.judge, self.crown,
             self.crown, self.promote, self.promote, self.roll_back, self.watch, self.count, self.again, self.overtake,
             self.share_run,
         ]  # fmt: skip
@@ -574,12 +572,12 @@ BUGS: dict[str, tuple[Callable[..., Any], str, str]] = {
     "a reign goes on counting": (learners._start_reign, '"judged": 0,', ""),
     "a refusal half way leaves traces": (
         reducer.apply,
-        "change.state, result = state, Result(",
-        "result = Result(",
+        "change.state, result = state, CommandResult(",
+        "result = CommandResult(",
     ),
     "a repetition is done again": (reducer.apply, "command.sequence <= known", "command.sequence < known"),
     "who asks often is forgotten": (append_bounded, "kept.pop(name, None)", "pass"),
-    "a new life keeps the old one's leases": (reducer._join_member, "body.session,", "0,"),
+    "a new life keeps the old one's leases": (reducer._join_member, "payload.session,", "0,"),
     "a cluster is founded twice": (reducer._found_cluster, "if change.state.cluster_id:", "if False:"),
     "anybody takes a node's name": (members.join, 'known.public_key not in {"", member.public_key}', "False"),
     "a current net is not told": (reducer.WorkingState.set_learner, "learner.current != before.current", "False"),

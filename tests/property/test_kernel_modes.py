@@ -38,7 +38,8 @@ def test_a_guarded_kernel_notices_a_bad_index():
         "from tests.property.programs.random_games import guard_kernels; guard_kernels()\n"
         "from ringrift_core.game import Board; from ringrift_core.game.rules import jit, stacks\n"
         "from ringrift_core.game.state_vector import GameVariant, initial_state\n"
-        "row = new_row(Board.of('hex8'), Variant(2, 4, True)); stacks.put_marker(jit.for_kernel(row), -80, 1)"
+        "state = initial_state(Board.of('hex8'), GameVariant(2, 4, True))\n"
+        "stacks.put_marker(jit.as_kernel_arg(state), -80, 1)"
     )
     done = subprocess.run(
         [sys.executable, "-c", code],

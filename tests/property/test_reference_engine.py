@@ -54,13 +54,11 @@ class Theme:
     player: str = "full"  # which kind of seat is to move, if there is one
     shun: tuple[str, ...] = ()  # kinds of plies that are mostly left out
     plies: int = 80
-    is_as_up_to_date: tuple[str, ...] = ()
+    reaches: tuple[str, ...] = ()
 
 
 THEMES = {
-    "crowd": Theme(
-        12, stacks=(4, 14), heights=(1, 2, 2, 3, 4, 5), is_as_up_to_date=("P", "SP", "M", "C", "SC", "K", "L", "EL")
-    ),
+    "crowd": Theme(12, stacks=(4, 14), heights=(1, 2, 2, 3, 4, 5), reaches=("P", "SP", "M", "C", "SC", "K", "L", "EL")),
     "recovery": Theme(
         28,
         markers=0.35,
@@ -71,7 +69,7 @@ THEMES = {
         hand=(0, 0, 0, 0, 2),
         player="buried",
         plies=50,
-        is_as_up_to_date=("RL1", "RL2", "RF", "RS", "SR", "ER"),
+        reaches=("RL1", "RL2", "RF", "RS", "SR", "ER"),
     ),
     "recovery in pieces": Theme(
         28,
@@ -85,7 +83,7 @@ THEMES = {
         hand=(0, 0, 0, 2),
         player="buried",
         plies=30,
-        is_as_up_to_date=("RL1", "RF", "RS", "T", "ER", "ST"),
+        reaches=("RL1", "RF", "RS", "T", "ER", "ST"),
     ),
     "crossings": Theme(
         16,
@@ -99,10 +97,10 @@ THEMES = {
         hand=(0,),
         player="buried",
         plies=16,
-        is_as_up_to_date=("RL1", "RL2", "several runs"),
+        reaches=("RL1", "RL2", "several runs"),
     ),
     "lines": Theme(
-        24, markers=0.15, collapsed=0.04, stacks=(2, 6), runs=(2, 5), plies=25, is_as_up_to_date=("L", "O1", "O2", "EL")
+        24, markers=0.15, collapsed=0.04, stacks=(2, 6), runs=(2, 5), plies=25, reaches=("L", "O1", "O2", "EL")
     ),
     "lines of the powerless": Theme(
         12,
@@ -115,10 +113,10 @@ THEMES = {
         hand=(0, 0, 2),
         player="buried",
         plies=25,
-        is_as_up_to_date=("L", "O1", "O2"),
+        reaches=("L", "O1", "O2"),
     ),
     "regions": Theme(
-        24, markers=0.15, collapsed=0.1, stacks=(3, 8), walls=(3, 7), plies=30, is_as_up_to_date=("T", "ET", "ST", "NT")
+        24, markers=0.15, collapsed=0.1, stacks=(3, 8), walls=(3, 7), plies=30, reaches=("T", "ET", "ST", "NT")
     ),
     "jammed": Theme(
         16,
@@ -127,14 +125,12 @@ THEMES = {
         stacks=(3, 8),
         heights=(1, 2, 3, 4, 6),
         walls=(1, 3),
-        is_as_up_to_date=("F", "NM", "NP"),
+        reaches=("F", "NM", "NP"),
     ),
-    "tall": Theme(
-        12, markers=0.15, stacks=(4, 10), heights=(3, 4, 5, 6, 8, 10), hand=(0, 0, 1), is_as_up_to_date=("K", "F")
-    ),
-    "edge": Theme(8, edge=True, walls=(0, 0), shun=("T",), plies=12, is_as_up_to_date=("territory",)),
+    "tall": Theme(12, markers=0.15, stacks=(4, 10), heights=(3, 4, 5, 6, 8, 10), hand=(0, 0, 1), reaches=("K", "F")),
+    "edge": Theme(8, edge=True, walls=(0, 0), shun=("T",), plies=12, reaches=("territory",)),
     "towers": Theme(
-        6, markers=0.15, stacks=(2, 5), heights=(1, 2, 9, 17, 33, 65), repeat=0.2, plies=60, is_as_up_to_date=("F",)
+        6, markers=0.15, stacks=(2, 5), heights=(1, 2, 9, 17, 33, 65), repeat=0.2, plies=60, reaches=("F",)
     ),
     "pockets": Theme(
         12,
@@ -148,7 +144,7 @@ THEMES = {
         handed=0.6,
         hand=(0, 2, 3),
         plies=30,
-        is_as_up_to_date=("no single ring",),
+        reaches=("no single ring",),
     ),
     "last player": Theme(
         16,
@@ -161,7 +157,7 @@ THEMES = {
         shun=("T",),
         hand=(0,),
         plies=90,
-        is_as_up_to_date=("lps_rounds", "lps_early"),
+        reaches=("lps_rounds", "lps_early"),
     ),
     "ladder": Theme(
         110,
@@ -176,7 +172,7 @@ THEMES = {
         hand=(0, 1, 1, 2),
         balanced=True,
         plies=20,
-        is_as_up_to_date=("stalemate_territory", "stalemate_rings", "stalemate_markers", "stalemate_last_actor"),
+        reaches=("stalemate_territory", "stalemate_rings", "stalemate_markers", "stalemate_last_actor"),
     ),
 }
 
@@ -211,7 +207,7 @@ def painted(rng: Random, blank: PlainGame, theme: Theme, player: str) -> tuple[d
     for kind, count in (("wall", rng.randint(*theme.walls)), ("run", rng.randint(*theme.runs))):
         for _ in range(count):
             start, step = rng.choice(cells), rng.choice(blank.rays)
-            path = [start, *blank.ray_endpoints(start, step)][: rng.randint(3, 8)]
+            path = [start, *blank.ray(start, step)][: rng.randint(3, 8)]
             owner = player if kind == "run" else rng.choice(seats)
             solid = kind == "wall" and rng.random() < 0.4
             for cell in path:
@@ -228,9 +224,7 @@ def crossed(rng: Random, blank: PlainGame, player: str) -> tuple[Cell, set[Cell]
     for axis in rng.sample(blank.axes, rng.choice([2, 2, 3])):
         arm = rng.randint(0, blank.line_length)
         other = max(blank.line_length - 1 - arm, 0) + rng.choice([0, 0, 1, 2])
-        arms.update(
-            [*blank.ray_endpoints(centre, axis)][:arm], [*blank.ray_endpoints(centre, (-axis[0], -axis[1]))][:other]
-        )
+        arms.update([*blank.ray(centre, axis)][:arm], [*blank.ray(centre, (-axis[0], -axis[1]))][:other])
     arms.add(rng.choice(sorted(blank.around(centre, blank.rays))))
     return centre, arms
 
@@ -239,7 +233,7 @@ def pocketed(rng: Random, blank: PlainGame, owner: str) -> dict[Cell, str]:
     """An empty cell ("") shut in by collapsed cells ("x") and one pair of rings with markers ("m") behind."""
     centre, step = rng.choice(sorted(blank.cells)), rng.choice(blank.rays)
     pocket = dict.fromkeys(blank.around(centre, blank.rays), "x") | {centre: ""}
-    for distance, cell in enumerate(blank.ray_endpoints(centre, step)):
+    for distance, cell in enumerate(blank.ray(centre, step)):
         pocket[cell] = "m" if distance else owner * 2
         if distance > 3:
             break
@@ -461,7 +455,7 @@ def test_first_plies_on_large_boards() -> None:
 @pytest.mark.parametrize("name", THEMES)
 def test_constructed_positions_on_small_boards(name: str) -> None:
     seen = duels(name, SMALL, THEMES[name].games)
-    assert not [what for what in THEMES[name].is_as_up_to_date if not seen[what]], seen
+    assert not [what for what in THEMES[name].reaches if not seen[what]], seen
 
 
 @pytest.mark.parametrize(

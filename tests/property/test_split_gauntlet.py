@@ -93,7 +93,7 @@ class Run:
         self.written: dict[Path, tuple[Helper, ChunkRange]] = {}
 
     def result(self) -> tuple[GauntletResult, list[StoredMatch]]:
-        with TemporaryDirectory() as folder, patch.object(MatchSeries, "play", self.processes()):
+        with TemporaryDirectory() as folder, patch.object(MatchSeries, "play", self.playing()):
             self.folder = Path(folder)
             helpers = HelperHooks(self, lambda _: None, self.took, lambda: self.now, self.sleep)
             gauntlet = GameGauntlet(KEY, SETTINGS, self.folder / "results", helpers=helpers)
@@ -102,7 +102,7 @@ class Run:
             result = gauntlet.run(strong(), opponents, NOW)
             return result, sorted(read_rated_matches(self.folder / "results"), key=lambda it: it.model_dump_json())
 
-    def processes(self):
+    def playing(self):
         real = MatchSeries.play
 
         def play(series: MatchSeries, first: int, last: int) -> list[MatchGame]:

@@ -79,7 +79,7 @@ class PlainBoard:
         self.hand = dict(zip(self.seats, start["h"], strict=True))
         self.eliminated = dict(zip(self.seats, start["e"], strict=True))
 
-    def ray_endpoints(self, start: Cell, step: Cell) -> Iterator[Cell]:
+    def ray(self, start: Cell, step: Cell) -> Iterator[Cell]:
         """The cells from `start` (excluded) to the edge."""
         x, y = start[0] + step[0], start[1] + step[1]
         while (x, y) in self.cells:
@@ -95,7 +95,7 @@ class PlainBoard:
     def between(self, start: Cell, landing: Cell) -> list[Cell]:
         """The cells strictly between two cells of one ray."""
         for step in self.rays:
-            path = list(self.ray_endpoints(start, step))
+            path = list(self.ray(start, step))
             if landing in path:
                 return path[: path.index(landing)]
         raise ValueError(f"{start} and {landing} share no ray")
@@ -118,7 +118,7 @@ class PlainBoard:
     def landings(self, stacks: Stacks, start: Cell) -> Iterator[Cell]:
         """Where the stack on `start` can move without capturing (section 4, R090-R092)."""
         for step in self.rays:
-            for distance, cell in enumerate(self.ray_endpoints(start, step), 1):
+            for distance, cell in enumerate(self.ray(start, step), 1):
                 if cell in stacks or cell in self.collapsed:
                     break
                 if distance >= len(stacks[start]):
@@ -128,7 +128,7 @@ class PlainBoard:
         """(target, landing) of every capture segment of the stack on `start` (section 5, R101)."""
         for step in self.rays:
             target: Cell | None = None
-            for distance, cell in enumerate(self.ray_endpoints(start, step), 1):
+            for distance, cell in enumerate(self.ray(start, step), 1):
                 if cell in self.collapsed:
                     break
                 if cell in stacks:
@@ -169,7 +169,7 @@ class PlainBoard:
         """The maximal run of `markers` through `cell` along one axis."""
         run = [cell]
         for direction in (axis, (-axis[0], -axis[1])):
-            for other in self.ray_endpoints(cell, direction):
+            for other in self.ray(cell, direction):
                 if other not in markers:
                     break
                 run.append(other)

@@ -399,18 +399,18 @@ class PlainGame(PlainBoard):
     def _after_land_payment(self) -> None:
         self.land_payment = False
         if not self.regions(self.me, by_extraction=self.recovered):
-            self._release_lock()
+            self._end_turn()
 
     def _leave_territory(self, _rest: str) -> None:
         if not self.acted and self.controlled(self.me):
             self.phase = "fe"
         else:
-            self._release_lock()
+            self._end_turn()
 
     def _play_forced(self, rest: str) -> None:
         cell = text_cell(rest)
         self._lose_top(cell, cap_height(self.stacks[cell]))
-        self._release_lock()
+        self._end_turn()
 
     # ---- turns, victory, ranking ----
 
@@ -420,7 +420,7 @@ class PlainGame(PlainBoard):
             if self.lost_last_ring[seat] is None and not self.owns_ring(seat):
                 self.lost_last_ring[seat] = self.turns
 
-    def _release_lock(self) -> None:
+    def _end_turn(self) -> None:
         """Victory tests, else the next seat that owns a ring (sections 2 and 11)."""
         self._note_lost_seats()
         self.must_move = None

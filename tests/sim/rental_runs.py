@@ -111,7 +111,7 @@ def run(seed: int, trouble: float | None = None) -> SimulatedFleet:
     market = market_of(rng, trouble, lambda: sim.now())  # noqa: PLW0108 - it does not exist yet
     settings = Settings(games=("hex8_2p",), rental=settings_of(rng))
     evaluation = frozenset({"FEEDBACK_LOOP", "SHADOW_TOURNAMENT", "AUTO_PROMOTION", "ROLLBACK"})  # only takes time
-    sim = ClusterSim(SimPlan(seed, settings, {"owner": 0}, without_rentals=evaluation, wake_s=30.0, coarseness=8))
+    sim = ClusterSim(SimPlan(seed, settings, {"owner": 0}, without=evaluation, wake_s=30.0, coarseness=8))
     fleet = SimulatedFleet(sim, market, Account(market, asyncio.sleep, ends=seed % 2 == 0))
     sim.run_async(life(fleet, hours=rng.uniform(1, 8)))
     return fleet

@@ -61,10 +61,12 @@ def believe_the_old(core: GossipProtocol, peer: str, link: GossipLink, rumour: M
         HEAR(core, peer, link, rumour)
 
 
-def obey(core: GossipProtocol, node: str, accusers: tuple[int, ...], *, condemned: bool = False, but: str = "") -> None:
+def obey(
+    core: GossipProtocol, node: str, suspecters: tuple[int, ...], *, declared_dead: bool = False, but: str = ""
+) -> None:
     """A verdict of any node is an order."""
-    ACCUSE(core, node, accusers, condemned=condemned, but=but)
-    if condemned and (member := core._view.members.get(node)) and member.is_alive_or_suspect:
+    ACCUSE(core, node, suspecters, declared_dead=declared_dead, but=but)
+    if declared_dead and (member := core._view.members.get(node)) and member.is_alive_or_suspect:
         core._update_member(member._replace(status=MemberStatus.DEAD))
         core._links.broadcast(node, with_record=False)
 
@@ -80,8 +82,8 @@ BUGS = {
         "cut",
         {
             (GossipProtocol, "_suspect_member"): obey,
-            (IsolationDetector, "judges"): property(lambda it: True),
-            (IsolationDetector, "died"): lambda it, node, suspected_at: True,
+            (IsolationDetector, "can_declare_dead"): property(lambda it: True),
+            (IsolationDetector, "record_death"): lambda it, node, suspected_at: True,
         },
     ),
 }

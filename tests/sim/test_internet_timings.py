@@ -30,4 +30,4 @@ def test_a_follower_with_wan_timeouts_waits_longer_for_its_leader(chosen: timing
     voter.append(1, (3, 0))
     voter.effects.clear()
     voter.tick(timing.LAN.timeout_max_s)
-    assert any(isinstance(message, PreVote) for message in voter.copy_to_device()) == campaigns
+    assert any(isinstance(message, PreVote) for message in voter.sent()) == campaigns

@@ -27,9 +27,7 @@ ONE_NET = SETTINGS.model_copy(
 
 def loop(*without: str, settings: Settings = SETTINGS, seed: int = 3, wakes: bool = True, **nodes: int) -> ClusterSim:
     """A quiet loop: nothing goes wrong by itself."""
-    return ClusterSim(
-        SimPlan(seed, settings, nodes or {"a": 4}, without_rentals=frozenset(without), on_gauntlet_progress=wakes)
-    )
+    return ClusterSim(SimPlan(seed, settings, nodes or {"a": 4}, without=frozenset(without), wakes=wakes))
 
 
 def happened(sim: ClusterSim, what: TransitionKind) -> int:
@@ -183,7 +181,7 @@ def test_a_halt_stops_everything_and_its_end_starts_it_again():
 def test_no_configuration_starves_although_others_train_and_are_judged(cores):
     games = ("hex8_2p", "hex8_3p", "square8_2p", "square8_4p")
     form = SETTINGS.model_dump() | {"games": games, "selfplay": {"bootstrap": "none", "minutes_per_job": 10.0}}
-    sim = ClusterSim(SimPlan(4, Settings.model_validate(form), {"a": cores}, without_rentals=frozenset({"ROLLBACK"})))
+    sim = ClusterSim(SimPlan(4, Settings.model_validate(form), {"a": cores}, without=frozenset({"ROLLBACK"})))
     sim.run(2 * 3600)
     for node in sim.nodes.values():
         node.crash(1.0)  # what runs is counted when it ends

@@ -65,7 +65,7 @@ async def drain_first(it: Renter) -> None:
 
 BUGS = {  # what is replaced, by what, and the seed from which on it is looked for, so that it is soon found
     "an order without an answer is repeated": (Renter, "_send_order", repeat, 5),
-    "an unreadable list is taken for an empty one": (renter, "unlisted", take_for_empty, 4),
+    "an unreadable list is taken for an empty one": (ledger_updates, "record_listing_error", take_for_empty, 4),
     "a deletion is believed at once": (machine_health, "is_confirmed_gone", believe, 0),
     "orders are sent before they are stored": (Renter, "_send_order", send_first, 15),
     "nothing ends while a machine drains": (Renter, "manage_machines", drain_first, 5),

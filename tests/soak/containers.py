@@ -80,7 +80,7 @@ class Deployment:
     def wait(self, condition, limit_s=RECOVERY_S):
         return wait_until(lambda: self.check_invariants() or condition(), self.find_fault, limit_s=limit_s, poll_s=2)
 
-    def hold_for(self, seconds, condition=lambda: True):
+    def hold(self, seconds, condition=lambda: True):
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
             self.check_invariants()
@@ -141,7 +141,7 @@ class Kubernetes(Deployment):
                 self.network.records[f"{name}.{service}.{self.domain}"] = pod.address
 
     def recover_after_dns_delay(self, title):
-        self.hold_for(DNS_TTL_S)
+        self.hold(DNS_TTL_S)
         with step(f"{title}; from the DNS update"):
             self.publish()
             self.wait_for_recovery()
@@ -177,10 +177,10 @@ def write_seed(node, seed):
 def start_cluster(cluster):
     with step("pods wait for names that do not resolve"):
         cluster.start(*VOTERS, "ringrift-worker-a")
-        cluster.hold_for(DNS_TTL_S, cluster.is_unavailable)
+        cluster.hold(DNS_TTL_S, cluster.is_unavailable)
     with step("the cluster forms as the names appear"):
         for name in reversed(VOTERS):
-            cluster.hold_for(5)
+            cluster.hold(5)
             cluster.publish([name])
         cluster.halt(VOTERS[0])
         cluster.wait_for_recovery()
@@ -206,14 +206,14 @@ def change_addresses(cluster):
 def survive_outages(cluster):
     with step("the cluster works while DNS queries time out"):
         cluster.network.is_dns_down = True
-        cluster.hold_for(60, lambda: all(pod.is_ready for pod in cluster.nodes.values()))
+        cluster.hold(60, lambda: all(pod.is_ready for pod in cluster.nodes.values()))
         cluster.wait_for_recovery()
         cluster.network.is_dns_down = False
     with step("pods that start without a quorum are live, but not ready"):
         cluster.kill(*VOTERS, "ringrift-worker-a")
         cluster.start(VOTERS[0], "ringrift-worker-b")
         cluster.publish(VOTERS[:1])
-        cluster.hold_for(OUTAGE_S, cluster.is_unavailable)
+        cluster.hold(OUTAGE_S, cluster.is_unavailable)
     cluster.start(*VOTERS[1:])
     cluster.recover_after_dns_delay("the quorum returns")
 
@@ -298,7 +298,7 @@ def run_compose(cluster):
     with step("two of three nodes wait, and are unhealthy"):
         for name in names[1:]:
             cluster.start(name)
-        cluster.hold_for(DNS_TTL_S, lambda: not any(map(cluster.is_ready, cluster.nodes.values())))
+        cluster.hold(DNS_TTL_S, lambda: not any(map(cluster.is_ready, cluster.nodes.values())))
     with step("the cluster forms"):
         cluster.start(names[0])
         cluster.halt(names[0])

@@ -52,7 +52,7 @@ class DashboardSession:
 
     def __init__(self, cluster: ProcessCluster, page: Page, node: str) -> None:
         self.cluster = cluster
-        self.list_games = page
+        self.page = page
         self.node = node
         self.figures: dict[str, object] = {}
         self.faults: list[str] = []
@@ -60,18 +60,18 @@ class DashboardSession:
     async def until(self, expression: str, limit_s: float) -> float:
         """Wait until an expression is true on the page; the seconds that took. After the limit it is a fault."""
         began = monotonic()
-        while not await self.list_games.js(expression):
+        while not await self.page.js(expression):
             if monotonic() - began > limit_s:
                 self.faults.append(f"not within {limit_s:g} s: {expression}")
                 break
             await asyncio.sleep(0.02)
         return round(monotonic() - began, 2)
 
-    async def train_to_end(self, view: str) -> None:
+    async def go(self, view: str) -> None:
         """Open a view as a person does."""
-        await self.list_games.click(f"document.querySelector('nav a[href=\"#{view}\"]')")
-        await self.list_games.until(f"document.querySelector('nav [aria-current]')?.hash === '#{view}'")
-        await self.list_games.until("document.querySelector('main h1') && !document.querySelector('[aria-busy]')")
+        await self.page.click(f"document.querySelector('nav a[href=\"#{view}\"]')")
+        await self.page.until(f"document.querySelector('nav [aria-current]')?.hash === '#{view}'")
+        await self.page.until("document.querySelector('main h1') && !document.querySelector('[aria-busy]')")
 
     def limit(self, name: str, value_s: float, limit_s: float) -> None:
         """Enter a figure that has a limit."""
@@ -83,24 +83,24 @@ class DashboardSession:
 
     async def opens(self) -> None:
         """The first sentence is there soon; the first time nothing is in the browser's cache."""
-        await self.list_games.call("Page.addScriptToEvaluateOnNewDocument", source=WATCH)
+        await self.page.call("Page.addScriptToEvaluateOnNewDocument", source=WATCH)
         times = []
         for _ in range(OPENED):
-            await self.list_games.open(f"http://127.0.0.1:{self.cluster.ports[self.node]}/dashboard")
-            times.append(round(float(str(await self.list_games.until("window.firstMs"))) / 1000, 2))
+            await self.page.open(f"http://127.0.0.1:{self.cluster.ports[self.node]}/dashboard")
+            times.append(round(float(str(await self.page.until("window.firstMs"))) / 1000, 2))
         self.limit("first_sentence_s", times[0], FIRST_S)
         self.figures["first_sentence_again_s"] = sorted(times[1:])[len(times) // 2 - 1]
-        await self.list_games.js("window.isSame = true")  # gone after a reload
+        await self.page.js("window.isSame = true")  # gone after a reload
 
     async def shows_a_job_moving(self) -> None:
         """How far a job is changes on the page by itself."""
-        await self.train_to_end("jobs")
+        await self.go("jobs")
         await self.until(f"/\\d/.test({PROGRESS})", 60)
         self.figures["job_moved_s"] = await self.next_progress()
 
     async def next_progress(self) -> float:
         """Seconds until the page shows that a job has gone on, with fresh data."""
-        before = json.dumps(await self.list_games.js(PROGRESS))
+        before = json.dumps(await self.page.js(PROGRESS))
         return await self.until(f"{PROGRESS} !== {before} && !document.querySelector('.fresh.old, .banner')", 60)
 
     async def outlives_the_leader(self) -> None:
@@ -108,7 +108,7 @@ class DashboardSession:
         found = await asyncio.to_thread(self.cluster.until, is_converged)
         leader = str(found[0]["leader_id"])
         assert leader != self.node
-        await self.train_to_end("jobs")
+        await self.go("jobs")
         self.cluster.kill(leader)
         killed = monotonic()
         await asyncio.to_thread(
@@ -117,14 +117,14 @@ class DashboardSession:
         self.figures["next_leader_s"] = round(monotonic() - killed, 2)
         await self.next_progress()
         self.limit("goes_on_after_kill_s", round(monotonic() - killed, 2), GOES_ON_S)
-        await self.train_to_end("overview")
-        if "No majority" in str(await self.list_games.js("document.querySelector('h1').innerText")):
+        await self.go("overview")
+        if "No majority" in str(await self.page.js("document.querySelector('h1').innerText")):
             self.faults.append("two of three nodes are said to be no majority")
         start(self.cluster, leader)
 
     async def shows_a_promotion(self) -> None:
         """The next champion appears by itself."""
-        await self.train_to_end("overview")
+        await self.go("overview")
         before = champion(await asyncio.to_thread(self.cluster.request, self.node))
         began = monotonic()
         while (now := champion(await asyncio.to_thread(self.cluster.request, self.node))) == before:
@@ -145,29 +145,29 @@ class DashboardSession:
             shutil.copy(net.path, models / net.path.name)
         wish = {"model_path": net.path.name, "board_type": "hex8", "num_players": 2, "force": True, "reason": "by hand"}
         promote = PROMOTE.replace("BODY", json.dumps(wish))
-        refused = await self.list_games.js(promote)
-        await self.list_games.click(BUTTON.replace("WHERE", "header").replace("TEXT", "Sign in"))
+        refused = await self.page.js(promote)
+        await self.page.click(BUTTON.replace("WHERE", "header").replace("TEXT", "Sign in"))
         await self.types(TOKEN)
-        await self.list_games.until("!document.querySelector('dialog[open]')")
+        await self.page.until("!document.querySelector('dialog[open]')")
         for _ in range(60):  # 503: the node whose leader was killed is still coming back
-            if (accepted := await self.list_games.js(promote)) != 503:
+            if (accepted := await self.page.js(promote)) != 503:
                 break
             await asyncio.sleep(1)
         self.figures["promote"] = [refused, accepted]
         await self.until(
             f"fetch('/status').then(it => it.json()).then(it => it.champions['{GAME}'].sha256 === '{net.sha256}')", 60
         )
-        await self.list_games.click(BUTTON.replace("WHERE", "header").replace("TEXT", "Sign out"))
+        await self.page.click(BUTTON.replace("WHERE", "header").replace("TEXT", "Sign out"))
 
-        await self.train_to_end("models")
-        await self.list_games.click(BUTTON.replace("WHERE", "main").replace("TEXT", "^Roll back"))
-        await self.list_games.until("document.querySelector('dialog[open] input[type=password]')")
+        await self.go("models")
+        await self.page.click(BUTTON.replace("WHERE", "main").replace("TEXT", "^Roll back"))
+        await self.page.until("document.querySelector('dialog[open] input[type=password]')")
         await self.types(GAME, "wrong")
-        await self.list_games.until("document.querySelector('dialog .error').innerText")
-        self.figures["rollback_refused"] = await self.list_games.js("document.querySelector('dialog .error').innerText")
+        await self.page.until("document.querySelector('dialog .error').innerText")
+        self.figures["rollback_refused"] = await self.page.js("document.querySelector('dialog .error').innerText")
         if champion(await asyncio.to_thread(self.cluster.request, self.node))["sha256"] != net.sha256:
             self.faults.append("a wrong token has rolled back")
-        await self.list_games.js("document.querySelector('dialog input[type=password]').select()")
+        await self.page.js("document.querySelector('dialog input[type=password]').select()")
         await self.types(TOKEN)
         self.figures["rollback_s"] = await self.until("!document.querySelector('dialog[open]')", 30)
         await self.until(  # a node that follows hears of it a moment later
@@ -178,25 +178,25 @@ class DashboardSession:
 
     async def types(self, *fields: str) -> None:
         """Fill the fields of the dialog, one after the other, and send it."""
-        await self.list_games.until("document.activeElement.closest('dialog[open]')")
+        await self.page.until("document.activeElement.closest('dialog[open]')")
         for number, text in enumerate(fields):
-            await self.list_games.press(*(("Tab",) if number else ()), *text)
-        await self.list_games.press("Enter")
+            await self.page.press(*(("Tab",) if number else ()), *text)
+        await self.page.press("Enter")
 
-    async def can_fit(self) -> None:
+    async def fits(self) -> None:
         """No view scrolls sideways."""
         for view in VIEWS:
-            await self.list_games.look(1280)
-            await self.train_to_end(view)
+            await self.page.look(1280)
+            await self.go(view)
             for width in WIDTHS:
-                await self.list_games.look(width)
-                if (wide := await self.list_games.js("document.documentElement.scrollWidth")) != width:
+                await self.page.look(width)
+                if (wide := await self.page.js("document.documentElement.scrollWidth")) != width:
                     self.faults.append(f"{view} is {wide} px wide in a window of {width}")
 
     def ends(self) -> JsonResponse:
         """All figures and faults."""
-        refusals = sorted({it.split("/", 3)[-1] for it in self.list_games.errors if it.startswith(REFUSED)})
-        self.faults += [it for it in self.list_games.errors if not it.startswith(REFUSED)]
+        refusals = sorted({it.split("/", 3)[-1] for it in self.page.errors if it.startswith(REFUSED)})
+        self.faults += [it for it in self.page.errors if not it.startswith(REFUSED)]
         return {**self.figures, "refused_requests": refusals, "faults": self.faults}
 
 
@@ -231,7 +231,7 @@ async def run(folder: Path) -> JsonResponse:
             await visit.opens()
             for step in (
                 visit.shows_a_job_moving, visit.shows_a_promotion, visit.outlives_the_leader,
-                visit.changes_with_a_token_only, visit.can_fit,
+                visit.changes_with_a_token_only, visit.fits,
             ):  # fmt: skip
                 try:
                     await step()

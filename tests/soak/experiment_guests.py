@@ -44,7 +44,7 @@ def main(folder):
         wait_until(
             lambda: "plan" in cluster.request("owner", "POST", "/admin/experiments", probe), limit_s=900, poll_s=2
         )
-        client = ExperimentClient(http.ask)
+        client = ExperimentClient(http.request)
         report = client.wait(client.start(ExperimentRequest(**REQUEST, share=1)).id)
         print(report.summary, report.cost, *report.trials, sep="\n")
         assert (report.variants[0].verdict, {trial.node for trial in report.trials}) == ("worse", guests)

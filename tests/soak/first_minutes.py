@@ -101,7 +101,7 @@ class DemoWatcher:
     """Asks the nodes and looks at the page of the first one."""
 
     def __init__(self, folder: Path, urls: list[str], http: aiohttp.ClientSession, page: Page, run: DemoRun) -> None:
-        self._folder, self._urls, self._http, self._fetch_page, self._run = folder, urls, http, page, run
+        self._folder, self._urls, self._http, self._page, self._run = folder, urls, http, page, run
         self._began = time.monotonic()
         self._first_text = ""
         self._requests: list[tuple[float, int]] = []  # seconds, and how many the page had made
@@ -127,7 +127,7 @@ class DemoWatcher:
             return
         if not run.page_bytes:
             await self.visit()
-        text = str(await self._fetch_page.js(PROGRESS))
+        text = str(await self._page.js(PROGRESS))
         self._first_text = self._first_text or text
         run.moved_s = run.moved_s or (self.now_s if text and text != self._first_text else None)
         run.first_game_s = run.first_game_s or (
@@ -136,7 +136,7 @@ class DemoWatcher:
         run.champion_s = run.champion_s or (at_s if any(it["champion"] for it in games) else None)
         if run.first_game_s and not run.replayed_s:
             await self.replay()
-        self._count_requests(int(await self._fetch_page.js(REQUESTS)))
+        self._count_requests(int(await self._page.js(REQUESTS)))
         if len(games) == NODES and not run.champion_s:
             self.looks.append([look_of(at_s, it) for it in games])
         if len(self.looks) % 15 == 5:
@@ -144,25 +144,25 @@ class DemoWatcher:
 
     async def visit(self) -> None:
         """Open the page with an empty cache."""
-        await self._fetch_page.call("Network.clearBrowserCache")
-        await self._fetch_page.open(f"{self._urls[0]}/dashboard")
-        await self._fetch_page.js("performance.setResourceTimingBufferSize(1e6)")
-        await self._fetch_page.until("document.querySelector('.curves')")
+        await self._page.call("Network.clearBrowserCache")
+        await self._page.open(f"{self._urls[0]}/dashboard")
+        await self._page.js("performance.setResourceTimingBufferSize(1e6)")
+        await self._page.until("document.querySelector('.curves')")
         await asyncio.sleep(POLL_S)  # for the scripts of the other views
-        self._run.page_bytes = max(self._run.page_bytes, int(await self._fetch_page.js(BYTES)))
+        self._run.page_bytes = max(self._run.page_bytes, int(await self._page.js(BYTES)))
         self._requests = []
 
     async def replay(self) -> None:
         """Open the latest recorded game on the page, once a node can replay it."""
         rows = (await self.get(f"{self._urls[0]}/games?limit=1") or {}).get("games")
         if rows and await self.get(f"{self._urls[0]}/games/{rows[0]['id']}"):
-            await self._fetch_page.js(f"location.hash = 'games/{rows[0]['id']}/20'")
-            await self._fetch_page.until("document.querySelector('.middle .board')")
+            await self._page.js(f"location.hash = 'games/{rows[0]['id']}/20'")
+            await self._page.until("document.querySelector('.middle .board')")
             self._run.replayed_s, self._requests = self.now_s, []
-            await self._fetch_page.js("location.hash = 'overview'")
+            await self._page.js("location.hash = 'overview'")
 
     async def picture(self, name: str) -> None:
-        (self._folder / f"{name}.png").write_bytes(await self._fetch_page.picture())
+        (self._folder / f"{name}.png").write_bytes(await self._page.picture())
 
     def save(self) -> None:
         """Keep what was seen so far, also for a run that does not finish."""

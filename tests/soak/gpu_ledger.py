@@ -1,4 +1,4 @@
-"""`python -m tests.soak.gpu_ledger SPEC_FILE`: a job on the simulated GPU whose selfplay records its games and memory."""
+"""`python -m tests.soak.gpu_ledger SPEC_FILE`: a simulated GPU job whose selfplay records its games and memory."""
 
 import json
 import os
@@ -66,7 +66,7 @@ class Ledgers:
 
 def stored_seeds(node: NodeFolder, game: str) -> set[int]:
     """The games that a stopped node has, finished or not."""
-    folders = filter(Path.exists, (node.shards(game), node.root / "data/spool" / game))  # 0.3.0 has no spool
+    folders = filter(Path.exists, (node.shards(game), node.root / "data/spool" / game))
     stored = [read_shard(path).columns for folder in folders for path in list_shard_paths(folder)]
     for path in list_unfinished(node.unfinished):
         manifest, arrays = split_unfinished_file(path.read_bytes())

@@ -1,6 +1,6 @@
 """Training and selfplay share the simulated GPU of a real node with default settings.
 
-    python -m tests.soak.gpu_sharing FOLDER [--machine NAME] [--size SIZE] [--minutes N] [--released COMMIT]
+    python -m tests.soak.gpu_sharing FOLDER [--machine NAME] [--size SIZE] [--minutes N]
 
 The node starts with a champion and runs its loop until two training runs have finished. Meanwhile 40 further
 nets are added, seconds apart. One line of JSON for each machine; the exit code is 1 if any of them
@@ -11,9 +11,6 @@ import argparse
 import asyncio
 import json
 import logging
-import os
-import shutil
-import subprocess
 import sys
 import time
 from collections import Counter
@@ -30,11 +27,10 @@ from managers.state.records.jobs import JobStatus
 from ringrift_core.config.readers.yaml_file import Plain
 from ringrift_core.nn.architecture import ARCHS
 from ringrift_core.selfplay.shard import write_shard
+from tests.e2e.faults.test_loop_faults import jobs
 from tests.fake_gpu.node import add_net, playing_node
 from tests.fake_gpu.simulated_gpu import SimulatedGpu
-from tests.e2e.faults.test_loop_faults import jobs
 from tests.soak.gpu_ledger import Ledgers, stored_seeds
-from tests.soak.upgrade import ROOT, released_tree
 from tests.support.builders.played_games import played_games, shard_metadata
 
 GAME = "hex8_2p"
@@ -43,7 +39,6 @@ MACHINES = {
     "24GiB-16": ("NVIDIA GeForce RTX 4090", 16),
     "24GiB-64": ("NVIDIA GeForce RTX 4090", 64),
 }
-RELEASED_MACHINES = ("8GiB-12", "24GiB-16")  # with a process for each of 64 cores, the host would need 30 GB
 TRAINING_SPEED_MIN = 0.8
 BUSY_MIN = 0.9
 GROWTH_MIB_MAX = 8  # of a process; to time the compiler it copies its net once, which takes 6 MiB with `small`
@@ -178,16 +173,6 @@ async def measure(folder: Path, scenario: Scenario) -> Result:
     return result
 
 
-def run_released(folder: Path, commit: str, options: list[str]) -> int:
-    """Run this program in the tree of a release, with today's simulated GPU."""
-    tree = released_tree(folder, commit)
-    shutil.copytree(ROOT / "tests/fake_gpu", tree / "tests/fake_gpu", dirs_exist_ok=True)
-    for name in ("gpu_ledger.py", "gpu_sharing.py"):
-        shutil.copy(ROOT / "tests/soak" / name, tree / "tests/soak")
-    command = [sys.executable, "-m", "tests.soak.gpu_sharing", str(folder), *options]
-    return subprocess.run(command, cwd=tree, env={**os.environ, "PYTHONPATH": str(tree)}, check=False).returncode
-
-
 def main() -> int:
     """The command line."""
     parser = argparse.ArgumentParser(prog="python -m tests.soak.gpu_sharing")
@@ -195,12 +180,8 @@ def main() -> int:
     parser.add_argument("--machine", action="append", choices=MACHINES, help="GPU memory and cores; default: all")
     parser.add_argument("--size", default=Scenario.size, choices=ARCHS, help="of the net")
     parser.add_argument("--minutes", type=float, default=Scenario.minutes, help="limit for each machine")
-    parser.add_argument("--released", metavar="COMMIT", help="test this commit instead of the working tree")
     args = parser.parse_args()
     args.folder.mkdir(parents=True, exist_ok=True)
-    if args.released:
-        machines = [f"--machine={name}" for name in args.machine or RELEASED_MACHINES]
-        return run_released(args.folder, args.released, [*machines, f"--size={args.size}", f"--minutes={args.minutes}"])
     logging.basicConfig(filename=args.folder / "log", level=logging.INFO, format="%(asctime)s %(name)s %(message)s")
     failed = False
     for name in args.machine or MACHINES:

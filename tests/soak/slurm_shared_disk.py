@@ -3,8 +3,8 @@
 python -m tests.soak.slurm_shared_disk FOLDER [--minutes 60]
 
 The node and the controller are on the host `login`, jobs run on `n1` and `n2` in turn, one at a time (tests/hosts).
-Each host has its own stale view of the folder (tests/support/system/fake_nfs_mount.py). One job is suspended for longer than a job may
-be silent. Prints a line of JSON; exit code 1 if a job was lost, failed or done twice. Needs root.
+Each host has its own stale view of the folder (tests/support/system/fake_nfs_mount.py). One job is suspended for longer
+than a job may be silent. Prints a line of JSON; exit code 1 if a job was lost, failed or done twice. Needs root.
 """
 
 import argparse
@@ -38,7 +38,8 @@ BAD = ("job_failed", "job_retried", "job_lost")
 def on(host: str, folder: Path, *words: str) -> "subprocess.Popen[bytes]":
     """Start a command on a host, with that host's view of the shared folder."""
     entered = ["nsenter", f"--net=/run/netns/{NET}.{host}", "unshare", "--mount", "--uts"]  # keeps the cgroups visible
-    mounted = ["sh", "-c", MOUNTED, Path(__file__).parents[1] / "stale_folder.py", folder, str(STALE_S), host]
+    program = Path(__file__).parents[1] / "support/system/fake_nfs_mount.py"
+    mounted = ["sh", "-c", MOUNTED, program, folder, str(STALE_S), host]
     return subprocess.Popen([*entered, *mounted, *words], env={**os.environ, "PATH": f"{os.environ['PATH']}:/usr/sbin"})
 
 

@@ -1,4 +1,4 @@
-"""The repository as data."""
+"""Checks of the repository itself: layers, sizes, imports and docs."""
 
 import ast
 import subprocess

@@ -33,7 +33,10 @@ def test_commands_ask_a_node_without_the_library_of_its_server():
 
 
 def test_a_gauntlet_does_not_load_all_of_scipys_statistics():
-    modules = "ringrift_core.jobs.gauntlet, ringrift_core.evaluation.ratings.goodness_of_fit, ringrift_core.evaluation.matches.variant_comparison"
+    modules = (
+        "ringrift_core.jobs.gauntlet, ringrift_core.evaluation.ratings.goodness_of_fit, "
+        "ringrift_core.evaluation.matches.variant_comparison"
+    )
     assert loaded(modules, ("scipy.stats",)) == set()
 
 

@@ -179,7 +179,7 @@ def test_docstrings_name_methods_that_exist():
 
 
 def test_config_is_ours_from_a_folder_with_a_foreign_config(tmp_path: Path):
-    (tmp_path / "config.py").write_text("raise ImportError('the foreign node_commands/config.py was imported')\n")
+    (tmp_path / "config.py").write_text("raise ImportError('the foreign config.py was imported')\n")
     script = Path(sys.executable).parent / "ringrift"
     for command in ([str(script), "play", "--agents", "random"], [sys.executable, "-P", "-c", "import p2p.cli.main"]):
         done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)

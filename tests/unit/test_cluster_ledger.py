@@ -111,11 +111,11 @@ def test_an_epoch_with_two_leaders_is_found():
 def test_what_a_node_has_forgotten_is_found():
     ledger = ledger_of(*HISTORY)
     rows = [row(told) for told in HISTORY]
-    assert list(ledger.dropped_until("a", rows, 0)) == []
-    assert [*ledger.dropped_until("a", rows[:-1], 0)] == [f"a does not remember event 6.0: MODEL_PROMOTED {CROWNED[2]}"]
-    assert list(ledger.dropped_until("a", rows[-1:], 5)) == []
+    assert list(ledger.forgotten("a", rows, 0)) == []
+    assert [*ledger.forgotten("a", rows[:-1], 0)] == [f"a does not remember event 6.0: MODEL_PROMOTED {CROWNED[2]}"]
+    assert list(ledger.forgotten("a", rows[-1:], 5)) == []
     missed = row((9, "EVENTS_MISSED", {"node_id": "a", "first_seq": 2, "last_seq": 4}))
-    assert len(list(ledger.dropped_until("a", [missed, *rows[4:]], 0))) == 1
+    assert len(list(ledger.forgotten("a", [missed, *rows[4:]], 0))) == 1
 
 
 def test_a_job_that_a_node_does_not_know_or_knows_otherwise_is_found():

@@ -57,10 +57,11 @@ def test_a_source_has_one_cache_and_an_edited_rule_another(tmp_path: Path):
         shutil.copytree(ROOT / package, tmp_path / "a" / package, ignore=shutil.ignore_patterns("__pycache__"))
     rule = tmp_path / "a" / "ringrift_core" / "game" / "rules" / "outcome.py"
     code = (
-        "from ringrift_core.game.rules import entries; import numpy as np\n"
+        "from ringrift_core.game.rules import entry_points; import numpy as np\n"
         "from ringrift_core.game import Board; from ringrift_core.game.state_vector import GameVariant, initial_state\n"
-        "row = new_row(Board.of('hex8'), Variant(2, 4, False)); row[31] = 5; ranks = np.zeros(9, np.int16)\n"
-        "entries.ranking(row, ranks); print(ranks[:2].tolist(), entries.ranking.stats.cache_hits.total())"
+        "state = initial_state(Board.of('hex8'), GameVariant(2, 4, False))\n"
+        "state[31] = 5; ranks = np.zeros(9, np.int16)\n"
+        "entry_points.ranking(state, ranks); print(ranks[:2].tolist(), entry_points.ranking.stats.cache_hits.total())"
     )
 
     def run(cache: str, copy: str = "a") -> str:

@@ -17,15 +17,15 @@ web.run_app(app, port=8770, print=lambda _: print(flush=True))
 CLIENT = """
 import asyncio, aiohttp
 from p2p.transport.client.http_client import HttpClient
-from p2p.node import path_watch
+from p2p.node.monitoring.path_mtu import PathMtuMonitor
 async def main():
-    watch = path_watch.PathWatch(["b:8770"], None)
+    watch = PathMtuMonitor(["b:8770"], None)
     async with watch.running(), HttpClient() as http:
         while not watch.conditions("a"):
             await asyncio.sleep(0.1)
         limits = aiohttp.ClientTimeout(total=60)
-        answer = await http.ask("GET", "b:8770", "/dashboard/main.js", limits=limits, bytes_max=1 << 20)
-        print(answer.status, watch.conditions("a")[0].message)
+        response = await http.request("GET", "b:8770", "/dashboard/main.js", limits=limits, bytes_max=1 << 20)
+        print(response.status, watch.conditions("a")[0].message)
 asyncio.run(main())
 """
 

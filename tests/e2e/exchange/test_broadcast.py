@@ -65,7 +65,7 @@ class Swarm:
         path = await self.fetchers[name].fetch(SHA256, "net", GAME, ["maker"])
         return path.read_bytes()
 
-    def copy_to_device(self, name: str) -> int:
+    def sent(self, name: str) -> int:
         """The chunks that a node was asked for."""
         asked = [it.removeprefix("bytes=").split("-") for _, it in self.holders[name].asked if it is not None]
         return sum(-(-(int(last) + 1 - int(first)) // CHUNK_BYTES) for first, last in asked)
@@ -88,8 +88,8 @@ def test_nodes_pass_a_net_on_to_each_other(tmp_path: Path):
     async def test(swarm: Swarm) -> None:
         assert set(await asyncio.gather(*map(swarm.fetch, swarm.receivers))) == {NET}
         chunks = -(-len(NET) // CHUNK_BYTES)
-        assert swarm.copy_to_device("maker") < 4 * chunks  # eight nodes that all ask it would take eight times as many
-        assert sum(swarm.copy_to_device(name) > 0 for name in swarm.receivers) >= 4
+        assert swarm.sent("maker") < 4 * chunks  # eight nodes that all ask it would take eight times as many
+        assert sum(swarm.sent(name) > 0 for name in swarm.receivers) >= 4
 
     spreading(tmp_path, 8, test)
 
@@ -136,9 +136,9 @@ def test_where_nobody_sends_the_net_the_error_comes_at_once(tmp_path: Path):
 def test_a_node_that_comes_late_gets_the_net_from_one_that_has_it(tmp_path: Path):
     async def test(swarm: Swarm) -> None:
         await asyncio.gather(*map(swarm.fetch, swarm.receivers[:3]))
-        before = swarm.copy_to_device("maker")
+        before = swarm.sent("maker")
         assert await swarm.fetch(swarm.receivers[3]) == NET
-        assert swarm.copy_to_device("maker") == before
+        assert swarm.sent("maker") == before
 
     spreading(tmp_path, 4, test)
 
@@ -160,5 +160,5 @@ def test_a_net_that_waits_in_the_chain_holds_no_slot(tmp_path: Path, monkeypatch
         released.set()
         assert await net == NET
 
-    monkeypatch.setattr("p2p.exchange.transfer.chain_download.SpreadDownload.run", wait_for_parent)
+    monkeypatch.setattr("p2p.exchange.transfer.chain_download.ChainDownload.run", wait_for_parent)
     spreading(tmp_path, 1, test)

@@ -154,7 +154,7 @@ class Slow:
     def __init__(self, cluster: ProcessCluster, name: str) -> None:
         self._process = psutil.Process(cluster.processes[name].pid)
         self._over = threading.Event()
-        self._thread = threading.Thread(target=self._cpu_only_nodes)
+        self._thread = threading.Thread(target=self._slow)
 
     def __enter__(self) -> None:
         self._thread.start()
@@ -163,7 +163,7 @@ class Slow:
         self._over.set()
         self._thread.join()
 
-    def _cpu_only_nodes(self) -> None:
+    def _slow(self) -> None:
         while not self._over.is_set():
             for number, time_s in ((signal.SIGSTOP, 0.9), (signal.SIGCONT, 0.1)):
                 for process in (self._process, *self._process.children(recursive=True)):

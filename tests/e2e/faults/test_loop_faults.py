@@ -56,14 +56,14 @@ class LoopFaults:
     disk_full: bool = False  # for the log
     reports: list[tuple[str, JobMessage]] = field(default_factory=list)
     _then: float = field(default_factory=time.monotonic)
-    _live_cache: float = 0.0
+    _watched: float = 0.0
 
     def watch(self) -> float:
         """Monotonic seconds that pass as fast as somebody wants."""
         now = time.monotonic()
-        self._live_cache += self.speed * (now - self._then)
+        self._watched += self.speed * (now - self._then)
         self._then = now
-        return self._live_cache
+        return self._watched
 
     def heard(self, job: str, event: str = "progress") -> int:
         """How often a job has reported something."""

@@ -83,7 +83,7 @@ class Liar:
         self.session = int(1000 * time.time())
         self.asked = 0
 
-    async def set_status(self, body: CommandPayload) -> None:
+    async def propose(self, body: CommandPayload) -> None:
         self.asked += 1
         command = Command(client=f"{self.name}/1/lies", sequence=self.asked, at=time.time(), body=body)
         answer = await self.post("/cluster/propose", command.model_dump_json())
@@ -101,7 +101,7 @@ class Liar:
             for row in (await self.ask(f"/jobs?kind={kind}&status=active")).get("jobs", ()):
                 if row["node"] == self.name:
                     found = await self.ask(f"/jobs/{row['id']}")
-                    await self.set_status(Start(job=str(found["id"]), fence=found["fence"]))
+                    await self.propose(Start(job=str(found["id"]), fence=found["fence"]))
                     return found
             await self.beat()
             await asyncio.sleep(0.5)
@@ -154,8 +154,18 @@ async def joined(cluster: ProcessCluster, folder: Path) -> AsyncIterator[Liar]:
     ):
         liar = Liar(cluster, name, folder, calls)
         address = f"127.0.0.1:{server.port}"
-        await liar.set_status(Join(node=name, session=liar.session, cores=4, memory_bytes=1 << 34, public_key=key.text,
-                            addresses=(address,), protocol=OWN_VERSIONS.protocol, rules=OWN_VERSIONS.rules))  # fmt: skip
+        await liar.propose(
+            Join(
+                node=name,
+                session=liar.session,
+                cores=4,
+                memory_bytes=1 << 34,
+                public_key=key.text,
+                addresses=(address,),
+                protocol=OWN_VERSIONS.protocol,
+                rules=OWN_VERSIONS.rules,
+            )
+        )
         yield liar
 
 
@@ -163,7 +173,7 @@ async def the_story(cluster: ProcessCluster, folder: Path) -> None:
     async with joined(cluster, folder) as liar:
         count = DataCount(games=10**8, rows=10**10, evaluations=1, newest_at=time.time())
         with pytest.raises(CallRefusedError, match="403"):
-            await liar.set_status(ReportDataCount(node=liar.name, game=GAME, count=count))
+            await liar.propose(ReportDataCount(node=liar.name, game=GAME, count=count))
         training = await liar.job("training")
         net = saved_net(folder, 1)
         admit_net(liar.folder.models, net.path, KEY, NOW)
@@ -171,12 +181,12 @@ async def the_story(cluster: ProcessCluster, folder: Path) -> None:
             candidate=net.sha256, size_bytes=net.path.stat().st_size, version=1, steps=1, samples_total=1, rows=1,
             evaluations=0,
         )  # fmt: skip
-        await liar.set_status(Complete(job=training["id"], fence=training["fence"], outcome=made))
+        await liar.propose(Complete(job=training["id"], fence=training["fence"], outcome=made))
         gauntlet = await liar.job("gauntlet")
         task = GauntletTask.model_validate_json(json.dumps(gauntlet["spec"]))
         verdict = await asyncio.to_thread(liar.invented, task)
         assert verdict.verdict == "passed"
-        await liar.set_status(Complete(job=gauntlet["id"], fence=gauntlet["fence"], outcome=verdict))
+        await liar.propose(Complete(job=gauntlet["id"], fence=gauntlet["fence"], outcome=verdict))
         deadline = time.monotonic() + WITHIN_S
         fault = "differ from what the named players would choose"
         while not any(

@@ -1,6 +1,7 @@
 """A node with two GPUs: its jobs compute on those that they were granted, and a grant that is dropped is found.
 
-The driver is a fake NVML, the devices are those of tests/e2e/programs/fake_gpu_job.py; node, launcher and jobs are the shipped ones.
+The driver is a fake NVML, the devices are those of tests/e2e/programs/fake_gpu_job.py; node, launcher and jobs are the
+shipped ones.
 """
 
 import asyncio

@@ -44,7 +44,7 @@ class Machine:
     def __init__(self, gpu: SimulatedGpu, monkeypatch: pytest.MonkeyPatch) -> None:
         nvml = SimulatedNvml(gpu)
         self.card = nvml.cards[0]
-        self._update_member = monkeypatch.setenv
+        self._set = monkeypatch.setenv
         monkeypatch.setenv(FOLDER, str(gpu.folder))
         monkeypatch.setenv("PYTHONPATH", os.getcwd(), prepend=os.pathsep)
         monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
@@ -55,7 +55,7 @@ class Machine:
 
     def examine(self, planted: str = "", *options: str) -> tuple[int, dict[str, Any]]:
         """The exit code and the JSON of the command."""
-        self._update_member("RINGRIFT_PLANTED", planted)
+        self._set("RINGRIFT_PLANTED", planted)
         done = CliRunner().invoke(app, ["doctor", "--gpu", "--json", "--set", "node.cores=4", *options])
         return done.exit_code, json.loads(done.stdout.splitlines()[-1])
 

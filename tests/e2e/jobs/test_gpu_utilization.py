@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
+from tests.e2e.programs.loop_process import GAME
 from tests.fake_gpu.node import playing_node
 from tests.fake_gpu.simulated_gpu import SimulatedGpu
-from tests.e2e.programs.loop_process import GAME
 from tests.soak.measurements.simulated_gpu_node import NAME, busy_share
 from tests.support.system.waiting import until
 

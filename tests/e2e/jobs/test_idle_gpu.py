@@ -1,4 +1,4 @@
-"""A node whose jobs compute on GPUs that idle says so: the shipped jobs on the devices of tests/e2e/programs/fake_gpu_job.py."""
+"""A node reports GPUs that idle under its jobs: the shipped jobs on the devices of programs/fake_gpu_job.py."""
 
 import asyncio
 from pathlib import Path

@@ -21,12 +21,13 @@ NODE = f"""#!{sys.executable}
 import asyncio, os, pathlib, subprocess, types
 from p2p.node.shutdown_signals import ShutdownState, preemption_signals, handle_stop_signals
 async def main():
-    with signals(stop := Stop(), types.SimpleNamespace(show_message=print), notices(os.environ)):
+    display = types.SimpleNamespace(show_message=print)
+    with handle_stop_signals(stop := ShutdownState(), display, preemption_signals(os.environ)):
         child = subprocess.Popen(["sleep", "100"])
         pathlib.Path("ready").touch()
         await stop.requested.wait()
         await asyncio.sleep(0.3)
-        pathlib.Path("new").write_text(f"taken away: {{stop.taken_away(spot=False)}}, child: {{child.poll()}}")
+        pathlib.Path("new").write_text(f"taken away: {{stop.is_preempted(spot=False)}}, child: {{child.poll()}}")
         os.rename("new", "notice")
         child.kill()
 asyncio.run(main())
@@ -69,7 +70,7 @@ def test_a_job_runs_through_slurm_and_ends_when_it_is_told_to(tmp_path: Path):
 
         impatient = (
             "from managers.jobs import slurm_files as files, slurm_job as it\n"
-            "it.ASK_S = files.WATCH_S = 1; files.LEFT_MINUTES = 0.1; it.main()"
+            "it.QUERY_S = files.WATCH_S = 1; files.ORPHAN_MINUTES = 0.1; it.main()"
         )
         spec = spec_of(tmp_path / "slurm", 0)
         lost = subprocess.Popen([sys.executable, "-P", "-c", impatient, str(spec)], stdout=subprocess.PIPE, text=True)

@@ -23,8 +23,9 @@ from ringrift_core.play.games_query import GamesQuery
 from ringrift_core.play.game_archive import GameFolders, GameArchive
 
 folder = Path(sys.argv[1]).parent
-shelf = Shelf(Folders("here", folder / "games", folder / "results", folder, folder / "fetched"), lambda: 0.0)
-assert shelf.recording(shelf.page(GamesQuery()).games[0].id).plies
+folders = GameFolders("here", folder / "games", folder / "results", folder, folder / "fetched")
+archive = GameArchive(folders, lambda: 0.0)
+assert archive.get_recording(archive.list_games(GamesQuery()).games[0].id).plies
 print(*(name for name, entry in jit.ENTRIES.items() if entry.compiled.signatures))
 """
 

@@ -22,7 +22,7 @@ from tests.support.system.ports import free_ports
 from tests.tidy import ROOT
 
 
-@pytest.mark.parametrize("module", ["p2p", "ringrift_core.errors", "managers.ports"])
+@pytest.mark.parametrize("module", ["p2p", "ringrift_core.errors", "managers.state.ports"])
 def test_modules_of_other_projects_have_no_effect(tmp_path: Path, module: str):
     for name in ("config", "managers") if module == "p2p" else ("config",):
         (tmp_path / f"{name}.py").write_text("raise SystemExit('of another project')")

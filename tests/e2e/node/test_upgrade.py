@@ -15,7 +15,10 @@ FINALIZE = "/admin/upgrade/finalize"
 # This release, but its requests name schema 1. It is also what this release is to a cluster with a later schema.
 OLD_NODE = (
     "-c",
-    "from p2p.net import http_client as c; del c.HEADERS[c.SCHEMA_HEADER]; from p2p.cli.node import main; main()",
+    (
+        "from p2p.transport.client import http_client as c; del c.HEADERS[c.SCHEMA_HEADER]\n"
+        "from p2p.cli.node import main; main()"
+    ),
 )
 
 

@@ -15,7 +15,8 @@ GUARD = """
 import asyncio, os, sys
 from p2p.cli.node_commands.restart_guard import LinePrinter
 from p2p.local_cluster.watchdog import WatchdogTimeouts, run_with_watchdog
-sys.exit(asyncio.run(guard(sys.argv[1:], os.environ, LinePrinter(), Patience(start_s=120, silent_s=6, grace_s=60))))
+timeouts = WatchdogTimeouts(start_s=120, silent_s=6, grace_s=60)
+sys.exit(asyncio.run(run_with_watchdog(sys.argv[1:], os.environ, LinePrinter(), timeouts)))
 """
 QUIET = ("node.disable_local_tasks=true", "node.metrics_port=0", "node.health_port=0", "node.disk_floor_gb=0")
 BACK_S = 120.0

@@ -175,7 +175,7 @@ async def selfplay(harness):
 
 
 async def counting(harness):
-    harness.break_method("counting", harness.node.exchange.table, "count")
+    harness.break_method("counting", harness.node.exchange.table, "index_and_count")
     await harness.check("counting")
 
 
@@ -358,7 +358,7 @@ def test_each_broken_duty_is_reported_and_cleared(tmp_path, monkeypatch, fault):
         "managers.runtime.service.RestartBudget.recent_restarts", lambda *_: []
     )  # no cooldown of ten minutes
     for module in ("training_coordinator", "feedback_loop_controller"):
-        monkeypatch.setattr(f"managers.deciders.{module}.gate_options", short_gate)
+        monkeypatch.setattr(f"managers.deciders.learning.{module}.gate_options", short_gate)
     with running_receiver() as receiver:
         harness, (port,) = Harness(tmp_path, fault, monkeypatch, receiver), free_ports(1)
         for name in ("selfplay", "training", "gauntlet", "backup"):

@@ -1,4 +1,4 @@
-"""`python -m tests.e2e.programs.full_disk_raft FD`: a raft process whose disk is full as long as the file FULL_DISK is there.
+"""`python -m tests.e2e.programs.full_disk_raft FD`: a raft process whose disk is full while the file FULL_DISK exists.
 
 While the file HUNG_DISK is there, no fsync ends.
 """

@@ -1,4 +1,4 @@
-"""`python -m tests.e2e.programs.gpu_trial_job net|job SPEC_FILE`: the programs of `doctor --gpu` on simulated GPUs (tests/fake_gpu).
+"""`python -m tests.e2e.programs.gpu_trial_job net|job SPEC_FILE`: the programs of `doctor --gpu` on simulated GPUs.
 
 RINGRIFT_PLANTED names faults: `fp32`: jobs evaluate small batches in fp32; `no-cuda`: PyTorch finds no GPU; `leak`:
 each net gets a new CUDA stream.

@@ -1,10 +1,10 @@
 """One life of a node's loop with tiny settings, which says what it has acknowledged.
 
-`python -m tests.e2e.programs.loop_process FOLDER [MODE..]`: one JSON line per accepted command, after it is durable and applied,
-and per report of a job. Standard input takes `halt`, `resume` and `crown` (the newest net becomes champion by hand),
-one a line; its end ends the life in good order. Modes are busy (two cores for jobs), slurm (jobs run through Slurm),
-ungated (candidates become champions without a gauntlet) and the planted bugs early (a command is acknowledged and
-applied one write before it is durable) and unswept (what earlier lives have left is not ended).
+`python -m tests.e2e.programs.loop_process FOLDER [MODE..]`: one JSON line per accepted command, after it is durable and
+applied, and per report of a job. Standard input takes `halt`, `resume` and `crown` (the newest net becomes champion by
+hand), one a line; its end ends the life in good order. Modes are busy (two cores for jobs), slurm (jobs run through
+Slurm), ungated (candidates become champions without a gauntlet) and the planted bugs early (a command is acknowledged
+and applied one write before it is durable) and unswept (what earlier lives have left is not ended).
 """
 
 import asyncio

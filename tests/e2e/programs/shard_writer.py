@@ -1,7 +1,7 @@
 """A program that writes shards until it is killed, again and again; its output names each shard that was acknowledged.
 
-`python -m tests.e2e.programs.shard_writer FOLDER SEED KILLS [planted]`; with "planted" files are not written whole, to see that
-the test around this notices.
+`python -m tests.e2e.programs.shard_writer FOLDER SEED KILLS [planted]`; with "planted" files are not written whole, to
+see that the test around this notices.
 """
 
 import os

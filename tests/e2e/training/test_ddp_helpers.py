@@ -24,7 +24,7 @@ def with_group(tmp_path, monkeypatch):
         async def begin():
             for node in team.nodes.values():
                 await node.exchange.network.publish_address()
-            team.set_status("pace", size="nano", alone_s=100.0, address=address, port=4000)
+            team.emit("pace", size="nano", alone_s=100.0, address=address, port=4000)
             await until(team.started)
             (helper,) = team.started()
             await test(team, helper, helper.job(helper.child.name))
@@ -57,7 +57,7 @@ def test_a_helper_refuses_any_address_but_the_trusted_one_of_its_host(with_group
 
 def test_a_helper_that_the_run_drops_is_replaced(with_group, caplog):
     async def test(team, helper, job):
-        team.set_status("helper_dropped", job=job.id, reason="silent")
+        team.emit("helper_dropped", job=job.id, reason="silent")
         await until(lambda: len(team.started()) == 2)
         assert f"without help from {helper.name}: silent" in caplog.text
 
@@ -66,7 +66,7 @@ def test_a_helper_that_the_run_drops_is_replaced(with_group, caplog):
 
 def test_a_slow_group_is_ended(with_group):
     async def test(team, helper, job):
-        team.set_status("slow_group", relative_speed=0.4)
+        team.emit("slow_group", relative_speed=0.4)
         await until(lambda: helper.job(job.id).cause == "slow_group")
 
     with_group(test, machines="auto")
@@ -74,7 +74,7 @@ def test_a_slow_group_is_ended(with_group):
 
 def test_a_slow_group_of_a_chosen_size_is_reported(with_group):
     async def test(team, _helper, _job):
-        team.set_status("slow_group", relative_speed=0.4)
+        team.emit("slow_group", relative_speed=0.4)
         (finding,) = team.nodes["n1"].exchange.conditions
         assert "40% of the speed" in finding.message
 

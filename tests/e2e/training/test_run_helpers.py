@@ -61,7 +61,7 @@ class Machine(JobManagerHarness):
         assert (folder / START_FILE).read_text() == WEIGHTS
         (folder / START_FILE).unlink()
         (folder / DELTA_FILE).write_text(f"by {self.name}")
-        self.child.set_status({"event": "ready"})
+        self.child.emit({"event": "ready"})
 
 
 class Team:
@@ -94,7 +94,7 @@ class Team:
             job.node: job.reason for job in self.mesh.cluster.state.jobs.finished.values() if job.status == "failed"
         }
 
-    def set_status(self, event, **values):
+    def emit(self, event, **values):
         self.nodes["n1"].exchange.shared_runs.on_report(self.job, {"event": event, **values})
 
     def started(self):
@@ -102,14 +102,14 @@ class Team:
 
     async def begin(self):
         """Return the two helpers, once the first round has begun."""
-        self.set_status("pace", size="nano", alone_s=500.0)
+        self.emit("pace", size="nano", alone_s=500.0)
         await until(lambda: len(self.started()) == 2)
         for node in self.started():
-            node.child.set_status({"event": "ready"})
+            node.child.emit({"event": "ready"})
         await until(lambda: len(self.nodes["n1"].exchange.shared_runs._teams[self.job.id]._helpers) == 2)
         assert await self.changes() == {}
         (self.folder / START_FILE).write_text(WEIGHTS)
-        self.set_status("round")
+        self.emit("round")
         return self.started()
 
     async def changes(self):
@@ -180,7 +180,7 @@ def test_a_round_ends_without_a_helper_that_fails_and_another_is_asked(team, mon
 
 def test_a_helper_whose_change_is_rejected_is_replaced(team):
     async def test():
-        team.set_status("rejected", helper=(await team.begin())[0].name, reason="NaN")
+        team.emit("rejected", helper=(await team.begin())[0].name, reason="NaN")
         await until(lambda: len(team.started()) == 3)
         assert [*team.failures().values()] == [f"dropped from {team.job.id}: NaN"]
 
@@ -201,7 +201,7 @@ def test_a_helper_that_never_gets_ready_is_replaced(team, monkeypatch):
     monkeypatch.setattr(helper_team, "READY_S", 0.01)
 
     async def test():
-        team.set_status("pace", size="nano", alone_s=500.0)
+        team.emit("pace", size="nano", alone_s=500.0)
         await until(lambda: team.failures().keys() == {*OTHERS})
         assert "not ready" in team.failures()["n2"]
 

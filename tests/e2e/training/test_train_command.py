@@ -35,8 +35,8 @@ import sys
 from ringrift_core.jobs import __main__ as jobs
 from ringrift_core.jobs import torchrun, training
 gpus = int(sys.argv.pop())
-torchrun.visible_gpus = lambda: gpus
-training.loaders_for = lambda _device, _cores: 2  # ranks run another program, and have none
+torchrun.count_visible_gpus = lambda: gpus
+training.choose_loader_count = lambda _device, _cores: 2  # ranks run another program, and have none
 sys.exit(jobs.main())
 """
 NOISE = 1e-8  # gradients below it, the epsilon of Adam, are rounding errors
@@ -264,8 +264,8 @@ def test_nothing_is_left_of_a_job_on_several_gpus_that_is_killed(tmp_path: Path,
 
 
 def test_what_rank_0_refuses_ends_all_ranks_with_its_one_line(tmp_path: Path, data: Path):
-    """The others wait at a barrier then. In a folder with a foreign `node_commands/config.py`, which no rank imports."""
-    (tmp_path / "config.py").write_text("raise ImportError('the foreign node_commands/config.py was imported')\n")
+    """The others wait at a barrier then. In a folder with a foreign `config.py`, which no rank imports."""
+    (tmp_path / "config.py").write_text("raise ImportError('the foreign config.py was imported')\n")
     done = ringrift(
         *("train", str(data), "--size", "nano", "--batch", "16", "--out", "run", "--processes", "2"), cwd=tmp_path
     )

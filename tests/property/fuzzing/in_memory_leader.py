@@ -149,7 +149,7 @@ class InMemoryLeader:
         feed: Any = None
         gossip: Any = UnreachablePeers()
         membership, clock = self.membership, lambda: self.at
-        node: Any = StubNode(self.log, "v", consensus=consensus, clock=clock, leads=True, write=self._admit)
+        node: Any = StubNode(self.log, "v", consensus=consensus, clock=clock, is_leader=True, write=self._admit)
         node.observe_peer_time = lambda _at: None
         node.membership = SimpleNamespace(
             sightings=SimpleNamespace(twins=SimpleNamespace(record_heartbeat=lambda *_: False)),
@@ -247,7 +247,8 @@ class InMemoryLeader:
         curriculum_weights(state, self.settings, self.at)
         describe_voter_wait(state, self.membership.non_votable_s(state, self.at))
         sight = StatusInputs(
-            state, self.settings, self.at, (GAME,), running=True, known_nodes=self.membership.nodes_snapshot(state, self.at),
+            state, self.settings, self.at, (GAME,), running=True,
+            known_nodes=self.membership.nodes_snapshot(state, self.at),
             silent=self.membership.silent_reasons(state, self.at),
         )  # fmt: skip
         status = build_node_status(sight)

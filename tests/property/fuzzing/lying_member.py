@@ -108,18 +108,18 @@ class LyingMember:
         path, message = self._message() if lies or self._turns % 2 else (HEARTBEAT, self._report(self._jobs))
         tree, kind = message.model_dump(mode="json"), kind_of(path, message)
         if lies:
-            tree = self._log_transform(kind, tree)
+            tree = self._bend(kind, tree)
         await self._leader.post(path, self.name, json.dumps(tree).encode())
 
     async def _ask_to_join(self, *, lies: bool) -> None:
         record = self._join(SESSION + self._turns)
         if lies:
-            tree = {**self._log_transform("record", record.model_dump(mode="json")), "node": self.name}
+            tree = {**self._bend("record", record.model_dump(mode="json")), "node": self.name}
             with suppress(ValidationError):  # then nobody would take it for a record
                 record = asked.Join.model_validate(tree)
         await self._leader.join(record, self._turns)
 
-    def _log_transform(self, kind: str, tree: Any) -> Any:
+    def _bend(self, kind: str, tree: Any) -> Any:
         """First each field at each extreme alone, then some at once."""
         if kind not in self._bends:
             pairs = [
@@ -130,12 +130,12 @@ class LyingMember:
             ]
             self._bends[kind] = iter([pairs[it] for it in self._rng.permutation(len(pairs))])
         found = next(self._bends[kind], None)
-        for place, extreme in [found] if found else () if self._only else self._choose_members(tree):
+        for place, extreme in [found] if found else () if self._only else self._some(tree):
             if place in places_of(tree):  # a kind of message may have less in it than when its places were listed
                 tree = bent(tree, place, extreme)
         return tree
 
-    def _choose_members(self, tree: Any) -> Iterator[tuple[Place, Any]]:
+    def _some(self, tree: Any) -> Iterator[tuple[Place, Any]]:
         places = list(places_of(tree))
         for it in self._rng.integers(len(places), size=int(self._rng.integers(1, 4))):
             place = places[it]
@@ -232,8 +232,8 @@ class LyingMember:
 
     def _report(self, mine: Sequence[Job]) -> NodeReport:
         gauge = ProgressMetrics(
-            share=0.3, per_s=2.0, run=RunTimeEstimate(low_s=4.0, likely_s=5.0, high_s=6.0), compiled=0.5, unsaved_games=3,
-            loss=2.0, heuristic_share=0.7,
+            share=0.3, per_s=2.0, run=RunTimeEstimate(low_s=4.0, likely_s=5.0, high_s=6.0), compiled=0.5,
+            unsaved_games=3, loss=2.0, heuristic_share=0.7,
         )  # fmt: skip
         word = JobProgress(progress="step 3 of 9", silent_s=1.0, gauge=gauge)
         ahead = (PendingChunk(row=1, first=8, last=16),)
@@ -289,13 +289,13 @@ def frames(rng: Random, node: str, sign: Callable[[str, bytes], bytes]) -> Itera
             (about, epoch, incarnation, rng.choice((False, True)), rng.choice(((), ("w:1",) * 8, ("x" * 300,))),
              number(0), False, number(0), number(1), number(0), rng.choice(("", "disk", "x" * 99)), b"", b"", "")
         )  # fmt: skip
-        accusers = tuple(number(7) for _ in range(rng.randrange(10)))
+        suspecters = tuple(number(7) for _ in range(rng.randrange(10)))
         rumour = (
             about,
             epoch,
             incarnation,
             number(0),
-            accusers,
+            suspecters,
             number(0),
             rng.choice((sign(node, record) + record, b"")),
         )

@@ -8,9 +8,9 @@ from typing import Any
 
 
 def run_in_subprocess(module: str, *arguments: str, **environment: str) -> dict[str, Any]:
-    """The JSON object that `python -m tests.property.MODULE` prints."""
+    """The JSON object that `python -m tests.property.programs.MODULE` prints."""
     done = subprocess.run(
-        [sys.executable, "-m", f"tests.property.{module}", *arguments],
+        [sys.executable, "-m", f"tests.property.programs.{module}", *arguments],
         env={**os.environ, **environment},
         capture_output=True,
         text=True,

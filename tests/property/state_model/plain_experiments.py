@@ -19,7 +19,7 @@ class PlainExperiments:
         usage = dict.fromkeys(("at", "busy", "slots", "used_s", "capacity_s"), 0)
         self.experiments.append({"status": "running", "results": {}, "usage": usage, "adopted": None})
 
-    def count_publish(self, number):
+    def charge(self, number):
         usage = self.running_experiment(number)["usage"]
         elapsed_s = min(45, self.now - usage["at"])
         usage["used_s"] += usage["busy"] * elapsed_s
@@ -28,14 +28,14 @@ class PlainExperiments:
         return usage
 
     def meter_experiment(self, body):
-        self.count_publish(body.experiment).update(busy=body.busy, slots=body.slots)
+        self.charge(body.experiment).update(busy=body.busy, slots=body.slots)
 
     def discard_trials(self, body):
         experiment = self.running_experiment(body.experiment)
         experiment["results"] = {number: node for number, node in experiment["results"].items() if node != body.node}
 
     def end_experiment(self, body):
-        self.count_publish(body.experiment)
+        self.charge(body.experiment)
         self.running_experiment(body.experiment)["status"] = body.status
         for name, job in list(self.active.items()):
             if job["task"].get("experiment") == body.experiment:

@@ -86,7 +86,7 @@ class FakeNode:
     fault: str = ""  # of the games that it writes, as in tests/soak/programs/cheating_node.py
     is_audited: bool = False
     up: bool = False
-    concatenate: bool = False
+    joined: bool = False
     cut_until_t: float = 0.0
     running: dict[str, JobAttempt] = field(default_factory=dict)
     disk: dict[str, SelfplayOutput] = field(default_factory=lambda: defaultdict(SelfplayOutput))  # by configuration
@@ -121,7 +121,7 @@ class FakeNode:
     def begin(self) -> None:
         """A new life."""
         self.session += 1
-        self.up, self.concatenate = True, False
+        self.up, self.joined = True, False
         self._counter, self._report, settings = self._client("COUNTER"), None, self.sim.settings
         self.is_audited = trust.is_audited(
             self.sim.state, self.name, trust.TrustPolicy.from_settings(settings).trained_by
@@ -182,7 +182,7 @@ class FakeNode:
 
     def _joined(self, result: CommandResult) -> None:
         assert result.accepted, result.reason
-        self.concatenate = True
+        self.joined = True
         session = self.session
         if (network := self.sim.settings.training.trusted_network) and not self.is_guest:
             address = str(ip_network(network)[1 + list(self.sim.nodes).index(self.name)])
@@ -204,14 +204,14 @@ class FakeNode:
         """A job of this node has changed, or something else that concerns it."""
         if job is not None:
             self._changed[job] = None
-        if self.sim.plan.on_gauntlet_progress and not self._is_woken:
+        if self.sim.plan.wakes and not self._is_woken:
             self._is_woken = True
             self.sim.after(float(self.sim.rng.uniform(0.05, 2.0)), self.reconcile)
 
     def reconcile(self) -> None:
         """Start and stop what the state says."""
         state, self._is_woken = self.sim.state, False
-        if not self.reachable or "JOB_MANAGER" in self.sim.plan.without_rentals:
+        if not self.reachable or "JOB_MANAGER" in self.sim.plan.without:
             return
         jobs = filter(None, map(state.jobs.active.get, (*self.running, *self._changed)))
         life = (self.name, self.session)
@@ -448,7 +448,7 @@ class FakeNode:
         if session != self.session or not self.up:
             return
         sim.after((PACK_S if self.is_guest else SHARD_S) * sim.plan.coarseness, lambda: self._tick(session))
-        if not sim.plan.on_gauntlet_progress:
+        if not sim.plan.wakes:
             self.reconcile()
         self._write_shards()
         if sim.t >= self._count_t:
@@ -466,7 +466,7 @@ class FakeNode:
     def _count(self) -> None:
         """Report its games, as the data counter does."""
         sim, counter, self._count_t = self.sim, self._counter, self.sim.t
-        if counter is None or counter.busy or "DATA_COUNTER" in sim.plan.without_rentals:
+        if counter is None or counter.busy or "DATA_COUNTER" in sim.plan.without:
             return
         for game, output in self.disk.items():
             known = sim.state.learner(game).data.get(self.name)

@@ -165,7 +165,7 @@ class SimulatedFleet:
     def _bill_traffic(self, name: str) -> RentedMachine:
         machine, link = self.market.every[name], self.nodes[name].link
         received, sent = link.down.carried.total(), link.up.carried.total()
-        self.market.transfer_leadership(name, received - machine.received_bytes, sent - machine.sent_bytes)
+        self.market.transfer(name, received - machine.received_bytes, sent - machine.sent_bytes)
         return machine
 
     def _poll_meter(self) -> None:

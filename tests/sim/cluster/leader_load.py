@@ -38,7 +38,7 @@ class LeaderLoad:
         self._commands = self._wakes = 0
         self._woken_t = 0.0
         self._passes: dict[str, float] = {}  # that a real node had made by the last simulated one
-        sim.every(CHARGE_S, self._charge_gpu_time)
+        sim.every(CHARGE_S, self._charge)
 
     @contextmanager
     def measure(self, name: str, interval_s: float, *, wakes: bool = False) -> Iterator[None]:
@@ -60,7 +60,7 @@ class LeaderLoad:
         if kinds - {TransitionKind.DATA_COUNTED} and sim.t >= self._woken_t + pause_s:
             self._wakes, self._woken_t = self._wakes + 1, sim.t
 
-    def _charge_gpu_time(self) -> None:
+    def _charge(self) -> None:
         sim, others = self._sim, len(self._sim.living.nodes) - 1
         self.modelled_s["HTTP and state"] += CHARGE_S * (BASE_CORES + CORES_PER_NODE * others)
         if others > 0:

@@ -4,8 +4,8 @@
     sim.run(3600)
 
 Commands travel as bytes, each of a client with running numbers, and are asked again until there is an answer; what was
-decided is carried out while the state goes on. After every command tests/sim/cluster/invariants.py looks at it. One seed
-replays everything.
+decided is carried out while the state goes on. After every command tests/sim/cluster/invariants.py looks at it. One
+seed replays everything.
 
 Its parts run the shipped rules for games (shards.py), nets (nets.py), audits (verification.py) and renting (fleet.py).
 night.py, scale.py, large_cluster.py and rental_runs.py are scenarios for it.
@@ -88,8 +88,8 @@ class SimPlan:
     settings: Settings
     nodes: Mapping[str, int] = field(default_factory=lambda: {"a": 4})  # cores by name
     faults: FaultRates = FaultRates()
-    without_rentals: frozenset[str] = frozenset()  # parts that are left out
-    on_gauntlet_progress: bool = True  # False: nobody is told that something has changed
+    without: frozenset[str] = frozenset()  # parts that are left out
+    wakes: bool = True  # False: nobody is told that something has changed
     told: Told = nobody  # of every command, as a node tells its events
     gpus: Mapping[str, int] = field(default_factory=dict)  # by name; none where nothing is said
     memory_bytes: Mapping[str, int] = field(default_factory=dict)  # the same; 0: the node does not say
@@ -160,7 +160,7 @@ class ClusterSim(Timeline):
 
     def _notify(self, result: CommandResult) -> None:
         """Wake the deciders, and the nodes that a command concerns."""
-        if result.accepted and self.plan.on_gauntlet_progress:
+        if result.accepted and self.plan.wakes:
             self.control.wake(result)
         for change in result.transitions:
             if change.job is not None and change.node in self.nodes:
@@ -174,9 +174,7 @@ class ClusterSim(Timeline):
     def update_living(self, silent: Mapping[str, str]) -> None:
         """Recompute who keeps copies, and replace those of nodes that have gone."""
         members, before = self.state.members, self.living
-        nodes = frozenset(name for name, node in self.nodes.items() if node.concatenate and name in members) - set(
-            silent
-        )
+        nodes = frozenset(name for name, node in self.nodes.items() if node.joined and name in members) - set(silent)
         nodes, draining = nodes | {self.owner.name}, frozenset(name for name in nodes if members[name].draining)
         if (nodes, draining) != (before.nodes, before.draining):
             guests = frozenset(filter(self.state.is_known_guest, nodes))
@@ -317,7 +315,7 @@ class SimLeader:
 
     def __init__(self, sim: ClusterSim) -> None:
         self._sim = sim
-        self._process_id = 0
+        self._life = 0
         self._due: dict[str, float] = {}
         self._machines: Mapping[str, ReportedCapacity] = {}  # as their heartbeats say
         self._settled: dict[str, tuple[object, float]] = {}
@@ -326,7 +324,7 @@ class SimLeader:
     def restart(self) -> None:
         """All that it remembers is gone; what was asked for may or may not arrive."""
         sim, settings = self._sim, self._sim.settings
-        self._process_id += 1
+        self._life += 1
         for client in getattr(self, "_clients", {}).values():
             client.ended = True
         scheduler = SelfplayScheduler(settings)
@@ -335,7 +333,7 @@ class SimLeader:
         self._dispatcher = Dispatcher(settings, scheduler, lambda: self._reliance.quarantined)
         self._reliance = MemberReliability(LiveSettings(settings), lambda: sim.t)
         self.silent: dict[str, str] = {}
-        self._translate_rollback = RollbackManager(settings, lambda: sim.verification.withdrawn)
+        self._rollback = RollbackManager(settings, lambda: sim.verification.withdrawn)
         self._deciders: dict[str, Decide] = {
             "QUEUE_POPULATOR": lambda state, now: populator.decide(state, now, self.silent, self._machines),
             "TRAINING_COORDINATOR": TrainingCoordinator(settings).decide,
@@ -350,11 +348,11 @@ class SimLeader:
             "DISPATCHER": self._dispatch_jobs,
             "JOB_REAPER": self._reap,
         }
-        for name in sim.plan.without_rentals:
+        for name in sim.plan.without:
             self._deciders.pop(name, None)
-        self._clients = {name: SimProposer(sim, f"{name}/{self._process_id}") for name in self._deciders}
+        self._clients = {name: SimProposer(sim, f"{name}/{self._life}") for name in self._deciders}
         for name in self._deciders:
-            self._look_by(name, self._process_id, float(sim.rng.uniform(0, sim.plan.wake_s)))
+            self._look_by(name, self._life, float(sim.rng.uniform(0, sim.plan.wake_s)))
 
     def wake(self, result: CommandResult) -> None:
         """Something has changed: the deciders that it may concern run soon, each at its own pace."""
@@ -371,14 +369,14 @@ class SimLeader:
             names = WOKEN_BY_SELFPLAY.get(first.what, names)
         for name in names:
             if self._due.get(name, 0.0) > self._sim.t + wake_s and name not in self._sim.plan.polled_s:
-                self._look_by(name, self._process_id, float(self._sim.rng.uniform(0.05, wake_s)))
+                self._look_by(name, self._life, float(self._sim.rng.uniform(0.05, wake_s)))
 
     def _look_by(self, name: str, life: int, delay_s: float) -> None:
         due = self._due[name] = self._sim.t + delay_s
         self._sim.after(delay_s, lambda: self._look(name, life, due))
 
     def _look(self, name: str, life: int, due: float) -> None:
-        if life != self._process_id or self._due[name] != due:
+        if life != self._life or self._due[name] != due:
             return  # another life, or another look comes sooner
         self._look_by(name, life, self._sim.plan.polled_s.get(name, LOOK_S))
         if self._clients[name].busy:
@@ -419,7 +417,7 @@ class SimLeader:
             if seen != known or self._sim.t - at >= REST_S:
                 self._settled[game] = seen, self._sim.t
                 due[game] = learner
-        return self._translate_rollback.decide(state.model_copy(update={"learners": due}), now)
+        return self._rollback.decide(state.model_copy(update={"learners": due}), now)
 
 
 def void(_result: CommandResult) -> None:

@@ -153,7 +153,7 @@ class FaultyFiles:
     def create(self, name: str) -> FaultyFile:
         inode = Inode()
         assert name not in self.disk.cached
-        self.disk.call("create", name, lambda: self._discover_voters(name, inode))
+        self.disk.call("create", name, lambda: self._named(name, inode))
         return FaultyFile(self.disk, name, inode)
 
     def open(self, name: str) -> FaultyFile:
@@ -163,15 +163,15 @@ class FaultyFiles:
     def rename(self, name: str, to: str) -> None:
         def effect() -> None:
             inode = self.disk.cached[name]
-            self._discover_voters(name, None)
-            self._discover_voters(to, inode)
+            self._named(name, None)
+            self._named(to, inode)
 
         self.disk.call("rename", to, effect)
 
     def remove(self, name: str) -> None:
         if name not in self.disk.cached:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
-        self.disk.call("remove", name, lambda: self._discover_voters(name, None))
+        self.disk.call("remove", name, lambda: self._named(name, None))
 
     def sync_folder(self) -> None:
         def effect() -> None:
@@ -181,7 +181,7 @@ class FaultyFiles:
 
         self.disk.call("sync_folder", "", effect)
 
-    def _discover_voters(self, name: str, inode: Inode | None) -> None:
+    def _named(self, name: str, inode: Inode | None) -> None:
         _set(self.disk.cached, name, inode)
         self.disk.pending.append((name, inode))
 

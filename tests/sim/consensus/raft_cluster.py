@@ -141,7 +141,7 @@ class SimVoter:
             case SendToPeer(peer, frame):
                 self.world.send(self, self.world.voters[peer], frame)
             case SnapshotInstalled(version, content):
-                assert effect.takes_back or version >= len(self.state)
+                assert effect.rolls_back or version >= len(self.state)
                 self.state = load(content)
                 assert len(self.state) == version
                 ledger.installed(version, self.state)

@@ -132,7 +132,7 @@ class ClusterLedger:
             elif (there["status"], there["fence"]) != (told.status, told.fence):
                 yield f"{node} says that {name} is {there['status']} (fence {there['fence']}); it was told to be {told}"
 
-    def dropped_until(self, node: str, rows: Iterable[Fact], since: int) -> Iterator[str]:
+    def forgotten(self, node: str, rows: Iterable[Fact], since: int) -> Iterator[str]:
         """What was told and is not among all the events that a node remembers behind a seq, or says to have missed."""
         rows = list(rows)
         there = {row["event_id"] for row in rows}

@@ -89,7 +89,7 @@ class NamespaceHosts:
     def at(self, machine: RentedMachine) -> tuple[list[str], list[str], Mapping[str, str]]:
         name = machine.host.host
         if machine.machine_id in self._started:
-            self._handle_move(name)
+            self._move(name)
         self._started.add(machine.machine_id)
         address, port = self._doors[name]
         machine.addresses = {PORT: f"{address}:{port}"}
@@ -97,7 +97,7 @@ class NamespaceHosts:
         variables = {"RENTAL_KEY" if it in KEYS else it: value for it, value in variables.items()} | ADMIN
         return [str(HOSTS), "exec", name], ["--host", "0.0.0.0", "--spot"], variables
 
-    def _handle_move(self, name: str) -> None:
+    def _move(self, name: str) -> None:
         """Give a host another address and another port."""
         self._last += 1
         self._doors[name] = f"198.51.100.{self._last}", 33_500 + self._last

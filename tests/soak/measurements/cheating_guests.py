@@ -1,10 +1,10 @@
 """How soon a real cluster finds a guest that does not play as it says, and what the checks cost.
 
-`python -m tests.soak.measurements.cheating_guests FOLDER --lie random` starts five nodes: three of one's own that compute nothing, an
-honest guest and one that lies (programs/cheating_node.py). Both are asked to play with the expert's net. It ends when the liar is
-named and stopped, and prints how many games it had made, and the CPU time of the checks beside that of the guests'
-jobs. With `--lie none` both are honest. With `--audited` the guests have the rights of rented machines, and
-a second honest one joins, so that they audit each other.
+`python -m tests.soak.measurements.cheating_guests FOLDER --lie random` starts five nodes: three of one's own that
+compute nothing, an honest guest and one that lies (programs/cheating_node.py). Both are asked to play with the expert's
+net. It ends when the liar is named and stopped, and prints how many games it had made, and the CPU time of the checks
+beside that of the guests' jobs. With `--lie none` both are honest. With `--audited` the guests have the rights of
+rented machines, and a second honest one joins, so that they audit each other.
 """
 
 import argparse

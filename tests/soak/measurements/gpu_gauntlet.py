@@ -1,4 +1,4 @@
-"""`python -m tests.soak.measurements.gpu_gauntlet`: batch sizes, GPU load and time of a gauntlet on a simulated GPU (tests/fake_gpu).
+"""`python -m tests.soak.measurements.gpu_gauntlet`: batch sizes, GPU load and time of a gauntlet on a simulated GPU.
 
 The nets' outputs are noise, so each match has a fixed length, that of a candidate that passes clearly. Times are
 simulated, and hardly depend on the host's load. `--serial` turns off parallel leaves and the second thread.

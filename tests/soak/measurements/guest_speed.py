@@ -1,8 +1,8 @@
 """Whether a cluster learns as fast with guests as with machines of its own.
 
-`python -m tests.soak.measurements.guest_speed FOLDER --pairs 2` lets one node that trains and three that play learn until they have
-trained a net, alternately with three guests and with three machines of one's own. It prints the time and the CPU time
-that each took, and the ratio of the medians.
+`python -m tests.soak.measurements.guest_speed FOLDER --pairs 2` lets one node that trains and three that play learn
+until they have trained a net, alternately with three guests and with three machines of one's own. It prints the time
+and the CPU time that each took, and the ratio of the medians.
 """
 
 import argparse

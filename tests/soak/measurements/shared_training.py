@@ -1,4 +1,4 @@
-"""`python -m tests.soak.measurements.shared_training FOLDER`: times the first run of two real nodes, alone and shared, in turns.
+"""`python -m tests.soak.measurements.shared_training FOLDER`: times the first run of two nodes, alone and shared.
 
 Selfplay rests until there is a net, so each node has a core for the run.
 """

@@ -1,8 +1,8 @@
 """A node with a simulated GPU (tests/fake_gpu/): node, launcher, tuner and jobs are the shipped ones.
 
-`python -m tests.soak.measurements.simulated_gpu_node FOLDER --game hexagonal_2p --minutes 10 [--set PATH=VALUE]` plays there with a net of
-size `small` and prints a JSON line per minute: the memory of the largest job, the judged positions, and how busy the
-GPU was. Its exit code is 1 if a job failed.
+`python -m tests.soak.measurements.simulated_gpu_node FOLDER --game hexagonal_2p --minutes 10 [--set PATH=VALUE]` plays
+there with a net of size `small` and prints a JSON line per minute: the memory of the largest job, the judged positions,
+and how busy the GPU was. Its exit code is 1 if a job failed.
 """
 
 import argparse

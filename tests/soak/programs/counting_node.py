@@ -1,7 +1,8 @@
 """A node as `python -m p2p` whose jobs also leave what they have done in files, of which each life has its own.
 
-`python -m tests.soak.programs.counting_node OPTIONS`, with RINGRIFT_COUNTS as the folder of the files; `--job SPEC_FILE` is one of
-its jobs. What a node says of its jobs ends with them, and games end in waves: the files hold decisions and stay.
+`python -m tests.soak.programs.counting_node OPTIONS`, with RINGRIFT_COUNTS as the folder of the files; `--job
+SPEC_FILE` is one of its jobs. What a node says of its jobs ends with them, and games end in waves: the files hold
+decisions and stay.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""`python -m tests.soak.programs.easy_gate_job SPEC_FILE`: a job of a node of tests/soak/programs/easy_gate_node.py, with its easy gate.
+"""`python -m tests.soak.programs.easy_gate_job SPEC_FILE`: a job of easy_gate_node.py, with its easy gate.
 
 Selfplay gives way to the other jobs: cores stay busy, and what comes after it comes soon. With the planted bug
 `crashing` every training fails.

@@ -1,10 +1,10 @@
 """A node as `python -m p2p` with an easy gate, and with bugs where they are planted.
 
-`python -m tests.soak.programs.easy_gate_node OPTIONS`. RINGRIFT_PLANTED names planted bugs: twice (nodes complete each job twice,
-and the state takes a completion of what has ended), acting (whoever is elected acts without having taken office),
-dropped (what a node had when it was lost is forgotten), crashing (easy_gate_job.py), poor (the machine seems to have too
-little memory for a training). RINGRIFT_PROMOTION_S are seconds by which each promotion
-comes later: as if its gauntlet were read from a slow disk.
+`python -m tests.soak.programs.easy_gate_node OPTIONS`. RINGRIFT_PLANTED names planted bugs: twice (nodes complete each
+job twice, and the state takes a completion of what has ended), acting (whoever is elected acts without having taken
+office), dropped (what a node had when it was lost is forgotten), crashing (easy_gate_job.py), poor (the machine seems
+to have too little memory for a training). RINGRIFT_PROMOTION_S are seconds by which each promotion comes later: as if
+its gauntlet were read from a slow disk.
 """
 
 import os

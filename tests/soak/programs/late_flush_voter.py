@@ -1,4 +1,4 @@
-"""`python -m tests.soak.programs.late_flush_voter FD`: a raft process with a planted bug: what it says is on the disk a write later.
+"""`python -m tests.soak.programs.late_flush_voter FD`: a raft process with a planted bug: it flushes one write late.
 
 A snapshot is a write, too: what waits for it goes to the disk with it, so that a voter with the bug gets to work.
 """

@@ -1,9 +1,9 @@
-"""The one builder of cluster states: a replicated state that tests send commands to, and what the commands hold.
+"""The one builder of cluster states: a replicated state that tests send commands to, and the payloads of the commands.
 
-Everything goes through the machine of bytes, as a consensus would hand it over. No state is made by hand.
+Every command is serialized and applied by the state machine, as in consensus. No state is made by hand.
 
-    a job:  queued -> leased or running -> done or failed
-    a net:  trained, or candidate -> decided -> promoted; judged and crowned take these steps at once
+    a job:  enqueue -> lease or start_job -> complete or fail_job
+    a net:  train_net, or add_candidate -> finish_gauntlet -> promote; train_and_gate and add_champion combine steps
 """
 
 from typing import Any

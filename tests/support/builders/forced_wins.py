@@ -1,4 +1,4 @@
-"""Proof of a forced win by looking at all that matters: slow, and independent of the search."""
+"""Proof of a forced win by exhaustive search: slow, and independent of the shipped search."""
 
 import numpy as np
 

@@ -38,7 +38,8 @@ class MeteredFleet:
         if job is not None:
             name = self.cluster.enqueue(selfplay(model=A))
             progress = JobProgress(gauge=ProgressMetrics(per_s=GAMES_PER_S))
-            jobs = (RunningJob(job=name, fence=getattr(self.cluster, job)(name, node), word=progress),)
+            advance = {"running": self.cluster.start_job, "leased": self.cluster.lease}[job]
+            jobs = (RunningJob(job=name, fence=advance(name, node), word=progress),)
         if job == "running":
             self.games[node] = 0.0
         gpu = GpuReport(

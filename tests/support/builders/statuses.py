@@ -1,4 +1,4 @@
-"""Statuses of a cluster as a test wants them, without a cluster."""
+"""Builds cluster statuses without a cluster."""
 
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import ChampionStatus, GameStatus, NodeRow, NodeStatus

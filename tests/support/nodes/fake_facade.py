@@ -1,4 +1,4 @@
-"""A node without processes behind real handlers: a state made by commands, a journal, orders that are remembered."""
+"""A node without processes behind real handlers: a state made by commands, a journal, recorded admin requests."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""Nodes that hold files for tests of the exchange: shards that are only named right, holders that misbehave."""
+"""Nodes that hold files for tests of the exchange: dummy shards with valid names, and faulty holders."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""A node with nothing but the guard: dummy handlers on a real port, and requests to it as raw bytes."""
+"""A node with only the auth middleware: dummy handlers on a real port, and raw requests to it."""
 
 import asyncio
 import hashlib

@@ -1,4 +1,4 @@
-"""Nodes that call each other over loopback: real keys, the real guard, one state in memory."""
+"""Nodes that call each other over loopback: real keys, the real auth middleware, one state in memory."""
 
 import hashlib
 import time

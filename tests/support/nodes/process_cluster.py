@@ -1,4 +1,4 @@
-"""Real nodes of one cluster on loopback, each a process; what they say is read over HTTP."""
+"""Real nodes of one cluster on loopback, each a process; their status is read over HTTP."""
 
 import http.client
 import json

@@ -1,4 +1,4 @@
-"""A node that gives recorded answers, on threads of its own: `with RecordedNode({...}) as node`, then `node.url`."""
+"""A node that serves recorded responses on its own threads: `with RecordedNode({...}) as node`, then `node.url`."""
 
 import json
 import ssl

@@ -1,4 +1,4 @@
-"""A listening port that passes on what is dialled, as a node's own port does with the connections of other voters."""
+"""A listening port that hands over incoming connections, as a node's own port does with those of other voters."""
 
 import asyncio
 import socket
@@ -48,14 +48,14 @@ class StandaloneVoter(RaftConsensus[S, R], Generic[S, R]):
     port = 0
 
     async def __aenter__(self) -> Self:
-        self._guard = accept_connections(self.port, self.accept_connection)
-        await self._guard.__aenter__()
+        self._listener = accept_connections(self.port, self.accept_connection)
+        await self._listener.__aenter__()
         try:
             return await super().__aenter__()
         except BaseException:
-            await self._guard.__aexit__(None, None, None)
+            await self._listener.__aexit__(None, None, None)
             raise
 
     async def __aexit__(self, *error: object) -> None:
-        await self._guard.__aexit__(None, None, None)
+        await self._listener.__aexit__(None, None, None)
         await super().__aexit__(*error)

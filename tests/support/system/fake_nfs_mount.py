@@ -1,6 +1,8 @@
-"""Mounts a folder as one NFS client sees it: `/usr/bin/python3 tests/support/system/fake_nfs_mount.py SOURCE MOUNT SECONDS`.
+"""Mounts a folder as one NFS client sees it.
 
-Directory lists and missing names are remembered for SECONDS, file sizes for three. Changes made through this mount show
+    /usr/bin/python3 tests/support/system/fake_nfs_mount.py SOURCE MOUNT SECONDS
+
+Directory lists and missing names are cached for SECONDS, file sizes for three. Changes made through this mount show
 at once. Locks hold within this mount only. Needs root and Debian's python3-fusepy.
 """
 

@@ -1,4 +1,4 @@
-"""Files in which the kernel shows NVIDIA cards and their driver, in a folder that stands for `/`."""
+"""Files in which the kernel shows NVIDIA GPUs and their driver, in a folder that stands for `/`."""
 
 from pathlib import Path
 

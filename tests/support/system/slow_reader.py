@@ -1,4 +1,4 @@
-"""A client that reads an answer at a steady speed, over a real socket."""
+"""A client that reads a response at a steady speed, over a real socket."""
 
 import socket
 import ssl

@@ -24,10 +24,10 @@ class FakeWorkers:
     """In place of processes: gives the reports that it was told to give."""
 
     reports: tuple[dict[str, Any], ...] = ()
-    handle_signal = 0
+    signalled = 0
 
     def __init__(self, specs: list[Any], arguments: list[str]) -> None:
-        self.signal = self.handle_signal
+        self.signal = self.signalled
         FakeWorkers.last = (specs, arguments)
 
     last: tuple[list[Any], list[str]]
@@ -60,7 +60,7 @@ STOPPED = {"event": "stopped", "step": 3, "steps": 6}
 def workers(monkeypatch: pytest.MonkeyPatch) -> type[FakeWorkers]:
     monkeypatch.setattr(command, "WorkerProcesses", FakeWorkers)
     monkeypatch.setattr(FakeWorkers, "reports", (WINDOW, DONE))
-    monkeypatch.setattr(FakeWorkers, "handle_signal", 0)
+    monkeypatch.setattr(FakeWorkers, "signalled", 0)
     return FakeWorkers
 
 
@@ -88,7 +88,7 @@ def test_the_result_is_one_json_object(tmp_path, workers, capsys):
 
 def test_a_stopped_run_ends_with_the_signal_and_says_how_to_go_on(tmp_path, workers, monkeypatch, capsys):
     monkeypatch.setattr(FakeWorkers, "reports", (WINDOW, STOPPED))
-    monkeypatch.setattr(FakeWorkers, "handle_signal", 2)
+    monkeypatch.setattr(FakeWorkers, "signalled", 2)
     assert run_train_command(asked(tmp_path), seed=7, processes=1, as_json=False) == 130
     assert capsys.readouterr().out == f"{KEY}: stopped at step 3 of 6; run the same command to continue\n"
 

@@ -27,9 +27,9 @@ def record(node: str, epoch: int = 1, incarnation: int = 0, *, left: bool = Fals
 
 
 def rumour(
-    it: SignedRecord, status: MemberStatus = MemberStatus.ALIVE, *accusers: int, whole: bool = True, age_s: int = 0
+    it: SignedRecord, status: MemberStatus = MemberStatus.ALIVE, *suspecters: int, whole: bool = True, age_s: int = 0
 ) -> MemberUpdate:
-    return MemberUpdate(it.node, it.identity, status, accusers, age_s, it.wire if whole else b"")
+    return MemberUpdate(it.node, it.identity, status, suspecters, age_s, it.wire if whole else b"")
 
 
 class GossipHarness:

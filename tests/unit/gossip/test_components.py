@@ -17,7 +17,7 @@ def test_confirmations_shorten_a_suspicion():
         suspicion.add_confirmations([accuser])
         ends.append(suspicion.expires_at - 100)
     assert ends == pytest.approx([60, 35, 35, 60 - 50 * 0.79248, 10, 10], abs=0.01)
-    assert suspicion.accusers == (1, 2, 3, 4)
+    assert suspicion.suspecters == (1, 2, 3, 4)
 
 
 def test_a_suspicion_that_nobody_else_can_confirm_is_short():

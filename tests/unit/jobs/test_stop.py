@@ -85,8 +85,8 @@ def test_a_job_without_a_reader_stops(monkeypatch):
 READER = """
 import os, time
 from ringrift_core.jobs.runtime.job_control import is_stdout_closed
-print(reader_gone(), flush=True)
-while not reader_gone(): time.sleep(0.01)
+print(is_stdout_closed(), flush=True)
+while not is_stdout_closed(): time.sleep(0.01)
 os._exit(7)
 """
 
@@ -114,7 +114,7 @@ CHILD = """
 import os, signal, sys, time
 from ringrift_core.jobs.runtime.job_control import exit_with_parent
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
-assert end_with_parent(lambda: None)
+assert exit_with_parent(lambda: None)
 sys.stdout = sys.stderr
 os.write(1, b"armed\\n")
 time.sleep(60)

@@ -28,7 +28,10 @@ def test_every_public_name_is_documented():
 def test_a_program_keeps_its_own_config_module(tmp_path, imports, file):
     (tmp_path / file).parent.mkdir(exist_ok=True)
     (tmp_path / file).write_text("version = 7")
-    script = f"import {imports}, ringrift; ringrift.Cluster, ringrift.load_samples; import config; assert config.version == 7"
+    script = (
+        f"import {imports}, ringrift; ringrift.Cluster, ringrift.load_samples\n"
+        "import config; assert config.version == 7"
+    )
     subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=True)
 
 

@@ -27,16 +27,16 @@ class PlainTactics:
     def count(self, name, seat):
         return self.state[f"{name}_{seat - 1}"]
 
-    def ray_endpoints(self, cell, dx, dy):
+    def ray(self, cell, dx, dy):
         return list(takewhile(self.free.__contains__, ((cell[0] + i * dx, cell[1] + i * dy) for i in range(1, 30))))
 
     def moves(self, cell, height, cap):
         """(cells passed, landing, target) of each move and capture of such a stack."""
         for dx, dy in self.board.directions:
-            path = self.ray_endpoints(cell, dx, dy)
+            path = self.ray(cell, dx, dy)
             target = cell[0] + (len(path) + 1) * dx, cell[1] + (len(path) + 1) * dy
             if target in self.stacks and self.cap[target] <= cap:
-                path += [target, *self.ray_endpoints(target, dx, dy)]
+                path += [target, *self.ray(target, dx, dy)]
             for i in range(height - 1, len(path)):
                 if path[i] != target:
                     yield path[:i], path[i], target if target in path[:i] else None
@@ -83,9 +83,7 @@ class PlainTactics:
     def sight_flags(self):
         for cell in self.open:
             for dx, dy in self.board.directions:
-                ahead, behind = (
-                    [self.marker[other] for other in self.ray_endpoints(cell, i * dx, i * dy)] for i in (1, -1)
-                )
+                ahead, behind = ([self.marker[other] for other in self.ray(cell, i * dx, i * dy)] for i in (1, -1))
                 for name, count in (("own", ahead[:-1].count(1)), ("foreign", sum(seat > 1 for seat in ahead[:-1]))):
                     yield "sight", cell, {f"{name}_marker": count >= 1, f"{name}_markers": count >= 2}
                 yield "sight", cell, {"three_free": len(ahead) >= 3, "five_free": len(ahead) >= 5}

@@ -26,17 +26,17 @@ def test_while_the_rules_are_compiled_games_are_listed_but_not_replayed(
 ):
     room = room_in(tmp_path)
     monkeypatch.setattr("ringrift_core.play.__main__.compile_progress", lambda _part: (7, 21))
-    room.missing = {KernelSet.REPLAY, KernelSet.ALL}
+    room.missing_kernels = {KernelSet.REPLAY, KernelSet.ALL}
     assert asked(room, "games", after=None) == (200, {"games": [], "next": None})
     status, found = asked(room, "live")
     assert (status, "7 of 21" in found["message"]) == (503, True)
-    room.missing = {KernelSet.ALL}
+    room.missing_kernels = {KernelSet.ALL}
     assert asked(room, "live") == (200, {"games": []}), "games can be watched long before they can be played"
     assert asked(room, "hint", table="any")[0] == 503
 
 
 def test_a_fault_costs_one_answer_and_not_the_games_in_play(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     room = room_in(tmp_path)
-    monkeypatch.setattr(room.tables, "state", lambda *_: 1 / 0)
+    monkeypatch.setattr(room.sessions, "state", lambda *_: 1 / 0)
     assert asked(room, "state", table="x", first=0)[0] == 500
     assert asked(room, "undo", table="x")[0] == 404

@@ -33,15 +33,13 @@ def hash_of(board: Board, row: Int16Array) -> int:
 class HashEvaluator:
     """Judges every position by its hash, one at a time; keeps how many it was asked about, batch by batch."""
 
-    health_text: Judgement = random_judgement
+    judgement: Judgement = random_judgement
     asked: list[int] = field(default_factory=list)
 
     def evaluate(self, positions: Positions) -> Evaluation:
         self.asked.append(len(positions))
         judged = [
-            self.health_text(
-                hash_of(positions.board, positions.states[row]), len(positions.legal[i]), positions.players
-            )
+            self.judgement(hash_of(positions.board, positions.states[row]), len(positions.legal[i]), positions.players)
             for i, row in enumerate(positions.rows)
         ]
         return Evaluation(np.concatenate([logits for logits, _ in judged]), np.stack([values for _, values in judged]))

@@ -89,7 +89,7 @@ class SlowSearch:
 
     board: Board
     players: int
-    health_text: Judgement
+    judgement: Judgement
     considered: int = 16
     c_visit: float = 50.0
     c_scale: float = 1.0
@@ -172,7 +172,7 @@ class SlowSearch:
         if not legal:
             node.value = {agent: float(agent == row[at.AGENT + row[at.WINNER]]) for agent in agents}
             return node
-        logits, values = self.health_text(node.key, len(legal), self.players)
+        logits, values = self.judgement(node.key, len(legal), self.players)
         node.agent = int(row[at.AGENT + row[at.PLAYER]])
         node.value = {agent: float(value) for agent, value in zip(agents, values, strict=True)}
         node.logits = {a: float(logit) for a, logit in zip(legal, logits, strict=True)}

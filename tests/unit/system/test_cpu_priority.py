@@ -11,7 +11,10 @@ from managers.jobs.local.process_group import JOB_MARK_VAR, ProcessGroup
 from managers.serving.socket_process import open_socket_process
 from ringrift_core.system.cpu_priority import AUTOGROUP
 
-LOWER = "from ringrift_core.system.cpu_priority import *; lower_priority(19); print(os.nice(0), AUTOGROUP.read_text().split()[-1])"
+LOWER = (
+    "from ringrift_core.system.cpu_priority import *\n"
+    "lower_priority(19); print(os.nice(0), AUTOGROUP.read_text().split()[-1])"
+)
 
 
 def test_a_job_leads_a_process_group_in_the_session_of_its_node():

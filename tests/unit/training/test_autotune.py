@@ -104,22 +104,22 @@ def test_real_steps_are_timed_and_leave_the_net_as_it_is(tmp_path):
 
 
 class Machine:
-    """Makes steps whose time depends on the number of threads; `learning_speeds` are steps per second, by threads."""
+    """Makes steps whose time depends on the number of threads; `speeds` are steps per second, by threads."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, speeds: dict[int, float]) -> None:
-        self.now_s, self.learning_speeds, self.used = 0.0, speeds, [0]
+        self.now_s, self.speeds, self.used = 0.0, speeds, [0]
         monkeypatch.setattr(autotune, "monotonic", lambda: self.now_s)
         monkeypatch.setattr(torch, "set_num_threads", self.used.append)
 
-    def learn_addresses(self, threads: ThreadTuner, seconds: float) -> float:
+    def learn(self, threads: ThreadTuner, seconds: float) -> float:
         """Make steps for so long; the share of the time in which the fastest number of threads was used."""
         ends_s, best, best_s = (
             self.now_s + seconds,
-            max(self.learning_speeds, key=lambda it: self.learning_speeds[it]),
+            max(self.speeds, key=lambda it: self.speeds[it]),
             0.0,
         )
         while self.now_s < ends_s:
-            step_s = 1 / self.learning_speeds[self.used[-1]]
+            step_s = 1 / self.speeds[self.used[-1]]
             best_s += step_s if self.used[-1] == best else 0.0
             self.now_s += step_s
             threads.after_step()
@@ -137,19 +137,19 @@ class Machine:
 )
 def test_a_run_finds_the_fastest_number_of_threads_and_mostly_uses_it(monkeypatch, begun, speeds):
     machine = Machine(monkeypatch, speeds)
-    assert machine.learn_addresses(ThreadTuner(begun, max(speeds)), 600.0) > 0.9
+    assert machine.learn(ThreadTuner(begun, max(speeds)), 600.0) > 0.9
 
 
 def test_a_run_follows_when_cores_become_busy_and_free_again(monkeypatch):
     machine = Machine(monkeypatch, {1: 8.0, 2: 11.0})
     threads = ThreadTuner(2, 2)
-    machine.learn_addresses(threads, 300.0)
+    machine.learn(threads, 300.0)
     for speeds in ({1: 8.0, 2: 3.0}, {1: 8.0, 2: 11.0}):
-        machine.learning_speeds = speeds
-        assert machine.learn_addresses(threads, 300.0) > 0.7
+        machine.speeds = speeds
+        assert machine.learn(threads, 300.0) > 0.7
 
 
 def test_a_run_that_may_have_one_thread_keeps_what_it_began_with(monkeypatch):
     machine = Machine(monkeypatch, {1: 8.0})
-    machine.learn_addresses(ThreadTuner(1, 1), 100.0)
+    machine.learn(ThreadTuner(1, 1), 100.0)
     assert machine.used == [0, 1]

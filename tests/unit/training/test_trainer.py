@@ -113,20 +113,20 @@ from tests.unit.training.test_trainer import CPU, FullNet, new_net
 number, folder = int(sys.argv[1]), Path(sys.argv[2])
 torch.set_num_threads(1)
 dist.init_process_group("gloo", init_method=f"file://{folder}/store", rank=number, world_size=2)
-rows, builder = all_rows(folder), BatchBuilder(ConfigKey.parse(KEY), CPU)
+samples, builder = all_samples(folder), BatchBuilder(ConfigKey.parse(KEY), CPU)
 trainers = [Trainer(new_net(), TrainerSettings(steps=10), CPU, bf16=True, distributed=True) for _ in range(2)]
 if number == 1:  # the smaller GPU
     trainers[0].net.__class__ = FullNet
-trainers[0]._agrees = True
+trainers[0]._must_sync_split = True
 for step in range(2):
     first = 32 * step + 16 * number
-    batch = builder.assemble(rows.take(np.arange(first, first + 16)), np.zeros(16, np.int64))
+    batch = builder.build_tensors(samples.select(np.arange(first, first + 16)), np.zeros(16, np.int64))
     for it in trainers:
-        it._differentiate(*batch)
+        it._compute_gradients(*batch)
     split, whole = (torch.cat([weight.grad.flatten() for weight in it.net.parameters()]) for it in trainers)
-    print([it._parts for it in trainers], float((split - whole).norm() / whole.norm()) < 0.02)
+    print([it._micro_batches for it in trainers], float((split - whole).norm() / whole.norm()) < 0.02)
 from tests.unit.training.test_mixed_precision import check_rank
-check_rank(number, builder.assemble(rows.take(np.arange(number, number + 1)), np.zeros(1, np.int64)))
+check_rank(number, builder.build_tensors(samples.select(np.arange(number, number + 1)), np.zeros(1, np.int64)))
 dist.destroy_process_group()
 """
 

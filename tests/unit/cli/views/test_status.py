@@ -148,10 +148,10 @@ class Blocked(io.StringIO):
 
     def __init__(self) -> None:
         super().__init__()
-        self.train_to_end = threading.Event()
+        self.go = threading.Event()
 
     def write(self, text: str) -> int:
-        self.train_to_end.wait(60)
+        self.go.wait(60)
         return super().write(text)
 
 
@@ -161,7 +161,7 @@ def test_nobody_waits_for_a_reader_who_does_not_read():
         screen = PlainTextDisplay(writer, out, LOOP_RENDERER)
         for number in range(10 * WAITING_MAX):
             screen.show_message(str(number))
-        out.train_to_end.set()
+        out.go.set()
     assert len(out.getvalue().splitlines()) <= WAITING_MAX + 1
 
 

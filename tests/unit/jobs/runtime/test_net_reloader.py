@@ -40,9 +40,9 @@ class Nets:
         for name, size in (("a", "nano"), ("b", "nano"), ("c", "micro")):
             create_net_file(folder / f"{name}.pth", str(KEY), size, ord(name))
         (folder / "broken.pth").write_bytes((folder / "b.pth").read_bytes()[:-9])
-        self.send_to_peers("a")
+        self.give("a")
 
-    def send_to_peers(self, name: str) -> None:
+    def give(self, name: str) -> None:
         """Let a net play."""
         self.link.unlink(missing_ok=True)
         self.link.symlink_to(self.folder / f"{name}.pth")
@@ -65,7 +65,7 @@ def play(nets: Nets, given: Mapping[int, str], **changes: Any) -> Reports:
 
     def tick() -> bool:
         if waiting and reports[-1].get("games", 0) >= waiting[0]:
-            nets.send_to_peers(given[waiting.pop(0)])
+            nets.give(given[waiting.pop(0)])
         return False
 
     folder = nets.folder

@@ -70,7 +70,7 @@ class Desk:
         return len(list_rated_files(self.folder.results(GAME)))
 
     @property
-    def decide_promotion(self) -> str:
+    def decided(self) -> str:
         """What is promoted, or why nothing is."""
         decision = self.controller.decide(self.cluster.state, self.cluster.now)
         return decision.waits[0].message if decision.waits else decision.commands[0].kind
@@ -92,7 +92,7 @@ def quick_looks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_what_ones_own_machines_have_played_is_believed_without_a_process(tmp_path: Path):
     desk = Desk(tmp_path, helper="b")
-    assert desk.decide_promotion == "promote"
+    assert desk.decided == "promote"
 
 
 @pytest.mark.parametrize(("judge", "helper"), [(GUEST, ""), ("a", GUEST)])
@@ -100,7 +100,7 @@ def test_what_others_have_played_promotes_only_after_a_check(tmp_path: Path, jud
     desk = Desk(tmp_path, judge, helper)
 
     async def story() -> None:
-        assert "verifying the gauntlet games" in desk.decide_promotion
+        assert "verifying the gauntlet games" in desk.decided
         await asyncio.sleep(0.1)
         assert not desk.launcher.children, "its files are not here yet"
         desk.bring_files()
@@ -108,10 +108,10 @@ def test_what_others_have_played_promotes_only_after_a_check(tmp_path: Path, jud
         (child,) = desk.launcher.children
         blocks = json.loads(child.order.spec)["blocks"]
         assert blocks == ([[row, 0, 1 << 30] for row in range(3)] if judge == GUEST else [[0, 25, 57]])
-        assert "verifying the gauntlet games" in desk.decide_promotion
-        child.set_status({"event": "done", "fault": "", "decisions": 100})
+        assert "verifying the gauntlet games" in desk.decided
+        child.emit({"event": "done", "fault": "", "decisions": 100})
         child.end()
-        await until(lambda: desk.decide_promotion == "promote")
+        await until(lambda: desk.decided == "promote")
         assert not desk.quarantine.active_entries(desk.cluster.now)
 
     desk.run(story)
@@ -124,15 +124,15 @@ def test_who_lies_is_named_and_the_net_is_judged_again(tmp_path: Path, judge: st
 
     async def story() -> None:
         desk.bring_files()
-        assert "verifying the gauntlet games" in desk.decide_promotion
+        assert "verifying the gauntlet games" in desk.decided
         assert not again.decide(desk.cluster.state, desk.cluster.now).commands
         await until(lambda: bool(desk.launcher.children))
         faults = [FAULT, "" if judge == GUEST else FAULT]  # the second check finds out who it was
         for number, fault in enumerate(faults):
             await until(lambda number=number: len(desk.launcher.children) > number)
-            desk.launcher.children[number].set_status({"event": "done", "fault": fault})
+            desk.launcher.children[number].emit({"event": "done", "fault": fault})
             desk.launcher.children[number].end()
-        await until(lambda: FAULT in desk.decide_promotion)
+        await until(lambda: FAULT in desk.decided)
         assert list(desk.quarantine.active_entries(desk.cluster.now)) == [GUEST]
         (body,) = again.decide(desk.cluster.state, desk.cluster.now).commands
         assert isinstance(body, QueueGauntlet)
@@ -151,7 +151,7 @@ def test_a_net_that_others_let_fail_falsely_is_judged_again(tmp_path: Path):
         for number in range(2):
             await until(lambda number=number: len(desk.launcher.children) > number)
             assert json.loads(desk.launcher.children[number].order.spec)["verdict"] == "failed"
-            desk.launcher.children[number].set_status({"event": "done", "fault": FAULT})
+            desk.launcher.children[number].emit({"event": "done", "fault": FAULT})
             desk.launcher.children[number].end()
         await until(lambda: bool(again.decide(desk.cluster.state, desk.cluster.now).commands))
         assert list(desk.quarantine.active_entries(desk.cluster.now)) == [GUEST]
@@ -165,10 +165,10 @@ def test_a_check_that_cannot_be_made_is_tried_again_and_blames_nobody(tmp_path: 
 
     async def story() -> None:
         desk.bring_files()
-        assert "verifying the gauntlet games" in desk.decide_promotion
+        assert "verifying the gauntlet games" in desk.decided
         await until(lambda: desk.cluster.now + RETRY_S in desk.evidence._requested_at.values())
         desk.launcher.full = False
-        assert "verifying the gauntlet games" in desk.decide_promotion
+        assert "verifying the gauntlet games" in desk.decided
         desk.cluster.advance(RETRY_S)
         await until(lambda: bool(desk.launcher.children))
         assert not desk.quarantine.active_entries(desk.cluster.now)
@@ -180,10 +180,10 @@ def test_games_that_no_node_has_count_as_never_played(tmp_path: Path):
     desk = Desk(tmp_path, GUEST)
 
     async def story() -> None:
-        assert "verifying the gauntlet games" in desk.decide_promotion
+        assert "verifying the gauntlet games" in desk.decided
         await until(lambda: bool(desk.evidence._requested_at))
         desk.cluster.advance(MISSING_S + 1)
-        await until(lambda: "its games are only on nodes that are not responding" in desk.decide_promotion)
+        await until(lambda: "its games are only on nodes that are not responding" in desk.decided)
 
     desk.run(story)
 
@@ -207,10 +207,10 @@ def test_matches_of_a_refuted_gauntlet_leave_the_ratings_for_good(tmp_path: Path
     desk.bring_files()
 
     async def story() -> None:
-        assert "verifying the gauntlet games" in desk.decide_promotion
+        assert "verifying the gauntlet games" in desk.decided
         for number in range(2):  # the check, and who is to blame
             await until(lambda number=number: len(desk.launcher.children) > number)
-            desk.launcher.children[number].set_status({"event": "done", "fault": FAULT, "decisions": 100})
+            desk.launcher.children[number].emit({"event": "done", "fault": FAULT, "decisions": 100})
             desk.launcher.children[number].end()
         await until(lambda: desk.rated == 0)
 
@@ -225,11 +225,11 @@ def test_a_net_that_downloads_slowly_is_awaited_and_blames_nobody(tmp_path: Path
     desk.folder.net(A).unlink()
 
     async def story() -> None:
-        assert "verifying" in desk.decide_promotion
+        assert "verifying" in desk.decided
         await until(lambda: bool(desk.evidence._requested_at))
         desk.cluster.advance(MISSING_S + 1)
         await asyncio.sleep(0.1)
-        assert "verifying" in desk.decide_promotion
+        assert "verifying" in desk.decided
         assert not desk.quarantine.active_entries(desk.cluster.now)
 
     desk.run(story)
@@ -245,7 +245,7 @@ def pass_newer_net(desk: Desk, net: str) -> str:
     cluster.do(Complete(job=job.id, fence=cluster.start_job(job.id, GUEST), outcome=told(result, desk.path.stem)))
     desk.bring_files()
     desk.folder.net(net).write_bytes(b"")
-    assert "verifying" in desk.decide_promotion
+    assert "verifying" in desk.decided
     return desk.path.stem
 
 
@@ -255,13 +255,13 @@ def test_a_slow_check_promotes_although_newer_nets_have_passed_and_then_waits_fo
     children = desk.launcher.children
 
     async def story() -> None:
-        assert "verifying" in desk.decide_promotion
+        assert "verifying" in desk.decided
         await until(lambda: bool(children))
         *_, newest = (pass_newer_net(desk, letter * 64) for letter in "ef")
         desk.cluster.advance(3 * BURST_S)
-        children[0].set_status({"event": "done", "fault": ""})
+        children[0].emit({"event": "done", "fault": ""})
         children[0].end()
-        await until(lambda: desk.decide_promotion == "promote")
+        await until(lambda: desk.decided == "promote")
         await asyncio.sleep(0.1)
         assert len(children) == 1
         desk.cluster.advance(3 * BURST_S / DUTY)

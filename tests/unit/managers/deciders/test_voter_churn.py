@@ -34,7 +34,7 @@ class Churn:
         if not self.leader or self.has_majority:
             self.cluster.do(Join(node=node, session=self.session, cores=1, raft_address=f"{node}:1", spot=spot))
 
-    def train_to_end(self, node: str) -> None:
+    def go(self, node: str) -> None:
         self.up.discard(node)
         self.gone_at[node] = self.cluster.now
 
@@ -82,7 +82,7 @@ def random_run(seed: int) -> Churn:
     for _ in range(1800):
         for node in NODES:
             if node in made.up and rng.random() < 1 / stay_s:
-                made.train_to_end(node)
+                made.go(node)
             elif node not in made.up and rng.random() < 1 / away_s:
                 made.come(node, spot=node in "ghi")
         made.second()
@@ -118,13 +118,13 @@ def test_two_of_three_that_live_go_on_while_other_machines_come_and_vanish():
     wait(12)
     made.come("g", spot=True)
     wait(10)
-    made.train_to_end("g")
-    made.train_to_end("c")
+    made.go("g")
+    made.go("c")
     wait(2)
     made.come("d")
     wait(30)
     assert made.group == {*"abc"}
-    made.train_to_end("d")
+    made.go("d")
     wait(200)
     made.come("e")
     wait(70)

@@ -57,7 +57,7 @@ class Trainer(JobManagerHarness):
 
 
 def succeed(child: FakeChild) -> None:
-    child.set_status(TRAINED)
+    child.emit(TRAINED)
     child.end()
 
 

@@ -93,7 +93,7 @@ class FakeChild:
         self._reports: asyncio.Queue[JobMessage | None] = asyncio.Queue()
         self._ended: asyncio.Future[JobExit] = asyncio.get_running_loop().create_future()
 
-    def set_status(self, report: JobMessage) -> None:
+    def emit(self, report: JobMessage) -> None:
         self._reports.put_nowait(report)
 
     def end(self, cause: ExitCause = ExitCause.DONE, error: str = "") -> None:
@@ -204,7 +204,7 @@ def test_a_job_that_is_done_is_completed(tmp_path: Path, cluster: StateBuilder):
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
-        child.set_status(dict(PLAYED))
+        child.emit(dict(PLAYED))
         child.end()
         await until(lambda: not node.manager.running)
         assert node.job(name).status == "succeeded"
@@ -230,7 +230,7 @@ def test_a_job_that_could_not_be_given_back_goes_on_after_the_halt_and_is_comple
         node.consensus.refuses = lambda _: False
         cluster.do(ResumeAll(by="people"))
         child = await node.started(group, 2)
-        child.set_status(dict(PLAYED))
+        child.emit(dict(PLAYED))
         child.end()
         await until(lambda: not node.manager.running)
         assert node.job(name).status == "succeeded"
@@ -288,7 +288,7 @@ def test_a_net_that_does_not_compute_on_the_granted_gpu_is_found(
         await node.started(group, 2)
         assert {it.order.name: it.order.gpu for it in node.launcher.children} == {name: "GPU-a", other: None}
         child = next(it for it in node.launcher.children if it.name == name)
-        child.set_status({"event": "device", "device": device})
+        child.emit({"event": "device", "device": device})
         running = node.manager.running[name]
         await until(lambda: running.device == device)
         assert running.gpu == 0
@@ -308,7 +308,7 @@ def test_a_report_that_qualifies_nobody_hurts_nobody(tmp_path: Path, cluster: St
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
-        child.set_status({"event": "qualified", "games": games, "wins": wins})
+        child.emit({"event": "qualified", "games": games, "wins": wins})
         child.end(ExitCause.FAILED, "it broke")
         await until(lambda: not node.manager.running)
         assert (node.job(name).status, node.job(name).reason) == ("queued", "it broke")
@@ -330,7 +330,7 @@ def test_a_part_is_run_within_its_limits_and_completed(tmp_path: Path):
         child = await node.started(group)
         assert child.order.kind == "part"
         assert (child.order.memory_bytes_max or 0) >= 4 << 30
-        child.set_status({"event": "done", "sha256": "d" * 64, "games": 64})
+        child.emit({"event": "done", "sha256": "d" * 64, "games": 64})
         child.end()
         await until(lambda: not node.manager.running)
         assert node.job(name).outcome == PART
@@ -344,7 +344,7 @@ def test_a_part_that_a_gauntlet_refuses_is_named_in_the_log_in_one_line(tmp_path
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
-        child.set_status({"event": "refused", "part": "ab.json", "reason": "it is\nno part" + "!" * 1000})
+        child.emit({"event": "refused", "part": "ab.json", "reason": "it is\nno part" + "!" * 1000})
         child.end(ExitCause.FAILED, "it broke")
         await until(lambda: not node.manager.running)
 
@@ -374,7 +374,7 @@ def test_a_canary_that_the_machine_hindered_says_nothing_of_the_champion(
         else:
             child = await node.started(group)
             if gpu_fails:
-                child.set_status({"event": "device_failed"})
+                child.emit({"event": "device_failed"})
             child.end(cause, "it broke")
         await asyncio.wait({node.manager.running[name].task})  # a pause takes no time
         failed = cause is ExitCause.FAILED and not gpu_fails

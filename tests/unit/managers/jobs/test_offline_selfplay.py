@@ -75,7 +75,7 @@ def test_a_core_whose_job_has_ended_goes_on_with_the_same_net_and_ends_when_ther
         own = await begun(node, group)
         assert own.order.kind == "selfplay"
         assert own.order.folder == NodeFolder(tmp_path).job(own.name)
-        own.set_status({"event": "progress", "games": 7})
+        own.emit({"event": "progress", "games": 7})
         await asyncio.sleep(0)
         await node.look(group, after_s=1.0)
         (wait,) = node.own.waits

@@ -50,7 +50,7 @@ class Keeper(JobManagerHarness):
     def succeed(self):
         (self.child.order.folder / "run").mkdir()
         (self.child.order.folder / "run" / "candidate.pth").write_text("new")
-        self.child.set_status({"event": "done", "steps": 100})
+        self.child.emit({"event": "done", "steps": 100})
         self.child.end()
 
     def queue(self, training=TWO):

@@ -36,7 +36,7 @@ def test_each_process_has_its_own_seed_folder_and_gpu_and_their_games_add_up(
         assert len({json.loads(it.spec)["seed"] for it in orders}) == len({it.folder for it in orders}) == 3
         assert len({it.link for it in node.manager.running[name].net_links}) == 3
         for number, games in ((0, 1), (1, 10), (2, 100), (0, 2)):
-            node.launcher.children[number].set_status({"event": "progress", "games": games})
+            node.launcher.children[number].emit({"event": "progress", "games": games})
         await until(lambda: len(node.reports) == 4)
         assert node.manager.running[name].progress["games"] == 112
         assert node.manager.cleanup_completed_jobs(node.consensus.state) == ()

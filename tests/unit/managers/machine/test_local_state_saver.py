@@ -29,7 +29,7 @@ class World:
         self.breaker = CircuitBreaker(clock=lambda: self.now)
         self.lacks: list[tuple[Condition, ...]] = []
 
-    def restart_task(self, kept: StateManager) -> LocalStateSaver:
+    def create_saver(self, kept: StateManager) -> LocalStateSaver:
         return LocalStateSaver(kept, lambda: self.now, self, self, self.breaker)
 
     history_conditions = property(fset=lambda self, lacks: self.lacks.append(lacks))
@@ -44,7 +44,7 @@ def test_samples_the_epoch_and_circuits_are_there_in_the_next_life(tmp_path: Pat
 
     async def first() -> None:
         async with StateManager(tmp_path / "n", lambda: world.now) as kept:
-            keeper = world.restart_task(kept)
+            keeper = world.create_saver(kept)
             await keeper.restore()
             await keeper.save_once()
             assert await kept.samples() == ()
@@ -62,7 +62,7 @@ def test_samples_the_epoch_and_circuits_are_there_in_the_next_life(tmp_path: Pat
             assert await kept.get_cluster_epoch() == 17
             assert await kept.breakers() == (StoredCircuit("b", 3, "why", 1.9e9 + 300),)
             world.breaker = CircuitBreaker(clock=lambda: world.now)
-            keeper = world.restart_task(kept)
+            keeper = world.create_saver(kept)
             await keeper.restore()
             assert not world.breaker.can_execute("b")
             world.office(3)
@@ -90,7 +90,7 @@ def test_a_file_that_cannot_be_written_is_told_once_and_tried_again(
 
     async def life() -> int:
         async with StateManager(tmp_path / "n", lambda: world.now) as kept:
-            keeper = world.restart_task(kept)
+            keeper = world.create_saver(kept)
             for _ in range(3):
                 await keeper.save_once()
             assert [condition.detail for condition in keeper.conditions("a")] == ["the disk is full"]
@@ -110,7 +110,7 @@ def test_the_samples_foresee_when_the_disk_is_full(tmp_path: Path, monkeypatch: 
 
     async def life() -> None:
         async with StateManager(tmp_path / "n", lambda: world.now) as kept:
-            keeper = world.restart_task(kept)
+            keeper = world.create_saver(kept)
             for minute in range(9 * TREND_SAMPLES + 1):
                 world.resources = ResourceSnapshot(int(50e9 - minute * 1e8), 2, 3, 4, 5.0, int(2e9), 7)
                 await keeper.save_once()

@@ -361,12 +361,12 @@ class Hang:
     """A disk that does not answer until it is let go."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.reached, self.train_to_end = threading.Event(), threading.Event()
+        self.reached, self.go = threading.Event(), threading.Event()
         write = NodeStore.write
 
         def slow(store: NodeStore, actions) -> None:
             self.reached.set()
-            self.train_to_end.wait(30)
+            self.go.wait(30)
             write(store, actions)
 
         monkeypatch.setattr(NodeStore, "write", slow)
@@ -383,7 +383,7 @@ def test_what_waits_for_the_disk_is_bounded(path: Path, monkeypatch: pytest.Monk
         await asyncio.sleep(0)
         with pytest.raises(BusyError, match="3 calls are already waiting"):
             await others[3]
-        hang.train_to_end.set()
+        hang.go.set()
         return list(await asyncio.gather(first, *others[:3]))
 
     assert during(path, work) == [None] * 4
@@ -396,7 +396,7 @@ def test_closing_writes_what_waits(path: Path, monkeypatch: pytest.MonkeyPatch):
         async with StateManager(path, lambda: NOW) as state:
             tasks = [asyncio.ensure_future(state.count_refusal("a")) for _ in range(50)]
             await asyncio.to_thread(hang.reached.wait, 30)
-            hang.train_to_end.set()
+            hang.go.set()
         await asyncio.gather(*tasks)
         with pytest.raises(StorageError, match="is closed"):
             await state.load_state()
@@ -417,7 +417,7 @@ def test_closing_waits_for_a_hung_disk_only_so_long(path: Path, monkeypatch: pyt
             await asyncio.sleep(0)
         with pytest.raises(StorageError, match="the store was closed before this call finished"):
             await second
-        hang.train_to_end.set()
+        hang.go.set()
         await first  # it was being written; the disk has answered since
 
     asyncio.run(life())
@@ -430,7 +430,7 @@ def test_a_disk_that_hangs_is_waited_for_only_so_long(path: Path, monkeypatch: p
     async def work(state: StateManager) -> None:
         with pytest.raises(StorageError, match=r"no response within 0\.02 s; check the disk"):
             await state.count_refusal("a")
-        hang.train_to_end.set()
+        hang.go.set()
 
     during(path, work)
 

@@ -20,8 +20,8 @@ class FakeLog:
 
     def __init__(self) -> None:
         self.full = False
-        self.train_to_end = threading.Event()
-        self.train_to_end.set()
+        self.go = threading.Event()
+        self.go.set()
         self.began = threading.Event()
 
     def recover(self) -> RecoveredLog:
@@ -32,7 +32,7 @@ class FakeLog:
 
     def append(self, bodies: Sequence[bytes]) -> int:
         self.began.set()
-        self.train_to_end.wait(30)
+        self.go.wait(30)
         if self.full:
             raise StorageError("the disk is full")
         return len(bodies)
@@ -67,7 +67,7 @@ def test_a_full_disk_is_trouble_until_a_write_goes_well():
 def test_a_disk_that_does_not_answer_is_trouble(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(local_consensus, "SLOW_S", -1.0)
     log = FakeLog()
-    log.train_to_end.clear()
+    log.go.clear()
 
     async def run() -> None:
         async with LocalConsensus(StateMachine(), cast("DurableLog", log)) as consensus:
@@ -75,7 +75,7 @@ def test_a_disk_that_does_not_answer_is_trouble(monkeypatch: pytest.MonkeyPatch)
             proposal = asyncio.ensure_future(consensus.propose(command(1, halt=True), 30))
             await asyncio.to_thread(log.began.wait, 30)
             assert consensus.write_problem.startswith("the disk has not responded for")
-            log.train_to_end.set()
+            log.go.set()
             await proposal
             assert consensus.write_problem == ""
 

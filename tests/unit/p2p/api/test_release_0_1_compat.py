@@ -33,7 +33,7 @@ def test_only_the_first_client_is_recognized_over_tcp():
         url = f"http://127.0.0.1:{client.port}"
         assert not has_later_fields(await asyncio.to_thread(with_urllib, url, CLIENT))
         assert has_later_fields(await asyncio.to_thread(with_urllib, url, {}))
-        assert has_later_fields(json.loads(await asyncio.to_thread(NodeHttp(url).ask, "GET", "/status")))
+        assert has_later_fields(json.loads(await asyncio.to_thread(NodeHttp(url).request, "GET", "/status")))
         proxied = await client.get("/status", headers=CLIENT | {"Connection": "close"})
         assert has_later_fields(await proxied.json())
 

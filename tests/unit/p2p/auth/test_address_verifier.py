@@ -28,7 +28,7 @@ class World:
 
     def __init__(self, node: str = "b", others: int = 2) -> None:
         self.now, self.session, self.node = 0.0, CLOCK_SESSION_MIN, node
-        self.solutions: set[str] = set()
+        self.right: set[str] = set()
         self.asked: list[tuple[float, str]] = []
         self.others = {f"n{number}": self.member(f"n{number}") for number in range(others)}
         self.proofs = AddressVerifier(self.request_key_proof, self, lambda: self.now, Random(1))
@@ -51,7 +51,7 @@ class World:
 
     async def request_key_proof(self, _member: Member, address: str) -> bool:
         self.asked.append((self.now, address))
-        return address in self.solutions
+        return address in self.right
 
     def call(self, *addresses: str) -> list[bool]:
         async def inside() -> list[bool]:
@@ -62,7 +62,7 @@ class World:
 
 def test_an_address_is_proven_once_in_each_session():
     world = World()
-    world.solutions = {"b:1"}
+    world.right = {"b:1"}
     assert [world.call("b:1") for _ in range(3)] == [[True]] * 3
     assert len(world.asked) == 1
     world.session += 1
@@ -83,7 +83,7 @@ def test_a_wrong_address_is_tried_a_few_times_and_then_seldom():
 def test_new_sessions_and_addresses_do_not_make_a_node_try_more_often():
     """Also when the member answers at one address of its own."""
     world = World()
-    world.solutions = {"b:1"}
+    world.right = {"b:1"}
     for second in range(HOUR_S):
         world.now, world.session = float(second), world.session + 1
         world.call("b:1", f"stranger:{second}")
@@ -104,11 +104,11 @@ def test_in_a_large_cluster_a_guest_is_tried_by_one_node_after_the_other():
 
 def test_a_node_that_restarts_is_found_at_once_where_it_was():
     world = World()
-    world.solutions = {"b:1"}
+    world.right = {"b:1"}
     world.call("b:1")
-    world.solutions, world.session = set(), world.session + 1
+    world.right, world.session = set(), world.session + 1
     assert world.call(*["b:1"] * 3) == [False] * 3
-    world.solutions = {"b:1"}
+    world.right = {"b:1"}
     assert world.call("b:1") == [True]
 
 
@@ -136,7 +136,7 @@ def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(releas
             there = f"127.0.0.1:{server.port}"
             addresses = {"b": (there, *mesh.addresses["b"]), GUEST: (there, *mesh.addresses["b"])}
             async with SignedClient(
-                caller, addresses.__getitem__, CircuitBreaker(), is_there=proofs.verify_address
+                caller, addresses.__getitem__, CircuitBreaker(), verify_address=proofs.verify_address
             ) as calls:
                 assert await calls.request("b", "GET", "/jobs", timeout_s=5.0, bytes_max=100) == b"jobs"
                 with pytest.raises(UnreachableError, match="did not prove its identity"):
@@ -155,5 +155,5 @@ def test_a_configured_peer_is_found_soon_after_its_name_resolves():
     addresses = [address for _, address in world.asked]
     assert addresses.count("b:1") <= 60
     assert addresses.count("old-address:1") <= TRIES_MAX
-    world.now, world.solutions = world.now + 5, {"b:1"}
+    world.now, world.right = world.now + 5, {"b:1"}
     assert world.call("b:1") == [True]

@@ -53,7 +53,7 @@ def test_a_node_that_has_ended_is_not_spoken_to():
     detach(first)
     assert attached() is None
     with pytest.raises(NodeUnreachable, match="has stopped"):
-        client.ask("GET", "/status")
+        client.request("GET", "/status")
 
 
 def test_coroutines_ask_the_node_from_whatever_loop(tmp_path: Path):

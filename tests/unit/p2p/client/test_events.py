@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 import p2p.client
 from managers.events.catalog import make_event
 from managers.events.event import DataEventType, Event
-from p2p.client.event_stream import EventFollower, Message, messages
+from p2p.client.event_stream import EventFollower, Message, parse_sse_messages
 from p2p.client.events import RemoteRouter
 from p2p.client.node_http import NodeHttp
 from p2p.transport.client.errors import NodeUnreachable
@@ -236,7 +236,7 @@ def test_helpers_publish_what_they_are_named_after(monkeypatch: pytest.MonkeyPat
 
 def test_the_lines_of_a_stream_are_messages():
     lines = b": beat\n\nid: 5\nevent: gap\n\ndata: a\ndata:b\r\nid:6\n\nretry: 5\nid: 7\ndata: cut off"
-    assert list(messages(lines.splitlines(keepends=True))) == [
+    assert list(parse_sse_messages(lines.splitlines(keepends=True))) == [
         Message("", "5", "gap"),
         Message("a\nb", "6"),
     ]
@@ -244,12 +244,12 @@ def test_the_lines_of_a_stream_are_messages():
 
 def test_a_message_that_is_too_long_is_no_event():
     with pytest.raises(RingriftError, match="an event exceeds"):
-        list(messages([b"data: " + b"x" * 1000 + b"\n"] * 2000))
+        list(parse_sse_messages([b"data: " + b"x" * 1000 + b"\n"] * 2000))
 
 
 @given(st.lists(st.binary(max_size=30), max_size=30))
 def test_no_bytes_break_the_reader(lines: list[bytes]):
-    for message in messages(lines):
+    for message in parse_sse_messages(lines):
         assert message.data or message.id is not None
 
 
@@ -260,5 +260,5 @@ def test_no_bytes_break_the_reader(lines: list[bytes]):
 )
 def test_what_is_written_is_read(told: list[tuple[str, int]]):
     lines = [line for data, cursor in told for line in (f"id: {cursor}\n", f"data: {data}\n", "\n")]
-    found = list(messages(line.encode() for line in lines))
+    found = list(parse_sse_messages(line.encode() for line in lines))
     assert found == [Message(data, str(cursor)) for data, cursor in told]

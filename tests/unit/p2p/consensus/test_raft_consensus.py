@@ -338,7 +338,7 @@ def test_a_leaders_dump_takes_back_what_does_not_count_any_more(children):
         served.on_snapshot(lambda version, _before, after: jumps.append((version, after)))
         child.tell(PayloadsCommitted(1, (TAG + b"1", TAG + b"2", TAG + b"3")))
         child.tell(
-            VoterDiverged("a", DivergenceKind.OVERRULED), InstallSnapshotChunk(1, b"1", last=True, takes_back=True)
+            VoterDiverged("a", DivergenceKind.OVERRULED), InstallSnapshotChunk(1, b"1", last=True, rolls_back=True)
         )
         child.tell(PayloadsCommitted(2, (TAG + b"other",)))
         await served.changed(3, 0.1)

@@ -26,7 +26,7 @@ class Listed:
         self.refs |= {it.sha256: it for it in new}
         self.changes.add(compute_root_digest(before.values()), before.values(), self.refs.values())
 
-    def list_games(self, since: str) -> ManifestPage:
+    def page(self, since: str) -> ManifestPage:
         change = self.changes.delta_since(since)
         assert change is not None
         return ManifestPage(root=self.root, total=len(self.refs), refs=change.new, since=since, gone=change.gone)
@@ -39,7 +39,7 @@ def test_any_earlier_list_becomes_the_present_one():
         listed.change([ref(number % 50), ref(1000 + number)][: rng.randrange(1, 3)], gone)
         known.append(PeerManifest(listed.root, dict(listed.refs)))
     for it in known[:-1]:
-        now = it.apply_page(listed.list_games(it.root))
+        now = it.apply_page(listed.page(it.root))
         assert now is not None
         assert now.refs == listed.refs
 

@@ -146,9 +146,9 @@ class Endless:
 
     def __init__(self, peers: PeerManifestCache) -> None:
         self.pages = 0
-        peers._fetch_page = self.list_games  # type: ignore[method-assign]
+        peers._fetch_page = self.page  # type: ignore[method-assign]
 
-    async def list_games(self, _node: str, path: str) -> ManifestPage:
+    async def page(self, _node: str, path: str) -> ManifestPage:
         self.pages += 1
         refs = tuple(ref(PAGE_MAX * self.pages + number, at=1) for number in range(PAGE_MAX))
         return ManifestPage(

@@ -33,7 +33,7 @@ class Cluster(StateBuilder):
             self.now += 2
             return self.submit(body, client=node)
 
-        local = StubNode(self, node, write=write, leads=self.leader == node)
+        local = StubNode(self, node, write=write, is_leader=self.leader == node)
         await AdminTokenSync(local, SimpleNamespace(is_voter=True), self.tokens(node, own)).sync_token()
 
     async def obeys(self, node: str, own: str | None, *shown: str | None) -> list[bool]:

@@ -131,7 +131,7 @@ HANG_UP = """
 import asyncio, os, signal, subprocess, sys, types
 from p2p.node.shutdown_signals import ShutdownState, handle_stop_signals
 async def main():
-    with signals(stop := Stop(), types.SimpleNamespace(show_message=print)):
+    with handle_stop_signals(stop := ShutdownState(), types.SimpleNamespace(show_message=print)):
         stop.reload = (reloaded := asyncio.Event()).set
         child = subprocess.Popen(["cat"], stdin=subprocess.PIPE)
         if sys.argv[1] in {"closed terminal", "nohup"}:

@@ -35,7 +35,7 @@ class Nodes(StateBuilder):
         folder = NodeFolder(self.root / name)
         folder.started_settings.parent.mkdir(parents=True, exist_ok=True)
         consensus = SimpleNamespace(on_applied=lambda _: None, on_snapshot=lambda _: None)
-        local = StubNode(self, name, self.starts, folder=folder, consensus=consensus, leads=name == "a", **more)
+        local = StubNode(self, name, self.starts, folder=folder, consensus=consensus, is_leader=name == "a", **more)
         return local, SettingsSync(local, explicit, lambda: name == "a", may_write=may_write)
 
     def start(self, name, explicit, **more):

@@ -32,13 +32,13 @@ class Node:
         self.sightings = HeartbeatTable()
         observed = SimpleNamespace(observations=lambda: dict.fromkeys(self.gossiped, SimpleNamespace(is_alive=True)))
         self.others = SimpleNamespace(sightings=self.sightings, problems={}, gossip=observed)
-        self.build_heartbeat = SimpleNamespace(answer=None, trouble="")
+        self.heartbeat = SimpleNamespace(answer=None, trouble="")
         consensus = SimpleNamespace(engine=self.engine, state=state_of("abc"))
         self.published: list[tuple[str, str]] = []
         self.name, self.membership = "a", self.others
         self.settings = SimpleNamespace(jobs=SimpleNamespace(lease_seconds=LEASE_S))
         self.events = SimpleNamespace(publish_state_replaced=lambda node, why: self.published.append((node, why)))
-        given: Any = (self, self, consensus, self.build_heartbeat)
+        given: Any = (self, self, consensus, self.heartbeat)
         self.checks = VoterHealthMonitor(*given, lambda: self.now)
 
     async def request(self, node: str, *_: object, **__: object) -> bytes:
@@ -82,7 +82,7 @@ def test_a_leader_whom_no_voter_calls_hands_over_until_the_next_one_hears_it():
     assert node.judged("c"), "one of two may have its own trouble"
     assert not node.judged()
     assert not node.judged(leads=False)
-    node.build_heartbeat.answer = object()
+    node.heartbeat.answer = object()
     assert node.judged(leads=False)
 
 
@@ -167,5 +167,5 @@ def test_another_node_says_why_the_leader_does_not_hear_it():
     node = Node()
     node.is_leader = False
     assert node.looked() == {}
-    node.build_heartbeat.trouble = "b: no connection"
+    node.heartbeat.trouble = "b: no connection"
     assert node.looked() == {"a": "its heartbeats are not reaching the leader: b: no connection"}

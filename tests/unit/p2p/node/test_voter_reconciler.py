@@ -30,7 +30,7 @@ class Raft(RaftConsensus[ClusterState, CommandResult]):
     """A voter that notes what it is asked."""
 
     def __init__(self, voters: str, connected: str = "", refusal: str = "") -> None:
-        self.is_valid = VoterStatus(RaftRole.LEADER, "a", 3, True, tuple(voters), 1)
+        self.standing = VoterStatus(RaftRole.LEADER, "a", 3, True, tuple(voters), 1)
         self.reached = tuple(connected)
         self.refusal = refusal
         self.asked: list[str] = []
@@ -38,7 +38,7 @@ class Raft(RaftConsensus[ClusterState, CommandResult]):
 
     @property
     def voter_status(self) -> VoterStatus | None:
-        return self.is_valid
+        return self.standing
 
     @property
     def connected_peers(self) -> tuple[str, ...]:
@@ -105,8 +105,8 @@ class Removed:
     removed: bool
     message: str
 
-    async def check_demoted(self, state: ClusterState, *, lonely: bool) -> bool:
-        return self.removed and lonely and bool(state.voters)
+    async def check_demoted(self, state: ClusterState, *, leaderless: bool) -> bool:
+        return self.removed and leaderless and bool(state.voters)
 
 
 def looked(
@@ -166,7 +166,7 @@ def test_a_voter_that_is_none_any_more_follows_the_others_and_keeps_that_it_does
 def test_a_voter_without_a_leader_follows_when_the_others_have_gone_on_without_it(tmp_path: Path):
     engine = Raft("abc")
     assert looked(tmp_path, state_of("abc"), engine, node="c", leads=False, removed=True) == []
-    engine.is_valid = replace(engine.is_valid, leader=None)
+    engine.standing = replace(engine.standing, leader=None)
     assert looked(tmp_path, state_of("abc"), engine, node="c", leads=False) == []
     changed = looked(tmp_path, state_of("abc"), engine, node="c", leads=False, removed=True)
     assert changed == ["follower of 7 a,b,c", "follows"]

@@ -71,9 +71,7 @@ class Fleet(OfflineCluster):
         self._running = {machine_node_name(machine.order.name): machine for machine in self.market.computing()}
         size = self.gb_per_hour * GB * POLL_S / HOUR
         for machine in self._running.values():
-            self.market.transfer_leadership(
-                machine.machine_id, size if machine.received_bytes else INSTALL_GB * GB, size
-            )
+            self.market.transfer(machine.machine_id, size if machine.received_bytes else INSTALL_GB * GB, size)
 
     @asynccontextmanager
     async def running(self):

@@ -1,1 +1,1 @@
-"""The server for moves."""
+"""Tests of p2p/serve, the move server."""

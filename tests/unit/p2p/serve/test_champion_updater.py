@@ -54,12 +54,10 @@ class Server:
         self.conditions = ConditionRegistry(lambda: self.now)
         self.champions = ChampionCache(cache, FakeWorkers())
         self.conditions.add_source(self.champions.conditions)
-        self.create_non_voter = ChampionUpdater(
-            [source], self.champions, DutyRegistry(self.conditions, lambda: self.now)
-        )
+        self.updater = ChampionUpdater([source], self.champions, DutyRegistry(self.conditions, lambda: self.now))
 
     async def poll(self, game: str = GAME) -> bytes | None:
-        await self.create_non_voter.refresh()
+        await self.updater.refresh()
         champion = await self.champions.load_champion(game)
         return champion and champion.file.content
 
@@ -140,7 +138,7 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             monkeypatch.setattr(LocalConsensus, "write_problem", "no majority")
             fresh = Server(NodeSource(urls[1], None), tmp_path / "fresh")
             assert await fresh.poll() == nets[second]
-            assert "cut off from its cluster" in fresh.create_non_voter.problem
+            assert "cut off from its cluster" in fresh.updater.problem
 
     asyncio.run(run())
 
@@ -165,7 +163,7 @@ def test_what_a_node_sends_is_checked(tmp_path: Path, rules: str, sha256: str, p
         app = web.Application()
         app.add_routes([web.get("/players", players), web.get("/champions/{sha256}", net)])
         async with TestServer(app) as server:
-            follower = Server(NodeSource(server.make_url(""), None), tmp_path).create_non_voter
+            follower = Server(NodeSource(server.make_url(""), None), tmp_path).updater
             await follower.refresh()
             return follower.problem
 
@@ -209,7 +207,7 @@ def test_the_last_good_champion_survives_a_fault_and_a_restart(
             assert node.downloads <= 3, "each server downloads a bad net once"
             monkeypatch.undo()
             node.become(net=b"better")
-            assert (await running.poll(), running.conditions.refresh(), running.create_non_voter.problem) == (
+            assert (await running.poll(), running.conditions.refresh(), running.updater.problem) == (
                 b"better",
                 (),
                 "",
@@ -225,7 +223,7 @@ def test_a_restored_cluster_is_followed_and_another_one_after_the_copies_are_del
             server, restarted = (Server(NodeSource(node.server.make_url(""), None), tmp_path) for _ in range(2))
             for cluster, net in (("a", b"good"), ("restored", b"good"), ("restored", b"better")):
                 node.become(cluster, net)
-                assert (await server.poll(), server.create_non_voter.problem) == (net, "")
+                assert (await server.poll(), server.updater.problem) == (net, "")
             node.become("new", b"weak")
             shutil.rmtree(tmp_path)
             assert await server.poll() == b"better"
@@ -256,7 +254,7 @@ def test_a_folder_that_is_deleted_or_taken_over_by_another_cluster_is_reported(t
     ):
         change()
         assert asyncio.run(server.poll()) == b"good"
-        assert cause in server.create_non_voter.problem
+        assert cause in server.updater.problem
     assert asyncio.run(server.poll("hex8_4p")) == b"new"
 
 

@@ -33,8 +33,9 @@ STEP = 7  # of the first batch
 ALONE = Rank()
 SMALL_BLOCKS = """
 import sys
-from ringrift_core.training import loader, stream
-stream.SEGMENT_ROWS, stream.BLOCK_CELLS = 80, 61 * 240
+from ringrift_core.training import loader
+from ringrift_core.training.loading import sample_stream
+sample_stream.SEGMENT_SAMPLES, sample_stream.BLOCK_CELLS = 80, 61 * 240
 sys.exit(loader.main())
 """
 TRAINING = """
@@ -48,7 +49,7 @@ from ringrift_core.training.process_rank import Rank
 from tests.support.builders.training_shards import KEY, build_stream
 
 builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
-with LoaderPool(stream_of(Path(sys.argv[1])), builder, Rank(), 0, 2) as pool:
+with LoaderPool(build_stream(Path(sys.argv[1])), builder, Rank(), 0, 2) as pool:
     next(pool.batches())
     print(*(it._process.pid for it in pool._loaders), flush=True)
     time.sleep(60)
@@ -215,7 +216,7 @@ def test_loaders_are_small_and_get_no_signal_for_the_group_of_the_training(data,
 
 def test_a_loader_is_a_bounded_number_of_batches_ahead(data, monkeypatch):
     monkeypatch.setattr(
-        batch_feed, "LOADER_COMMAND", ("-c", SMALL_BLOCKS.replace("sys.exit", "loader.AHEAD_BYTES = 1\nsys.exit"))
+        batch_feed, "LOADER_COMMAND", ("-c", SMALL_BLOCKS.replace("sys.exit", "loader.PREFETCH_BYTES = 1\nsys.exit"))
     )
     builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
     with LoaderPool(build_stream(data), builder, ALONE, STEP, 1) as pool:

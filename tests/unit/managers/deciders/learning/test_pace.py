@@ -32,8 +32,8 @@ class LearningState(StateBuilder):
         fence = self.start_job(job)
         self.advance(took_s)
         made = TrainingOutcome(
-            candidate=f"{self.state.seq:064x}", size_bytes=WEIGHT_BYTES * count_parameters(game, size), arch=size, version=1,
-            steps=steps, samples_total=1, rows=1, evaluations=0,
+            candidate=f"{self.state.seq:064x}", size_bytes=WEIGHT_BYTES * count_parameters(game, size), arch=size,
+            version=1, steps=steps, samples_total=1, rows=1, evaluations=0,
         )  # fmt: skip
         self.do(Complete(job=job, fence=fence, outcome=made))
 

@@ -67,8 +67,8 @@ class Machine:
             self.gpu = Gpu(0, "RTX", "GPU-a", self.gib * GIB, free, busy, exclusive=self.exclusive)
             for child in self.node.launcher.children[len(self.started) :]:
                 self.started.append(child)
-                child.set_status({"event": "device", "device": (self.has_cuda and child.order.gpu) or "cpu"})
-                child.set_status({"event": "progress", "games": 10})
+                child.emit({"event": "device", "device": (self.has_cuda and child.order.gpu) or "cpu"})
+                child.emit({"event": "progress", "games": 10})
             self.node.manager.reconcile(self.cluster.state, self.group)
             await asyncio.sleep(4)
 
@@ -95,7 +95,7 @@ def simulate(tmp_path, monkeypatch):
 
 def fail(child, *events):
     for event in (*events, "device_failed"):
-        child.set_status({"event": event})
+        child.emit({"event": event})
     child.end(ExitCause.FAILED, "the GPU failed")
 
 

@@ -176,14 +176,15 @@ def test_before_the_first_champion_it_says_what_happens_and_when_one_can_be_ther
 def test_of_several_sentences_the_first_of_the_list_wins():
     """All are true here; each is taken away in turn."""
     found = status(
-        BACK, game_status("hex8_3p", 9, regression=True), voters=("a", "b"), missing_voters=("b",), health=FAILING, halt=HALT,
-        self=OWN.model_copy(update={"unfit": FULL}),
+        BACK, game_status("hex8_3p", 9, regression=True), voters=("a", "b"), missing_voters=("b",), health=FAILING,
+        halt=HALT, self=OWN.model_copy(update={"unfit": FULL}),
     )  # fmt: skip
     without: list[dict[str, object]] = [
         {"missing_voters": ()}, {"health": Health(status="ok")}, {"halt": None},
         {"games": (game_status(hours=9), found.games[1])}, {"games": (game_status(hours=9, paused=True),)},
         {"games": (game_status(hours=9), game_status("hex8_3p", 9))}, {"self": OWN},
-        {"games": (game_status(hours=1), game_status("hex8_3p", 9))}, {"games": (game_status(hours=1),)}, {"games": (game_status(),)},
+        {"games": (game_status(hours=1), game_status("hex8_3p", 9))}, {"games": (game_status(hours=1),)},
+        {"games": (game_status(),)},
     ]  # fmt: skip
     shown = [headline(found)]
     for change in without:

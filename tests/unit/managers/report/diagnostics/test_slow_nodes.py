@@ -33,9 +33,9 @@ class Fleet:
             self.loop.do(Join(node=node, session=1, cores=count))
             self.machines[node] = MachineReport(processor="EPYC", cores=64, boot_id=node)
             self.rates[node] = 100.0 * count
-            self.send_to_peers(node, count)
+            self.give(node, count)
 
-    def send_to_peers(self, node: str, cores: int, *, trains: bool = False) -> None:
+    def give(self, node: str, cores: int, *, trains: bool = False) -> None:
         """A job on some cores of a machine."""
         task = training() if trains else selfplay()
         job = self.loop.do(Enqueue(task=task, priority=50, cores=cores)).job
@@ -111,8 +111,8 @@ def test_cores_that_train_play_nothing_and_that_is_no_fault():
     fleet = Fleet(a=8, b=8, c=8)
     fleet.loop.state = fleet.loop.state.model_copy(update={"jobs": type(fleet.loop.state.jobs)()})
     for node, trains in (("a", 4), ("b", 0), ("c", 0)):
-        fleet.send_to_peers(node, 8 - trains)
-    fleet.send_to_peers("a", 4, trains=True)
+        fleet.give(node, 8 - trains)
+    fleet.give("a", 4, trains=True)
     fleet.rates["a"] = 400.0
     rows = fleet.rows()
     assert (rows["a"].expected_per_h, rows["b"].expected_per_h) == (400, 800)

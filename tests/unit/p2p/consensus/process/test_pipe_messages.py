@@ -63,7 +63,7 @@ NEWS: tuple[Message, ...] = (
     RaftProcessFailed("disk full", passing=False),
     PayloadsCommitted(7, (b"a", b"", b"c")),
     InstallSnapshotChunk(6, b"", last=True),
-    InstallSnapshotChunk(6, b"", last=True, takes_back=True),
+    InstallSnapshotChunk(6, b"", last=True, rolls_back=True),
     SnapshotRequested(7),
     ProposalFailed(1, "no leader", maybe=False),
     VoterStatus(RaftRole.LEADER, "a", 3, quorum=True, voters=("a", "b"), applied_version=7),

@@ -153,7 +153,7 @@ def test_what_the_control_process_says_is_done():
         ("provide_snapshot", 6, None),
         ("add_voter", "c"),
         ("remove_voter", "c"),
-        ("transfer", None),
+        ("transfer_leadership", None),
     ]
     assert it.links.told == [("set_peers", peers)]
     assert it.pipe.said == [VoterChangeResponse(7, ""), VoterChangeResponse(8, ""), VoterChangeResponse(9, "")]
@@ -180,14 +180,14 @@ def test_a_frame_that_is_no_message_ends_its_connection_and_nothing_else():
     it = Parts()
     it.raft.error = WireError("no message")
     it.shell.on_frame("b", b"garbage")
-    assert it.links.told == [("drop", "b", "no message")]
+    assert it.links.told == [("disconnect", "b", "no message")]
 
 
 def test_connections_are_told_to_the_voter_and_to_the_control_process():
     it = Parts()
     it.shell.on_connected("b", 2)
     it.shell.on_disconnected("c")
-    assert it.raft.done == [("connected", "b", False), ("on_disconnected", "c")]
+    assert it.raft.done == [("on_connected", "b", False), ("on_disconnected", "c")]
     assert it.pipe.said == [RaftProcessHeartbeat(("b",)), RaftProcessHeartbeat(("b",))]
 
 

@@ -67,7 +67,7 @@ class RaftHarness:
         self.effects += found
         return found
 
-    def record_heartbeat(self, peer: str, *messages: RaftMessage) -> list[RaftMessage]:
+    def receive(self, peer: str, *messages: RaftMessage) -> list[RaftMessage]:
         """What it sends that peer on hearing these."""
         for message in messages:
             self.raft.receive(peer, encode_message(message))
@@ -75,21 +75,21 @@ class RaftHarness:
 
     def append(self, term: int, previous: tuple[int, int], *entries: LogEntry, commit: int = 3) -> list[RaftMessage]:
         """What it answers the leader `b`."""
-        return self.record_heartbeat("b", AppendEntries(term, commit, *previous, entries))
+        return self.receive("b", AppendEntries(term, commit, *previous, entries))
 
     def elect(self, *friends: str) -> int:
         """Let it win an election with the votes of these; its term."""
         self.tick(1.6)
-        asked = next(it for it in self.copy_to_device() if isinstance(it, PreVote))
+        asked = next(it for it in self.sent() if isinstance(it, PreVote))
         for friend in friends:
-            self.record_heartbeat(friend, PreVoteResponse(asked.round, 0, granted=True))
-        term = max(it.term for it in self.copy_to_device() if isinstance(it, RequestVote))
+            self.receive(friend, PreVoteResponse(asked.round, 0, granted=True))
+        term = max(it.term for it in self.sent() if isinstance(it, RequestVote))
         for friend in friends:
-            self.record_heartbeat(friend, VoteGranted(term))
+            self.receive(friend, VoteGranted(term))
         assert self.standing().role is RaftRole.LEADER
         return term
 
-    def copy_to_device(self) -> list[RaftMessage]:
+    def sent(self) -> list[RaftMessage]:
         """Everything so far."""
         return [decode_message(it.frame) for it in self.effects if isinstance(it, SendToPeer)]
 

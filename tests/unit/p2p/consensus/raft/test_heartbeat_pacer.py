@@ -67,10 +67,8 @@ def test_a_follower_tells_the_others_and_answers():
     hand = RaftHarness()
     hand.append(1, BASE)
     hand.effects.clear()
-    assert hand.record_heartbeat("b", IdleHeartbeat(1, 3, *BASE)) == [AppendResponse(1, 4, reset=False, success=True)]
-    assert [it for it in hand.copy_to_device() if isinstance(it, LeaderAlive)] == [
-        LeaderAlive(1)
-    ]  # to c; d has no vote
+    assert hand.receive("b", IdleHeartbeat(1, 3, *BASE)) == [AppendResponse(1, 4, reset=False, success=True)]
+    assert [it for it in hand.sent() if isinstance(it, LeaderAlive)] == [LeaderAlive(1)]  # to c; d has no vote
 
 
 def test_what_others_tell_puts_off_an_election_while_the_leader_is_known():
@@ -78,14 +76,14 @@ def test_what_others_tell_puts_off_an_election_while_the_leader_is_known():
     hand.append(1, BASE)
     for _ in range(8):
         hand.tick(0.5)
-        hand.record_heartbeat("c", LeaderAlive(1))
-    assert not [it for it in hand.copy_to_device() if isinstance(it, PreVote)]
-    assert hand.record_heartbeat("c", PreVote(7, 3, 0)) == [PreVoteResponse(7, 1, granted=False)]
+        hand.receive("c", LeaderAlive(1))
+    assert not [it for it in hand.sent() if isinstance(it, PreVote)]
+    assert hand.receive("c", PreVote(7, 3, 0)) == [PreVoteResponse(7, 1, granted=False)]
     hand.raft.on_disconnected("b")
     for _ in range(4):
         hand.tick(0.5)
-        hand.record_heartbeat("c", LeaderAlive(1))
-    assert [it for it in hand.copy_to_device() if isinstance(it, PreVote)]
+        hand.receive("c", LeaderAlive(1))
+    assert [it for it in hand.sent() if isinstance(it, PreVote)]
 
 
 def test_an_earlier_term_puts_off_nothing():
@@ -93,5 +91,5 @@ def test_an_earlier_term_puts_off_nothing():
     hand.append(2, BASE)
     for _ in range(4):
         hand.tick(0.5)
-        hand.record_heartbeat("c", LeaderAlive(1))
-    assert [it for it in hand.copy_to_device() if isinstance(it, PreVote)]
+        hand.receive("c", LeaderAlive(1))
+    assert [it for it in hand.sent() if isinstance(it, PreVote)]

@@ -31,7 +31,7 @@ BASE = (3, 0)  # index and term of the last entry of a founded group
 
 
 def ask(hand: RaftHarness, term: int, *, peer: str = "c", index: int = 3, last_term: int = 0) -> bool:
-    return bool(hand.record_heartbeat(peer, RequestVote(term, index, last_term)))
+    return bool(hand.receive(peer, RequestVote(term, index, last_term)))
 
 
 def test_alone_it_leads_and_agrees_at_once():
@@ -67,7 +67,7 @@ def test_a_vote_is_given_once_in_a_term_also_after_a_power_cut():
     assert not ask(hand, 5)
     hand.power_cut()
     for peer in "bc":
-        hand.record_heartbeat(peer, PreVote(1, *BASE))
+        hand.receive(peer, PreVote(1, *BASE))
     assert not ask(hand, 5)
     assert ask(hand, 6)
 
@@ -89,14 +89,14 @@ def test_a_shorter_log_gets_no_vote():
 def test_nobody_is_told_a_higher_term_before_a_majority_would_vote():
     hand = RaftHarness()
     hand.tick(5)
-    asked = [it for it in hand.copy_to_device() if isinstance(it, PreVote)]
+    asked = [it for it in hand.sent() if isinstance(it, PreVote)]
     assert len(asked) == 2  # both others
     assert hand.standing().term == 0
-    hand.record_heartbeat("d", PreVoteResponse(asked[0].round, 9, granted=True))  # no voter
-    hand.record_heartbeat("b", PreVoteResponse(asked[0].round - 1, 9, granted=True))  # an earlier round
-    hand.record_heartbeat("b", PreVoteResponse(asked[0].round, 9, granted=False))
+    hand.receive("d", PreVoteResponse(asked[0].round, 9, granted=True))  # no voter
+    hand.receive("b", PreVoteResponse(asked[0].round - 1, 9, granted=True))  # an earlier round
+    hand.receive("b", PreVoteResponse(asked[0].round, 9, granted=False))
     assert hand.standing().term == 0
-    hand.record_heartbeat("b", PreVoteResponse(asked[0].round, 9, granted=True))
+    hand.receive("b", PreVoteResponse(asked[0].round, 9, granted=True))
     assert hand.standing().term == 10
     assert hand.standing().role is RaftRole.CANDIDATE
 
@@ -105,23 +105,23 @@ def test_who_hears_a_leader_would_vote_for_nobody_else():
     hand = RaftHarness()
     hand.append(1, BASE)
     asked = PreVote(7, 3, 0)
-    assert hand.record_heartbeat("c", asked) == [PreVoteResponse(7, 1, granted=False)]
+    assert hand.receive("c", asked) == [PreVoteResponse(7, 1, granted=False)]
     hand.tick(0.75)
-    assert hand.record_heartbeat("c", asked) == [PreVoteResponse(7, 1, granted=True)]
-    assert hand.record_heartbeat("c", PreVote(8, 2, 9)) == [PreVoteResponse(8, 1, granted=True)]
-    assert hand.record_heartbeat("c", PreVote(9, 2, 0)) == [PreVoteResponse(9, 1, granted=False)]
+    assert hand.receive("c", asked) == [PreVoteResponse(7, 1, granted=True)]
+    assert hand.receive("c", PreVote(8, 2, 9)) == [PreVoteResponse(8, 1, granted=True)]
+    assert hand.receive("c", PreVote(9, 2, 0)) == [PreVoteResponse(9, 1, granted=False)]
 
 
 def test_a_vote_counts_once_and_from_a_voter_only():
     hand = RaftHarness("a", "b", "c", "e", "f")
     hand.tick(1.6)
-    asked = next(it for it in hand.copy_to_device() if isinstance(it, PreVote))
+    asked = next(it for it in hand.sent() if isinstance(it, PreVote))
     for friend in ("b", "c"):
-        hand.record_heartbeat(friend, PreVoteResponse(asked.round, 0, granted=True))
-    hand.record_heartbeat("b", VoteGranted(1), VoteGranted(1))
-    hand.record_heartbeat("d", VoteGranted(1))
+        hand.receive(friend, PreVoteResponse(asked.round, 0, granted=True))
+    hand.receive("b", VoteGranted(1), VoteGranted(1))
+    hand.receive("d", VoteGranted(1))
     assert hand.standing().role is RaftRole.CANDIDATE
-    hand.record_heartbeat("c", VoteGranted(0), VoteGranted(1))
+    hand.receive("c", VoteGranted(0), VoteGranted(1))
     assert hand.standing().role is RaftRole.LEADER
 
 
@@ -130,11 +130,11 @@ def test_an_answer_to_another_term_commits_nothing():
     term = hand.elect("b")
     hand.raft.propose(1, b"one")
     hand.tick()
-    hand.record_heartbeat("c", AppendResponse(term - 1, 6, reset=False, success=True))
-    hand.record_heartbeat("d", AppendResponse(term, 6, reset=False, success=True))  # no voter
-    hand.record_heartbeat("c", AppendResponse(term, 60, reset=False, success=True))  # more than there is
+    hand.receive("c", AppendResponse(term - 1, 6, reset=False, success=True))
+    hand.receive("d", AppendResponse(term, 6, reset=False, success=True))  # no voter
+    hand.receive("c", AppendResponse(term, 60, reset=False, success=True))  # more than there is
     assert hand.applied == []
-    hand.record_heartbeat("c", AppendResponse(term, 6, reset=False, success=True))
+    hand.receive("c", AppendResponse(term, 6, reset=False, success=True))
     assert hand.applied == [b"one"]
 
 
@@ -149,16 +149,14 @@ def test_counting_answers_to_another_term_is_found(monkeypatch):
 def test_a_leader_that_hears_of_a_later_term_stands_down():
     hand = RaftHarness()
     term = hand.elect("b")
-    hand.record_heartbeat("c", AppendResponse(term + 3, 4, reset=False, success=False))
+    hand.receive("c", AppendResponse(term + 3, 4, reset=False, success=False))
     assert (hand.standing().role, hand.standing().term, hand.standing().leader) == (RaftRole.FOLLOWER, term + 3, None)
 
 
 def test_a_leader_of_an_earlier_term_is_told():
     hand = RaftHarness()
     hand.append(5, BASE)
-    assert hand.record_heartbeat("c", AppendEntries(4, 3, 3, 0, ())) == [
-        AppendResponse(5, 4, reset=False, success=False)
-    ]
+    assert hand.receive("c", AppendEntries(4, 3, 3, 0, ())) == [AppendResponse(5, 4, reset=False, success=False)]
     assert hand.standing().leader == "b"
 
 
@@ -190,15 +188,15 @@ NEWER = RaftSnapshot(9, b"newer dump", (NO_OP, 8, 1), entry(9, 1), ("a", "b", "d
 def test_a_blank_node_takes_a_dump_and_votes_when_it_has_the_rest():
     hand = RaftHarness(blank=True)
     hand.tick(5)
-    assert hand.copy_to_device() == []  # it does not ask for votes
+    assert hand.sent() == []  # it does not ask for votes
     assert not ask(hand, 1)
-    assert hand.record_heartbeat("c", PreVote(1, 9, 9)) == []
+    assert hand.receive("c", PreVote(1, 9, 9)) == []
     assert hand.append(1, (12, 1), commit=9) == [AppendResponse(1, 2, reset=True, success=False)]
     parts = dump_parts(NEWER)
-    answers = hand.record_heartbeat("b", *parts)
+    answers = hand.receive("b", *parts)
     assert answers[0] == AppendResponse(1, 2, reset=False, success=False)  # it is there
     assert answers[-1] == AppendResponse(1, 10, reset=False, success=True)
-    assert SnapshotInstalled(9, b"newer dump", takes_back=True) in hand.effects
+    assert SnapshotInstalled(9, b"newer dump", rolls_back=True) in hand.effects
     assert hand.standing().voters == ("a", "b", "d")
     hand.tick(5)
     assert not ask(hand, 2, peer="d", index=20, last_term=2)
@@ -215,16 +213,16 @@ def test_a_damaged_dump_is_refused(at):
     content = bytearray(parts[0].content)
     content[at % len(content)] ^= 1
     with pytest.raises(WireError):
-        hand.record_heartbeat("b", InstallSnapshot(1, 0, last=True, content=bytes(content)))
+        hand.receive("b", InstallSnapshot(1, 0, last=True, content=bytes(content)))
     assert hand.store.is_empty
 
 
 def test_a_dump_with_a_gap_is_dropped():
     hand = RaftHarness(blank=True)
     parts = dump_parts(NEWER)
-    hand.record_heartbeat("b", parts[0], *parts[2:])
+    hand.receive("b", parts[0], *parts[2:])
     assert hand.store.is_empty
-    hand.record_heartbeat("b", *parts)
+    hand.receive("b", *parts)
     assert not hand.store.is_empty
 
 
@@ -233,9 +231,9 @@ def test_no_part_of_a_dump_says_that_entries_here_are_agreed_on():
     hand.append(1, BASE, entry(4, 1), entry(5, 1, b"never agreed on"))
     known = RaftSnapshot(3, b"", (NO_OP, 3, 0), entry(4, 1), ("a", "b", "c"))
     newer = dump_parts(NEWER, term=2)
-    hand.record_heartbeat("b", *dump_parts(known, term=2), *newer[:-1])
+    hand.receive("b", *dump_parts(known, term=2), *newer[:-1])
     assert hand.applied == []
-    hand.record_heartbeat("b", newer[-1])
+    hand.receive("b", newer[-1])
     assert hand.applied == []
     assert hand.store.getRaftCommitIndex() == 9
     hand.append(2, (9, 1), entry(10, 2), commit=10)
@@ -247,8 +245,8 @@ def test_believing_the_commit_index_of_a_dump_is_found(monkeypatch):
         said = pysyncobj_dicts.to_syncobj_message(message)
         return {**said, "commit_index": 9} if isinstance(message, InstallSnapshot) else said
 
-    monkeypatch.setattr(pysyncobj_adapter, "library_messages", SimpleNamespace(
-        to_library=believing, from_library=pysyncobj_dicts.from_syncobj_message))  # fmt: skip
+    monkeypatch.setattr(pysyncobj_adapter, "pysyncobj_dicts", SimpleNamespace(
+        to_syncobj_message=believing, from_syncobj_message=pysyncobj_dicts.from_syncobj_message))  # fmt: skip
     with pytest.raises(AssertionError, match="never agreed on"):
         test_no_part_of_a_dump_says_that_entries_here_are_agreed_on()
 
@@ -257,13 +255,13 @@ def test_a_dump_of_what_is_there_already_is_dropped():
     hand = RaftHarness()
     hand.append(1, BASE, *(entry(index, 1) for index in range(4, 12)), commit=10)
     hand.effects.clear()
-    hand.record_heartbeat("b", *dump_parts(NEWER))
+    hand.receive("b", *dump_parts(NEWER))
     assert not any(isinstance(it, SnapshotInstalled) for it in hand.effects)
     assert len(hand.store) == 10
     ahead = RaftSnapshot(
         10, b"x", entry(10, 1), entry(11, 1), ("a", "b")
     )  # not known to be agreed on, but the same entries
-    hand.record_heartbeat("b", *dump_parts(ahead))
+    hand.receive("b", *dump_parts(ahead))
     assert len(hand.store) == 10
 
 
@@ -271,12 +269,12 @@ def test_a_leader_sends_its_dump_to_who_is_too_far_behind():
     hand = RaftHarness()
     term = hand.elect("b")
     hand.effects.clear()
-    hand.record_heartbeat("c", AppendResponse(term, 2, reset=True, success=False))
+    hand.receive("c", AppendResponse(term, 2, reset=True, success=False))
     hand.tick(0.2)
-    parts = [it for it in hand.copy_to_device() if isinstance(it, InstallSnapshot)]
+    parts = [it for it in hand.sent() if isinstance(it, InstallSnapshot)]
     assert hand.store.snapshot is not None
     assert b"".join(it.content for it in parts) == hand.store.snapshot.encode()
-    assert [it for it in hand.copy_to_device() if isinstance(it, AppendEntries) and it.previous_index == 3]
+    assert [it for it in hand.sent() if isinstance(it, AppendEntries) and it.previous_index == 3]
 
 
 def test_a_dump_is_asked_for_behind_what_leads_to_it_and_trims_the_log():
@@ -326,9 +324,9 @@ def test_a_follower_sends_the_leader_what_it_is_asked_for():
     hand.raft.propose(1, b"one")
     hand.raft.propose(2, b"two")
     hand.tick()
-    commands = [it for it in hand.copy_to_device() if isinstance(it, ForwardedCommand)]
+    commands = [it for it in hand.sent() if isinstance(it, ForwardedCommand)]
     assert len(commands) == 1
-    hand.record_heartbeat("b", ForwardResponse(commands[0].number, 0, 4, 1))
+    hand.receive("b", ForwardResponse(commands[0].number, 0, 4, 1))
     hand.append(1, BASE, (commands[0].command, 4, 1), commit=4)
     assert hand.applied == [b"one", b"two"]
     assert hand.refused == []
@@ -402,7 +400,7 @@ def test_voters_change_one_at_a_time_and_only_when_they_are_there():
     term = hand.elect("b")
     with pytest.raises(RulesError, match="not been committed"):
         hand.raft.add_voter("d")  # nothing of this term is committed
-    hand.record_heartbeat("b", AppendResponse(term, 5, reset=False, success=True))
+    hand.receive("b", AppendResponse(term, 5, reset=False, success=True))
     for wrong in ("e", "b"):
         with pytest.raises(RulesError, match=r"not connected|already"):
             hand.raft.add_voter(wrong)
@@ -417,7 +415,7 @@ def test_voters_change_one_at_a_time_and_only_when_they_are_there():
     with pytest.raises(RulesError, match="not been committed"):
         hand.raft.remove_voter("c")
     for peer in ("b", "d"):
-        hand.record_heartbeat(peer, AppendResponse(term, 6, reset=False, success=True))
+        hand.receive(peer, AppendResponse(term, 6, reset=False, success=True))
     hand.raft.remove_voter("c")
     hand.tick()
     assert hand.standing().voters == ("a", "b", "d")
@@ -426,7 +424,7 @@ def test_voters_change_one_at_a_time_and_only_when_they_are_there():
 def test_who_votes_is_known_after_a_restart_though_it_was_not_committed():
     hand = RaftHarness()
     term = hand.elect("b")
-    hand.record_heartbeat("b", AppendResponse(term, 5, reset=False, success=True))
+    hand.receive("b", AppendResponse(term, 5, reset=False, success=True))
     hand.raft.add_voter("d")
     hand.tick()
     hand.power_cut()
@@ -436,9 +434,9 @@ def test_who_votes_is_known_after_a_restart_though_it_was_not_committed():
 def test_it_leads_when_its_leader_asks_it_to():
     hand = RaftHarness()
     hand.append(1, BASE)
-    hand.record_heartbeat("c", TimeoutNow(1))
+    hand.receive("c", TimeoutNow(1))
     assert hand.standing().role is RaftRole.FOLLOWER
-    hand.record_heartbeat("b", TimeoutNow(1))
+    hand.receive("b", TimeoutNow(1))
     assert hand.standing().role is RaftRole.CANDIDATE
     assert hand.standing().term == 2
 

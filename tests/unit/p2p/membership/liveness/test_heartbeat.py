@@ -298,7 +298,7 @@ def facade_of_leader(mesh: InProcessMesh, is_twin, hear, summary: LeaderSummary)
     """The leader v as the handler of heartbeats sees it."""
     sightings = SimpleNamespace(twins=SimpleNamespace(record_heartbeat=is_twin))
     membership = SimpleNamespace(sightings=sightings, record_heartbeat=hear, leader_summary=lambda *_: summary)
-    return StubNode(mesh, "v", leads=True, membership=membership)
+    return StubNode(mesh, "v", is_leader=True, membership=membership)
 
 
 def test_gauges_go_only_to_nodes_that_ask_for_them():

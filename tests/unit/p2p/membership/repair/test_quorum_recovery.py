@@ -97,7 +97,8 @@ def check_alone(folder: NodeFolder, cluster_id: str) -> None:
     assert state.learner(GAME).champion == NET
     assert state.seq == led().state.seq + 1 + SEQ_LEAP
     facts = read_node_facts(folder)
-    assert {name: facts.get(name) for name in (CLUSTER_ID_FACT, NAME_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT)} == {
+    names = (CLUSTER_ID_FACT, NAME_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT)
+    assert {name: facts.get(name) for name in names} == {
         CLUSTER_ID_FACT: cluster_id, NAME_FACT: "b", NON_VOTER_FACT: None, ADOPTED_FACT: None, CONTACTS_FACT: None,
     }  # fmt: skip
 

@@ -86,9 +86,9 @@ def state() -> ClusterState:
     return cluster.state
 
 
-def looks(others: Others, removal: DemotionDetector, *, lonely: bool = True, later_s: float = 0.0) -> bool:
+def looks(others: Others, removal: DemotionDetector, *, leaderless: bool = True, later_s: float = 0.0) -> bool:
     others.now += later_s
-    return asyncio.run(removal.check_demoted(state(), lonely=lonely))
+    return asyncio.run(removal.check_demoted(state(), leaderless=leaderless))
 
 
 def test_nobody_is_asked_before_an_election_would_be_over_nor_again_at_once():
@@ -101,7 +101,7 @@ def test_nobody_is_asked_before_an_election_would_be_over_nor_again_at_once():
     assert sorted(others.asked) == ["a", "b", "w"]
     assert not looks(others, removal, later_s=PAUSE_S - 0.1)
     assert len(others.asked) == 3
-    assert not looks(others, removal, lonely=False, later_s=1.0)
+    assert not looks(others, removal, leaderless=False, later_s=1.0)
     assert not looks(others, removal)
     assert len(others.asked) == 3, "it counts anew"
 

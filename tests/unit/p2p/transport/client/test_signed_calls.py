@@ -82,11 +82,11 @@ def test_calls_in_a_row_use_one_connection_so_that_those_of_a_burst_expire():
 def test_calls_that_wait_for_a_proof_do_not_open_the_circuit_at_once():
     proofs = iter([False] * 5 + [True])
 
-    async def is_there(_node: str, _address: str) -> bool:
+    async def verify_address(_node: str, _address: str) -> bool:
         return next(proofs)
 
     async def test(calls: SignedClient) -> None:
-        calls._verify_address = is_there
+        calls._verify_address = verify_address
         for _ in range(5):
             with pytest.raises(UnreachableError, match="did not prove"):
                 await ask(calls)
