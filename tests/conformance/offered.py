@@ -41,6 +41,7 @@ INTERNAL = (  # modules with names that the reference uses for other things
     "p2p.cli", "p2p.consensus.raft.log_codec", "p2p.consensus.process.pipe_messages", "p2p.consensus.process.runner",
     "p2p.consensus.raft.pysyncobj_patch", "p2p.consensus.nonvoter.watch_codec", "p2p.consensus.raft.messages",
     "p2p.exchange", "p2p.local_cluster", "ringrift_core.commands", "ringrift_core.game.rules",
+    "ringrift_core.jobs.experiment_trial",
 )  # fmt: skip
 
 
@@ -165,6 +166,7 @@ def public(module: Any) -> dict[str, Any]:
     return {
         name: it
         for name, it in vars(module).items()
+        if name != "main"  # the examples of the reference have their own
         if callable(it) and (name in exported or getattr(it, "__module__", "") == module.__name__)
     }
 
