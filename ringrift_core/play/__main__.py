@@ -54,14 +54,14 @@ class PlayRequestHandler:
         self._folders = folders = GameFolders(settings["node"], *paths)
         self._archive = GameArchive(folders, unix_time)
         engine = PlayEngine(np.random.default_rng())
-        self.tables = PlaySessions(folders.node, folders.games, settings["bytes_max"], engine, unix_time)
+        self.sessions = PlaySessions(folders.node, folders.games, settings["bytes_max"], engine, unix_time)
         self.analyses = AnalysisQueue(PlayEngine(np.random.default_rng()))
-        self.missing: set[KernelSet] = set()  # not compiled yet
+        self.missing_kernels: set[KernelSet] = set()  # not compiled yet
 
     def handle(self, request: dict[str, Any]) -> tuple[int, bytes]:
         """The HTTP status and the JSON of the response."""
         action = request.pop("do")
-        if (needed := KERNELS_BY_REQUEST.get(action, KernelSet.ALL)) is not None and needed in self.missing:
+        if (needed := KERNELS_BY_REQUEST.get(action, KernelSet.ALL)) is not None and needed in self.missing_kernels:
             ready, count = compile_progress(needed)
             return 503, encode_error(
                 f"preparing the game engine, only once on each machine ({ready} of {count} parts are ready); "
@@ -83,7 +83,7 @@ class PlayRequestHandler:
         """Compile the kernels, or wait until another process has."""
         for part in (KernelSet.REPLAY, KernelSet.ALL):
             ensure_compiled(part, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201
-            self.missing.discard(part)
+            self.missing_kernels.discard(part)
 
     # ---- recorded games ----
 
@@ -113,39 +113,39 @@ class PlayRequestHandler:
     def do_begin(self, game: str, agents: list[dict[str, Any]], plies: list[str], hints_by: str) -> BaseModel:
         """Start a play session."""
         participants = [SessionPlayer(it["who"], SeatInfo.model_validate(it["row"])) for it in agents]
-        return self.tables.start_game(game, participants, plies, hints_by)
+        return self.sessions.start_game(game, participants, plies, hints_by)
 
     def do_state(self, table: str, first: int) -> BaseModel:
         """A game in play."""
-        return self.tables.state(table, first)
+        return self.sessions.state(table, first)
 
     def do_ply(self, table: str, text: str) -> BaseModel:
         """Play a ply."""
-        return self.tables.play(table, text)
+        return self.sessions.play(table, text)
 
     def do_undo(self, table: str) -> BaseModel:
         """Take back a choice."""
-        return self.tables.undo(table)
+        return self.sessions.undo(table)
 
     def do_takeback(self, table: str) -> BaseModel:
         """Take back a turn."""
-        return self.tables.takeback(table)
+        return self.sessions.takeback(table)
 
     def do_resign(self, table: str) -> BaseModel:
         """Give up a game."""
-        return self.tables.resign(table)
+        return self.sessions.resign(table)
 
     def do_hint(self, table: str) -> BaseModel:
         """Search the present position."""
-        return self.tables.hint(table)
+        return self.sessions.hint(table)
 
     def do_save(self, table: str) -> BaseModel:
         """Save a finished game."""
-        return self.tables.save(table)
+        return self.sessions.save(table)
 
     def do_end(self, table: str) -> BaseModel:
         """End a game."""
-        return PlayEndResponse(ended=self.tables.end_game(table))
+        return PlayEndResponse(ended=self.sessions.end_game(table))
 
     # ---- learning ----
 
@@ -194,7 +194,7 @@ def main() -> None:
     threading.excepthook = exit_on_thread_error
     handler = PlayRequestHandler(json.loads(sys.argv[1]))
     if can_cache() and not is_compiled(KernelSet.ALL):
-        handler.missing = {part for part in KernelSet if not is_compiled(part)}
+        handler.missing_kernels = {part for part in KernelSet if not is_compiled(part)}
         threading.Thread(target=handler.compile_kernels, daemon=True).start()
     threading.Thread(target=handler.tables.run_computer_players, daemon=True).start()
     threading.Thread(target=handler.analyses.run, daemon=True).start()
