@@ -21,7 +21,7 @@ from typing import Any
 import numba
 import numpy as np
 
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import copy_environment
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import selfplay_settings
@@ -97,7 +97,7 @@ def run(checkout: Path, given: argparse.Namespace, game: str) -> Mapping[str, An
     line = [sys.executable, "-P", str(checkout / "benchmarks" / "beside_net.py"), "--games", game, "--runs", "1"]
     for name in ("sims", "slots", "seconds", "search"):
         line += [f"--{name}", str(getattr(given, name))]
-    environment = {**process_environment(), "PYTHONPATH": str(checkout), "OMP_NUM_THREADS": "1"}
+    environment = {**copy_environment(), "PYTHONPATH": str(checkout), "OMP_NUM_THREADS": "1"}
     done = subprocess.run(line, cwd=checkout, env=environment, stdout=subprocess.PIPE, check=True, text=True)  # noqa: S603
     found: Mapping[str, Any] = json.loads(done.stdout)
     return found

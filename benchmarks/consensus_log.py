@@ -20,7 +20,7 @@ from tempfile import TemporaryDirectory
 from time import perf_counter
 
 from managers.log.durable_log import DurableLog
-from managers.log.local_consensus import LocalConsensus, LogSettings
+from managers.log.local_consensus import LocalConsensus, LogWriteLimits
 from managers.log.log_files import DiskFolder
 from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.storage import fsync_file
@@ -32,8 +32,8 @@ RUNS = 5
 RUN_S = 0.7
 WAIT_S = 60.0
 STATE_BYTES = 8 << 20  # 10,000 finished jobs of 800 bytes
-NEVER = LogSettings(compact_records=1 << 40, compact_bytes=1 << 40)
-OFTEN = LogSettings(compact_records=100, compact_bytes=1 << 40)
+NEVER = LogWriteLimits(compact_records=1 << 40, compact_bytes=1 << 40)
+OFTEN = LogWriteLimits(compact_records=100, compact_bytes=1 << 40)
 
 
 class CountingMachine:
@@ -81,7 +81,7 @@ def bare_per_s(folder: Path) -> float:
     return count / took
 
 
-async def waits_s(log: DurableLog, proposers: int, settings: LogSettings) -> list[float]:
+async def waits_s(log: DurableLog, proposers: int, settings: LogWriteLimits) -> list[float]:
     """How long each proposal of a run took, in the order in which they were applied."""
     waits = []
     async with LocalConsensus(CountingMachine(), log, settings) as served:

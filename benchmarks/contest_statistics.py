@@ -13,7 +13,7 @@ from numpy.typing import ArrayLike
 from benchmarks.gate_statistics import MODELS, SEED, chances_of
 from ringrift_core.evaluation.confidence_intervals import design_effect
 from ringrift_core.evaluation.elo_conversion import PLAYERS, elo_to_win_rate
-from ringrift_core.evaluation.matches.equal_time import STAGES, can_stop_early, required_win_rate, win_rate_and_games
+from ringrift_core.evaluation.matches.equal_time import STAGES, can_stop_early, significant_win_rate, win_rate_and_games
 from ringrift_core.jobs.net_size_contest import MATCH_GAMES_MAX
 
 ELOS = (-20, 0, 35, 70, 100)
@@ -28,7 +28,7 @@ def simulate_contest(chances: ArrayLike, rng: np.random.Generator) -> tuple[bool
         if can_stop_early(blocks.tolist()):
             break
     share, games = win_rate_and_games(blocks.tolist())
-    return share >= required_win_rate(players, games, design_effect(blocks.tolist())), games
+    return share >= significant_win_rate(players, games, design_effect(blocks.tolist())), games
 
 
 def growth_rates(players: int, elo: float, dependence: str, trials: int = 20_000) -> tuple[float, float]:

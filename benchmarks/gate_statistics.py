@@ -20,14 +20,14 @@ from numpy.typing import ArrayLike, NDArray
 
 from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.evaluation.confidence_intervals import clopper_pearson
-from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, scale_win_rate
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, to_multiplayer_win_rate
 from ringrift_core.evaluation.gate.sprt import Sprt
 from ringrift_core.evaluation.gate.thresholds import (
     GAMES_MIN,
-    MatchupRule,
+    MatchupTestSpec,
     OpponentRole,
     PassRule,
-    candidate_alpha,
+    alpha_for_nth_candidate,
     matchup_rules,
 )
 
@@ -206,7 +206,7 @@ def kl(share: float, other: float) -> float:
     return share * log(share / other) + (1 - share) * log((1 - share) / (1 - other))
 
 
-def row_report(row: MatchupRule, players: int, model: str, trials: int, rng: np.random.Generator) -> Report:
+def row_report(row: MatchupTestSpec, players: int, model: str, trials: int, rng: np.random.Generator) -> Report:
     """Size and power for one opponent and model: without a cap, stopped at the cap, and evaluated as in a gauntlet."""
     sprt = Sprt(row.h0, row.h1)
     report: Report = {"opponent": row.opponent, "players": players, "model": model, "h0": row.h0, "h1": row.h1}
@@ -236,12 +236,12 @@ def allowed(verdicts: NDArray[np.int8], needs: PassRule) -> NDArray[np.bool_]:
     return np.asarray(verdicts > 0 if needs is PassRule.PROOF else verdicts >= 0)
 
 
-def small_alpha(row: MatchupRule, players: int, model: str, rng: np.random.Generator) -> Report:
+def small_alpha(row: MatchupTestSpec, players: int, model: str, rng: np.random.Generator) -> Report:
     """Size at the alpha of the last candidate against a champion, which is too small to be counted directly.
 
     It is found by importance sampling: candidates are drawn at H1 and weighted by the likelihood ratio of H0 to H1.
     """
-    alpha = candidate_alpha(REIGN)
+    alpha = alpha_for_nth_candidate(REIGN)
     null, drawn = (chances_of(model, share, players) for share in (row.h0, row.h1))
     trials = play(Sprt(row.h0, row.h1, alpha), drawn, SMALL_TRIALS, LookSchedule(), rng)
     possible = null > 0  # `drawn` is positive at the same places
@@ -267,14 +267,14 @@ def reign(players: int, model: str, chances: Floats, trials: int, rng: np.random
     for name, looks in (("uncapped", LookSchedule()), ("gauntlet", gauntlet)):
         promoted, games = np.zeros(trials, np.bool_), 0.0
         for candidate in range(1, REIGN + 1):
-            tests = play(Sprt(row.h0, row.h1, candidate_alpha(candidate)), chances, trials, looks, rng)
+            tests = play(Sprt(row.h0, row.h1, alpha_for_nth_candidate(candidate)), chances, trials, looks, rng)
             promoted |= tests.verdicts > 0
             games += float(tests.blocks.mean()) * players
         report[name] = rate(promoted) | {"games_per_candidate": round(games / REIGN, 1)}
     return report
 
 
-def plain(test: type[PlainGsprt], row: MatchupRule, players: int, rng: np.random.Generator) -> Report:
+def plain(test: type[PlainGsprt], row: MatchupTestSpec, players: int, rng: np.random.Generator) -> Report:
     """Size of a plain GSPRT on independent games: evaluated from the first block on, and from GAMES_MIN games on."""
     report: Report = {"test": test.__name__, "opponent": row.opponent, "players": players}
     chances = chances_of("independent", row.h0, players)
@@ -288,7 +288,7 @@ def plain(test: type[PlainGsprt], row: MatchupRule, players: int, rng: np.random
 def anchor_losses(players: int, elo: int, trials: int) -> Report:
     """How often a gauntlet stops a candidate that is weaker than an anchor; games are independent."""
     row = matchup_rules(players)[OpponentRole.ANCHOR]
-    chances = chances_of("independent", scale_win_rate(elo_to_win_rate(elo), players), players)
+    chances = chances_of("independent", to_multiplayer_win_rate(elo_to_win_rate(elo), players), players)
     looks = LookSchedule(-(-GAMES_MIN // players), LOOK_BLOCKS, row.cap // players)
     tests = play(Sprt(row.h0, row.h1), chances, trials, looks, np.random.default_rng(SEED))
     return {"players": players, "elo": elo, "stopped": rate(tests.verdicts < 0)}

@@ -23,11 +23,11 @@ from p2p.gossip.events import (
     IsolationChanged,
     LeaveRequested,
     MemberChanged,
-    MetadataChanged,
+    OwnMetadataChanged,
+    OwnSessionSuperseded,
     PeerConnected,
     PeerDisconnected,
     SendFrame,
-    SessionSuperseded,
     TimerTick,
 )
 from p2p.gossip.member_record import (
@@ -39,7 +39,7 @@ from p2p.gossip.member_record import (
     sign_record,
 )
 from p2p.gossip.member_table import MemberState, MemberTable
-from p2p.gossip.protocol import GossipProtocol, RecordSigner
+from p2p.gossip.protocol import GossipProtocol, RecordSignerVerifier
 from p2p.gossip.timing_profile import LAN, GossipProfile
 
 DIAL_LIMIT_S = 3.0  # a driver gives up
@@ -95,7 +95,7 @@ class SimNode:
         self.epoch = self.epoch + 1 if epoch is None else epoch
         self.vanished, self.disturbed_at, self.still_until = False, world.now, 0.0
         own = sign_record(self.name, RecordVersion(self.epoch, 0), self.about, self._sign)
-        keys = RecordSigner(self._sign, lambda node, content, signed: signature(node, content) == signed)
+        keys = RecordSignerVerifier(self._sign, lambda node, content, signed: signature(node, content) == signed)
         rng = random.Random(world.rng.random())  # noqa: S311 - replayed
         self.core = GossipProtocol(own, keys, world.now, rng, world.profile, known)
         self._tick_at = inf
@@ -158,11 +158,11 @@ class SimNode:
             case DisconnectPeer(peer):
                 for connection in self.links.pop(peer, []):
                     self.world.close(connection, self)
-            case MemberChanged() | IsolationChanged() | SessionSuperseded() | FrameRejected():
+            case MemberChanged() | IsolationChanged() | OwnSessionSuperseded() | FrameRejected():
                 self.world.watch(self, effect)
 
     def _tick_later(self) -> None:
-        if self.core is not None and (due_at := self.core.due_at) < self._tick_at:
+        if self.core is not None and (due_at := self.core.next_tick_at) < self._tick_at:
             self._tick_at = due_at
             self.world.after(max(0.0, due_at - self.world.now), self._tick, self.life, due_at)
 
@@ -170,7 +170,7 @@ class SimNode:
         if life != self.life or due_at != self._tick_at or self.core is None or self.world.now < self.still_until:
             return  # another one has taken its place
         self._tick_at = inf
-        if self.world.now >= self.core.due_at:
+        if self.world.now >= self.core.next_tick_at:
             self.handle(TimerTick())
         else:
             self._tick_later()
@@ -178,7 +178,7 @@ class SimNode:
     def describe(self, about: NodeMetadata) -> None:
         """Change what it says of itself."""
         self.about = about
-        self.handle(MetadataChanged(about))
+        self.handle(OwnMetadataChanged(about))
 
     def move(self) -> None:
         """The machine has another address now."""

@@ -26,7 +26,7 @@ from ringrift_core.players.player import (
     Player,
     RandomPlayer,
     argmax_legal_ids,
-    to_positions,
+    to_evaluator_input,
 )
 
 SMALL, LARGE = ("square8", "hex8"), ("square19", "hexagonal")
@@ -85,7 +85,7 @@ def speed(key: str, games: int) -> dict[str, Any]:
         rows = np.flatnonzero(~batch.over)
         if not len(rows):
             break
-        positions = to_positions(batch, rows)
+        positions = to_evaluator_input(batch, rows)
         started = perf_counter()
         score_positions(HEURISTIC_V1, positions)
         spent += perf_counter() - started
@@ -102,7 +102,7 @@ def main() -> None:
     """Measure and print."""
     numba.set_num_threads(1)
     score_positions(
-        HEURISTIC_V1, to_positions(GameBatch.start("hex8_2p", 1), np.arange(1))
+        HEURISTIC_V1, to_evaluator_input(GameBatch.start("hex8_2p", 1), np.arange(1))
     )  # compile before the clock runs
     matches = [
         strength(board, name, players, games if board in SMALL else GAMES_LARGE)

@@ -30,7 +30,7 @@ from managers.machine.node_folder import NodeFolder
 from managers.state.commands import AddNet, CommandPayload, Promote
 from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
-from p2p.node.running import running_node
+from p2p.node.running import run_embedded_node
 from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import ConfigKey
@@ -77,7 +77,7 @@ async def loop(asked: argparse.Namespace) -> None:
         AddNet(game=asked.game, **to_admitted_net(version).model_dump(exclude={"rules_digest"})),
         Promote(game=asked.game, candidate=net, expected=None, how="manual", reason="benchmark"),
     )
-    async with running_node(settings) as pipeline:
+    async with run_embedded_node(settings) as pipeline:
         pipeline.node.report_listeners.append(write)
         for body in bodies:
             await pipeline.node.proposer("benchmark").propose(body)

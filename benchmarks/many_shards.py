@@ -38,9 +38,9 @@ from ringrift_core.selfplay.shard_manifest import (
     ARRAYS_SUFFIX,
     MANIFEST_SUFFIX,
     STEM_DIGITS,
+    MergedSourceShard,
     ShardHeader,
     ShardManifest,
-    ShardPart,
     ShardPlayer,
 )
 from ringrift_core.selfplay.shard_merge import merge_folder
@@ -80,11 +80,11 @@ class ShardMaker:
         content = columns.to_npz()
         player = ShardPlayer("random", "0" * 64)
         head = ShardHeader(KEY, KEY.players == 2, (player,), {}, 1, "benchmark", made_at)
-        counts, parts = columns.count_totals(), tuple[ShardPart, ...]()
+        counts, parts = columns.count_totals(), tuple[MergedSourceShard, ...]()
         if merged > 1:
             stems = (hashlib.sha256(f"{number} {part}".encode()).hexdigest()[:STEM_DIGITS] for part in range(merged))
             samples = (len(game.policy_counts) for game in games)
-            parts = tuple(ShardPart(stem, 1, count, 0) for stem, count in zip(stems, samples, strict=True))
+            parts = tuple(MergedSourceShard(stem, 1, count, 0) for stem, count in zip(stems, samples, strict=True))
         manifest = ShardManifest(BlobRef.from_bytes(content), head, RULES_DIGEST, counts, parts)
         path = self._folder / manifest.stem
         path.with_suffix(ARRAYS_SUFFIX).write_bytes(content)

@@ -21,7 +21,7 @@ from benchmarks.loop_selfplay import NEVER, answer, arguments, loop_command, sho
 from benchmarks.selfplay_sides import READY_S, Rates, Side, await_ready, in_turns, kill_all, register_random_net, start
 from managers.machine.node_folder import NodeFolder
 from p2p.cli.node_commands.local_cluster import ensure_cluster_token, require_free_ports
-from p2p.local_cluster.plan import NodePlan, SharedOptions, build_node_arguments, plan_nodes
+from p2p.local_cluster.plan import NodeLaunchPlan, SharedNodeOptions, build_node_arguments, plan_nodes
 from ringrift_core.config.loading import load_settings
 from ringrift_core.errors import RulesError
 from ringrift_core.storage import make_folder
@@ -31,7 +31,7 @@ PORT = 18_770  # of the first node
 WARM_S = 12.0  # the nodes need it after each stop to elect a leader, exchange heartbeats and find their jobs again
 
 
-def plans(asked: argparse.Namespace, folder: Path) -> tuple[NodePlan, ...]:
+def plans(asked: argparse.Namespace, folder: Path) -> tuple[NodeLaunchPlan, ...]:
     """Plan the nodes, with the cores divided among them as `up` does."""
     node = load_settings(overrides={"node.data_dir": str(folder), "node.port": PORT}).settings.node
     found = plan_nodes(node, NODES, asked.processes, many_hosts=sys.platform == "linux")
@@ -41,14 +41,14 @@ def plans(asked: argparse.Namespace, folder: Path) -> tuple[NodePlan, ...]:
     return found
 
 
-def node_command(plan: NodePlan, asked: argparse.Namespace) -> list[str]:
+def node_command(plan: NodeLaunchPlan, asked: argparse.Namespace) -> list[str]:
     """The command of a node that writes the progress of its jobs to standard output."""
     settings = {"selfplay.sims": str(asked.sims), "training.trigger_threshold_games": str(NEVER)}
-    words = build_node_arguments(plan, SharedOptions(games=(asked.game,), assignments=settings))
+    words = build_node_arguments(plan, SharedNodeOptions(games=(asked.game,), assignments=settings))
     return [sys.executable, "-m", "benchmarks.selfplay_node", *words]
 
 
-def force(nodes: Side, plan: NodePlan, asked: argparse.Namespace, net: Path) -> None:
+def force(nodes: Side, plan: NodeLaunchPlan, asked: argparse.Namespace, net: Path) -> None:
     """Make a net the champion once the nodes have a leader; RulesError if they refuse it or take too long."""
     board, _, players = asked.game.rpartition("_")
     request = {
@@ -70,7 +70,7 @@ def force(nodes: Side, plan: NodePlan, asked: argparse.Namespace, net: Path) -> 
         nodes.listen(1.0)
 
 
-def connection_to(plan: NodePlan) -> http.client.HTTPConnection:
+def connection_to(plan: NodeLaunchPlan) -> http.client.HTTPConnection:
     """A connection to a node."""
     return http.client.HTTPConnection(plan.host, plan.port, timeout=READY_S)
 

@@ -29,7 +29,7 @@ from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.formats.export import export_net
 from ringrift_core.nn.net_evaluator import split_positions
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.players.player import random_legal_ids, to_positions
+from ringrift_core.players.player import pick_random_legal_ids, to_evaluator_input
 from ringrift_core.search.evaluator import Positions
 
 GAMES = ("square8_2p", "hex8_3p", "square19_3p", "hexagonal_2p")
@@ -52,8 +52,8 @@ def played_positions(key: ConfigKey, count: int, seed: int = 1) -> Positions:
             continue
         states.append(batch.states[rows])
         found += len(rows)
-        batch.apply(random_legal_ids(batch.legal(rows), rng), rows)
-    return to_positions(GameBatch(batch.board, batch.variant, np.concatenate(states)), np.arange(count))
+        batch.apply(pick_random_legal_ids(batch.legal(rows), rng), rows)
+    return to_evaluator_input(GameBatch(batch.board, batch.variant, np.concatenate(states)), np.arange(count))
 
 
 def legal_logits(board: Board, logits: Array, arrays: dict[str, Array]) -> Array:

@@ -16,7 +16,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.factory import load_evaluator
-from ringrift_core.players.level_player import LevelPlayer
+from ringrift_core.players.level_player import PolicySamplingPlayer
 from ringrift_core.search.batched import RootResults
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.factory import create_search
@@ -27,7 +27,7 @@ TEMPERATURE = 0.5  # of the games from which the positions are drawn
 
 def sample_positions(key: ConfigKey, evaluator: Evaluator, games: int, rng: np.random.Generator) -> GameBatch:
     """All positions with a choice from games of the policy, shuffled."""
-    batch, player, states = GameBatch.start(key, games), LevelPlayer("", evaluator, TEMPERATURE, rng), []
+    batch, player, states = GameBatch.start(key, games), PolicySamplingPlayer("", evaluator, TEMPERATURE, rng), []
     play_openings(batch, choose_openings(key, games * key.players, int(rng.integers(1 << 30)))[0])
     batch.advance()
     while len(rows := np.flatnonzero(~batch.over)):

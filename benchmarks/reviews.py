@@ -19,12 +19,12 @@ from time import process_time
 import numpy as np
 import torch
 
-from ringrift_core.commands.play import ComputerPlayer
+from ringrift_core.commands.play import ComputerPlayerAdapter
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.play import puzzles
 from ringrift_core.play.engine import PlayEngine, PositionSnapshot
-from ringrift_core.play.game_review import game_after_plies, list_chosen_plies, review_game
+from ringrift_core.play.game_review import game_after_plies, list_unforced_plies, review_game
 from ringrift_core.players.factory import load_agent
 from ringrift_core.players.player import Player
 
@@ -42,7 +42,7 @@ def played_on(game: Game, player: Player) -> list[str]:
     """The plies of a game after it is played to its end."""
     game.advance()
     while not game.over:
-        game.play(str(ComputerPlayer(player).choose(game)))
+        game.play(str(ComputerPlayerAdapter(player).choose(game)))
         game.advance()
     return game.plies
 
@@ -61,7 +61,7 @@ def with_blunder(player: Player, rng: np.random.Generator) -> Iterator[tuple[lis
     """Games with a planted blunder: their plies, its number, and the share of wins that it costs."""
     while True:
         plies = played_on(Game.start(KEY), player)
-        choices, _ = list_chosen_plies(str(KEY), plies)
+        choices, _ = list_unforced_plies(str(KEY), plies)
         played = choices[rng.integers(len(choices) // 2, len(choices))]
         if (good := share_won(played.before, played.text, player)) < BLUNDER:
             continue

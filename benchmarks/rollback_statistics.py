@@ -18,14 +18,14 @@ import numpy.typing as npt
 from scipy.stats import beta
 
 from ringrift_core.evaluation.elo_conversion import win_rate_after_drop
-from ringrift_core.registry.betting_test import STAKES, FloatArray, log_capital_factors, log_evidence, mean_lower_bound
+from ringrift_core.registry.betting_test import STAKES, FloatArray, log_capital_factors, log_e_value, mean_lower_bound
 from ringrift_core.registry.rollback_policy import (
     ALPHA_BASELINES,
     ERROR_BUDGET,
     STRENGTH_BUDGET,
     FalseAlarmBudget,
     RollbackThresholds,
-    open_windows,
+    active_test_windows,
 )
 
 HOURS = 720
@@ -138,9 +138,9 @@ def first_hours(gains: FloatArray, above: FloatArray, played: FloatArray, budget
     found = np.full(len(played), np.inf)
     for hour in range(1, played.shape[1] + 1):
         late = (surplus[:, :, hour] - surplus[:, :, max(0, hour - window)]).min(axis=0)
-        for span in open_windows(float(hour), LIMITS.elo_drop_window_hours, budget):
+        for span in active_test_windows(float(hour), LIMITS.elo_drop_window_hours, budget):
             start = 0 if math.isinf(span.start_h) else round(span.start_h)
-            wrong = log_evidence(capital[:, hour] - capital[:, start]) >= -math.log(span.alpha)
+            wrong = log_e_value(capital[:, hour] - capital[:, start]) >= -math.log(span.alpha)
             wrong &= games[:, hour] - games[:, start] >= LIMITS.min_games_for_evaluation
             if span.recent:
                 wrong &= late < 0

@@ -14,7 +14,7 @@ import numpy.typing as npt
 from scipy.optimize import least_squares
 
 from ringrift_core.evaluation.elo_conversion import ELO_SCALE
-from ringrift_core.nn.net_size import inference_cost
+from ringrift_core.nn.net_size import inference_multiplications
 
 GAME = "hex8_2p"
 UNIT_SIZE, UNIT_SAMPLES = "nano", 1e6
@@ -43,7 +43,9 @@ class ScalingLaw:
 
     def ceiling(self, size: str) -> float:
         """The Elo that a size approaches with endless training."""
-        return self.size_elo + self.size_slope * log2(inference_cost(GAME, size) / inference_cost(GAME, UNIT_SIZE))
+        return self.size_elo + self.size_slope * log2(
+            inference_multiplications(GAME, size) / inference_multiplications(GAME, UNIT_SIZE)
+        )
 
     def elo(self, size: str, samples: float) -> float:
         """The Elo of a net that has had this size from the start."""

@@ -27,7 +27,7 @@ from ringrift_core.audit.shard_verdict import AuditCounts, CheatingTest
 from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.gauntlet_verification import make_net_checker
+from ringrift_core.jobs.gauntlet_verification import make_decision_checker
 from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
@@ -52,7 +52,7 @@ def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: i
         OpeningBook.of(net.key, BOOK_BY_SEARCH[search]),
         np.random.default_rng(1),
     )
-    examiners = [make_net_checker(each, NET_SIMS, search) for each in nets]
+    examiners = [make_decision_checker(each, NET_SIMS, search) for each in nets]
     for name in precisions:
         players = [
             SearchPlayer("net", evaluator_in(name, each), NET_SIMS, np.random.default_rng(1), default_settings(search))
@@ -104,13 +104,13 @@ def audit(
     totals, rng = defaultdict[str, AuditCounts](AuditCounts), np.random.default_rng(spec.seed)
     for turn, games in finished.items():
         shard, auditor = read_shard(write_shard(spec.out / label, games, head)), nets[turn][1]
-        totals[label] += shard_search.compare_with_search(shard, 0, len(shard), auditor, rng)
+        totals[label] += shard_search.audit_by_repeat_search(shard, 0, len(shard), auditor, rng)
         if nets[1:]:
             shard = replace(shard, manifest=replace(shard.manifest, takeovers=None))
-            totals["  without takeovers"] += shard_search.compare_with_search(shard, 0, len(shard), auditor, rng)
+            totals["  without takeovers"] += shard_search.audit_by_repeat_search(shard, 0, len(shard), auditor, rng)
         else:
             with patch.object(shard_search, "CONTROL_NOISE", 0.0):
-                totals["  without noise"] += shard_search.compare_with_search(shard, 0, len(shard), auditor, rng)
+                totals["  without noise"] += shard_search.audit_by_repeat_search(shard, 0, len(shard), auditor, rng)
     for name, total in totals.items():
         print(f"{name}: {total}; {extrapolate(total)}", flush=True)
 

@@ -14,7 +14,7 @@ from typing import Any, Self
 
 import psutil
 
-from ringrift_core.config.environment import cache_dir, process_environment
+from ringrift_core.config.environment import cache_dir, copy_environment
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 WAIT_S = 240.0
@@ -32,7 +32,7 @@ class ServeProcess:
         kernels.mkdir(parents=True, exist_ok=True)
         Path(self._folder.name, kernels.name).symlink_to(kernels)
         cache = {"RINGRIFT_CACHE_DIR": self._folder.name}
-        self._environment = {**process_environment(), **cache} if environment is None else {**cache, **environment}
+        self._environment = {**copy_environment(), **cache} if environment is None else {**cache, **environment}
         self._log = Path(self._folder.name) / "serve.log"
         self.url = ""
         self.process = self._started("0")

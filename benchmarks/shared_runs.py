@@ -24,7 +24,7 @@ from ringrift_core.jobs.training_helper import WARMUP_STEPS
 from ringrift_core.nn.net import Net
 from ringrift_core.training.diloco_deltas import DeltaMerger, WeightDelta
 from ringrift_core.training.diloco_files import DILOCO_ROUNDS
-from ringrift_core.training.loading.batch_builder import Batch, BatchBuilder
+from ringrift_core.training.loading.batch_builder import Batch, BatchTensorBuilder
 from ringrift_core.training.loading.batch_feed import open_batch_feed
 from ringrift_core.training.loading.sample_stream import SampleStream
 from ringrift_core.training.process_rank import Rank
@@ -100,7 +100,7 @@ def main() -> None:
     torch.manual_seed(asked.seed)
     key, store, steps = ConfigKey.parse(asked.game), ShardReader((asked.shards,)), asked.steps
     stream = SampleStream(store, build_replay_window(store, key, datetime.now(UTC), None), BATCH, asked.seed, 0.05)
-    builder, kept = BatchBuilder(key, CPU), stream.validation_samples()
+    builder, kept = BatchTensorBuilder(key, CPU), stream.validation_samples()
     held = builder.build_tensors(kept, np.zeros(len(kept), np.int64))
     with open_batch_feed(stream, builder, Rank(), 0, loaders=0) as batches:
         parent = trained(Net(key, asked.size, NET_VERSION), batches, asked.before, 2 * RATE)

@@ -26,12 +26,12 @@ from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.weight_transfer import upgrade_net_version
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder
 from ringrift_core.training.loading.sample_stream import (
     TrainingSamples,
     add_training_targets,
     concatenate_samples,
-    draw_sample_indices,
+    draw_weighted_indices,
 )
 from ringrift_core.training.losses import compute_losses
 from ringrift_core.training.trainer import Trainer, TrainerSettings
@@ -76,16 +76,16 @@ def train(key: ConfigKey, variant: Variant, rows: TrainingSamples) -> Trainer:
     net = Net(key, variant.size, variant.version)
     if variant.parent is not None:
         net = upgrade_net_version(load_checkpoint(variant.parent, key).net, variant.version)
-    rng, builder = np.random.default_rng(variant.seed), BatchBuilder(key, CPU, net.arch.version)
+    rng, builder = np.random.default_rng(variant.seed), BatchTensorBuilder(key, CPU, net.arch.version)
     trainer = Trainer(net, TrainerSettings(steps=SCHEDULE_STEPS, learning_rate=variant.learning_rate), CPU)
     rows = rows.select(np.arange(len(rows))[: variant.samples])
     trainer.step(
         *builder.build_tensors(rows.select(np.arange(2)), np.zeros(2, np.int64)), rate=0.0
     )  # loads the kernels
-    started, draws = process_time(), draw_sample_indices(rows, rng)
+    started, draws = process_time(), draw_weighted_indices(rows, rng)
     while (spent_s := process_time() - started) < variant.seconds:
         chosen, draws = np.split(
-            draws if len(draws) >= variant.batch else draw_sample_indices(rows, rng), [variant.batch]
+            draws if len(draws) >= variant.batch else draw_weighted_indices(rows, rng), [variant.batch]
         )
         batch = builder.build_tensors(rows.select(chosen), builder.draw_symmetries(len(chosen), rng))
         trainer.step(*batch, rate=trainer.learning_rate_at(int(SCHEDULE_STEPS * spent_s / variant.seconds)))
@@ -95,7 +95,7 @@ def train(key: ConfigKey, variant: Variant, rows: TrainingSamples) -> Trainer:
 @torch.no_grad()
 def validate(net: Net, rows: TrainingSamples) -> dict[str, float]:
     """The policy and value losses, and the share of value units that are never positive."""
-    builder, forward = BatchBuilder(net.key, CPU, net.arch.version), CpuTrainingNet(net)
+    builder, forward = BatchTensorBuilder(net.key, CPU, net.arch.version), CpuTrainingNet(net)
     means, peaks = [], []
     with net.win.register_forward_pre_hook(lambda _, inputs: peaks.append(inputs[0].amax(0))):
         for chosen in np.array_split(np.arange(len(rows)), -(-len(rows) // VALIDATION_BATCH)):

@@ -21,7 +21,7 @@ from typing import Any
 from scipy.stats import t as student
 
 from benchmarks.node_process import running_node
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import copy_environment
 
 COMMAND = "import sys; from p2p.cli.main import main; sys.argv[0] = 'ringrift'; main()"
 START = "start"
@@ -54,7 +54,7 @@ def measured(checkout: Path, cache: Path, name: str) -> float:
         return starts_per_s(checkout)
     words, figure = WORK[name]
     line = [str(checkout / ".venv" / "bin" / "python"), "-P", "-c", COMMAND, *words.split(), "--json"]
-    environment = {**process_environment(), "RINGRIFT_CACHE_DIR": str(cache)}
+    environment = {**copy_environment(), "RINGRIFT_CACHE_DIR": str(cache)}
     done = subprocess.run(line, cwd=checkout, env=environment, stdout=subprocess.PIPE, check=True, text=True)  # noqa: S603
     return figure(json.loads(done.stdout))
 

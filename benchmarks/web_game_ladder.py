@@ -26,10 +26,10 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.names import EXPERT_V1
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult, SearchScheduler
-from ringrift_core.serving.web_game.accepted_moves import is_long_line, list_accepted_moves
+from ringrift_core.serving.web_game.accepted_moves import is_overlength_line, list_accepted_moves
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER
-from ringrift_core.serving.web_game.messages import WebCaller
-from ringrift_core.serving.web_game.position_decoding import reset_last_standing
+from ringrift_core.serving.web_game.messages import WebCallerKind
+from ringrift_core.serving.web_game.position_decoding import reset_last_standing_rounds
 from ringrift_core.serving.web_game.tier_player import TierPlayer
 from ringrift_core.storage import write_atomic
 
@@ -57,7 +57,7 @@ def run_concurrently(tasks: Sequence[Generator[SearchQuery, SearchResult | None,
     while len(results) < len(tasks):
         for number, search_result in ready:
             try:
-                searches.add(number, tasks[number].send(search_result))
+                searches.enqueue_search(number, tasks[number].send(search_result))
             except StopIteration as stop:
                 results[number] = stop.value
         ready = searches.step()
@@ -65,20 +65,20 @@ def run_concurrently(tasks: Sequence[Generator[SearchQuery, SearchResult | None,
 
 
 def play_game(
-    key: ConfigKey, upper: TierPlayer, lower: TierPlayer, caller: WebCaller, number: int
+    key: ConfigKey, upper: TierPlayer, lower: TierPlayer, caller: WebCallerKind, number: int
 ) -> Generator[SearchQuery, SearchResult | None, Outcome]:
     """Play one game; its number selects the seats and the seed."""
     start, rng, upper_seat = Game.start(key, swap=False), np.random.default_rng(number), 1 + number % 2
     position, decisions, has_long_line, claim_turn = Position(start.board, start.row), [], False, 0
     while legal := position.legal_decisions():
-        reset_last_standing(position.state)
+        reset_last_standing_rounds(position.state)
         has_claimed_region = claim_turn == position.fields[at.TURN]
         accepted = list_accepted_moves(position, caller, has_claimed_region=has_claimed_region) or legal[-1:]
         decision = accepted[0]
-        if len(accepted) > 1 and (caller is WebCaller.SANDBOX or position.fields[at.PHASE] < at.LINES):
+        if len(accepted) > 1 and (caller is WebCallerKind.SANDBOX or position.fields[at.PHASE] < at.LINES):
             player = upper if position.fields[at.PLAYER] == upper_seat else lower
             decision = (yield from player.choose(position, accepted, caller, rng)).decision
-        has_long_line |= position.fields[at.PHASE] == at.LINES and is_long_line(position, decision)
+        has_long_line |= position.fields[at.PHASE] == at.LINES and is_overlength_line(position, decision)
         decisions.append(decision)
         position.apply(decision)
         if position.fields[at.REGION_DUE]:
@@ -87,7 +87,12 @@ def play_game(
 
 
 def measure_pair(
-    judges: EvaluatorCache, key: ConfigKey, difficulty: int, caller: WebCaller, games: int, results: Path | None = None
+    judges: EvaluatorCache,
+    key: ConfigKey,
+    difficulty: int,
+    caller: WebCallerKind,
+    games: int,
+    results: Path | None = None,
 ) -> dict[str, Any]:
     """The score of a difficulty; batches in `results` are reused if they had the same players."""
     start_s, net, outcomes = process_time(), judges.get(key, EXPERT_V1), []
@@ -118,7 +123,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("keys", nargs="*", metavar="GAME", default=["hex8_2p", "square8_2p"])
     parser.add_argument("--games", type=int, default=200, help="for each pair")
-    parser.add_argument("--caller", type=WebCaller, choices=list(WebCaller), default=WebCaller.SERVER)
+    parser.add_argument("--caller", type=WebCallerKind, choices=list(WebCallerKind), default=WebCallerKind.SERVER)
     parser.add_argument("--results", type=Path, help="JSON file from which an interrupted run resumes")
     options = parser.parse_args()
     keys = list(map(ConfigKey.parse, options.keys))

@@ -6,7 +6,7 @@ import msgspec
 
 from ringrift_core.game import Game
 from ringrift_core.game.notation import Position
-from ringrift_core.serving.web_game.messages import WebCaller
+from ringrift_core.serving.web_game.messages import WebCallerKind
 from ringrift_core.serving.web_game.move_encoding import encode_cell_key, encode_move
 
 
@@ -45,7 +45,7 @@ class WebGame:
                 {"action": self._moves[-1], "stateHashBefore": text, "stateHashAfter": text, **boards}
             )
 
-    def build_request(self, difficulty: int = 5, caller: WebCaller = WebCaller.SERVER) -> dict[str, Any]:
+    def build_request(self, difficulty: int = 5, caller: WebCallerKind = WebCallerKind.SERVER) -> dict[str, Any]:
         """The body of `/ai/move` for the current position."""
         game, state, keys = self.game, self.game.state(), self._keys
         game_state = {
@@ -68,4 +68,4 @@ class WebGame:
             "rulesOptions": {"swapRuleEnabled": game.variant.swap},
         }
         request = {"game_state": game_state, "player_number": game.player, "difficulty": difficulty}
-        return request | ({"ai_type": "heuristic", "seed": 1} if caller is WebCaller.SERVER else {})
+        return request | ({"ai_type": "heuristic", "seed": 1} if caller is WebCallerKind.SERVER else {})

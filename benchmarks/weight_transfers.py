@@ -22,7 +22,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.weight_transfer import grow_net
 from ringrift_core.training.diloco_deltas import DeltaValidator, WeightDelta
 from ringrift_core.training.diloco_files import DILOCO_ROUNDS
-from ringrift_core.training.loading.batch_builder import Batch, BatchBuilder
+from ringrift_core.training.loading.batch_builder import Batch, BatchTensorBuilder
 from ringrift_core.training.loading.batch_feed import open_batch_feed
 from ringrift_core.training.loading.sample_stream import SampleStream
 from ringrift_core.training.process_rank import Rank
@@ -57,7 +57,7 @@ def measure_validation(net: Net, batches: Iterator[Batch], steps: int, machines:
 
 def measure_rounding(first: Net, stream: SampleStream, runs: int, steps: int) -> None:
     """Print the held-out loss after successive runs on the same batches, with and without rounding after each."""
-    builder, samples = BatchBuilder(first.key, CPU), stream.validation_samples()
+    builder, samples = BatchTensorBuilder(first.key, CPU), stream.validation_samples()
     held_out = builder.build_tensors(samples, np.zeros(len(samples), np.int64))
     for is_rounded in (False, True):
         net = deepcopy(first)
@@ -88,7 +88,7 @@ def main() -> None:
     net = grow_net(net, args.size) if args.size else net
     stream = SampleStream(store, build_replay_window(store, net.key, datetime.now(UTC), None), BATCH, args.seed, 0.05)
     if args.machines > 1:
-        with open_batch_feed(replace(stream), BatchBuilder(net.key, CPU), Rank(), 0, loaders=0) as batches:
+        with open_batch_feed(replace(stream), BatchTensorBuilder(net.key, CPU), Rank(), 0, loaders=0) as batches:
             measure_validation(net, batches, args.steps, args.machines)
     measure_rounding(net, stream, args.runs, args.steps)
 

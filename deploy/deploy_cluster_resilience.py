@@ -15,10 +15,10 @@ import asyncio
 import sys
 from pathlib import Path
 
-from p2p.rollout.release import Release, SshMachine
+from p2p.rollout.release import ReleaseArchive, SshRolloutTarget
 from p2p.rollout.rollout import roll_back_all, roll_out
 from ringrift_core.config.addresses import NODE_PORT
-from ringrift_core.config.environment import ConfigError, process_environment, read_secret
+from ringrift_core.config.environment import ConfigError, copy_environment, read_secret
 from ringrift_core.config.readers.hosts_file import read_hosts
 
 CHECKOUT = Path(__file__).resolve().parent.parent
@@ -45,9 +45,9 @@ def main() -> int:
     hosts = {host.name: host for host in found.hosts if not options.only or host.name in options.only}
     if missing := set(options.only) - hosts.keys():
         parser.exit(2, f"{options.hosts} has no machine {', '.join(sorted(missing))} with the status ready\n")
-    secrets = {name: value for name in TOKENS if (value := read_secret(name, process_environment())) is not None}
-    release = Release.from_checkout(CHECKOUT, options.programs)
-    machines = [SshMachine(host, release, secrets) for host in hosts.values()]
+    secrets = {name: value for name in TOKENS if (value := read_secret(name, copy_environment())) is not None}
+    release = ReleaseArchive.from_checkout(CHECKOUT, options.programs)
+    machines = [SshRolloutTarget(host, release, secrets) for host in hosts.values()]
     if options.back:
         done = roll_back_all(machines, print)
     else:

@@ -20,13 +20,13 @@ from managers.deciders.scheduling.capacity import ReportedCapacity
 from managers.events.event_router import EventRouter
 from managers.events.publishers import NodeEventPublisher, ServiceEventPublisher
 from managers.jobs.gpu.allocator import GpuAllocator
-from managers.jobs.gpu.fallback_tracker import GpuFallbackTracker
+from managers.jobs.gpu.fallback_tracker import GpuSlowModeTracker
 from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport
 from managers.machine.local_machine import LocalMachine
 from managers.machine.node_folder import NodeFolder
 from managers.machine.node_pause import NodePause
 from managers.promotion.model_installer import ModelInstaller
-from managers.runtime.cancellation import wait_while_possible
+from managers.runtime.cancellation import await_unless_impossible
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.condition import Condition, ConditionRegistry
 from managers.runtime.duty import DutyRegistry
@@ -106,8 +106,8 @@ class LocalNode:
         self.jobs = JobManager(identity, settings, folder, launcher, self.proposer, self._on_job_report, gpus)
         self.membership = Membership(identity, settings, self.jobs, self.leadership, gossip)
         self.installer = ModelInstaller(settings, folder)
-        self._fallbacks = GpuFallbackTracker(self.name, time.monotonic)
-        self.conditions.add_source(self._fallbacks.conditions)
+        self._fallbacks = GpuSlowModeTracker(self.name, time.monotonic)
+        self.conditions.add_source(self._fallbacks.active_warnings)
 
     # ---- settings ----
 
@@ -133,26 +133,28 @@ class LocalNode:
         """Whether this node is the leader and may decide."""
         return self.leadership.is_leader
 
-    def is_cut_off(self) -> bool:
+    def is_write_blocked(self) -> bool:
         """Whether this node cannot write to the replicated state now, as without a leader or a quorum."""
         return bool(self.consensus.write_problem)
 
     def proposer(self, name: str) -> Proposer:
         """The proposer with this client name; made once and then shared, except those for attempts of jobs."""
-        proposer = self._proposers.get(name) or Proposer(self.consensus, self._client_name(name), self.clock)
+        proposer = self._proposers.get(name) or Proposer(self.consensus, self._proposer_client_name(name), self.clock)
         return proposer if name.startswith("jobs/") else self._proposers.setdefault(name, proposer)
 
     def leader_proposer(self, name: str) -> Proposer:
         """A proposer for a leader's decisions: the state refuses its commands once their epoch has ended."""
         if name not in self._proposers:
-            self._proposers[name] = Proposer(self.consensus, self._client_name(name), self.clock, self.leadership)
+            self._proposers[name] = Proposer(
+                self.consensus, self._proposer_client_name(name), self.clock, self.leadership
+            )
         return self._proposers[name]
 
     async def write(self, body: CommandPayload) -> CommandResult:
         """Write a user's command to the replicated state; StorageError if that is impossible now."""
         work = self.proposer("ADMIN").propose(body)
         try:
-            return await wait_while_possible(work, lambda: self.consensus.write_problem, WRITE_TIMEOUT_S)
+            return await await_unless_impossible(work, lambda: self.consensus.write_problem, WRITE_TIMEOUT_S)
         except TimeoutError as error:
             raise StorageError(
                 f"the {body.kind} command could not be saved in time ({error}); it may still take effect, but try "
@@ -166,10 +168,10 @@ class LocalNode:
 
     def observe_peer_time(self, peer_time: float) -> None:
         """Record the timestamp of another node's command; it may confirm that this node's clock has missed a pause."""
-        if isinstance(self.clock, SteadyClock) and (step_s := self.clock.catch_up(peer_time)):
+        if isinstance(self.clock, SteadyClock) and (step_s := self.clock.catch_up_with_peer(peer_time)):
             logger.warning("this machine was suspended or its clock was corrected: skipping ahead %.0f s", step_s)
 
-    def _client_name(self, name: str) -> str:
+    def _proposer_client_name(self, name: str) -> str:
         return f"{self.name}/{self.session}/{name}"
 
     # ---- services ----
@@ -181,7 +183,7 @@ class LocalNode:
         return self.supervisors[-1]
 
     @property
-    def services(self) -> dict[str, ServiceStatus]:
+    def service_statuses(self) -> dict[str, ServiceStatus]:
         """The status of all services, by name."""
         return {name: status for it in self.supervisors for name, status in it.status().items()}
 
@@ -190,19 +192,19 @@ class LocalNode:
     @property
     def silent_nodes(self) -> Mapping[str, str]:
         """Other nodes that have been silent for a full lease period, each with a message saying for how long."""
-        return self.membership.silent_reasons(self.state, self.membership.observation_time(time.monotonic()))
+        return self.membership.silent_reasons(self.state, self.membership.stall_adjusted_now(time.monotonic()))
 
     @property
     def unfit_nodes(self) -> Mapping[str, str]:
         """Nodes that get no jobs now, and why."""
-        at = self.membership.observation_time(time.monotonic())
+        at = self.membership.stall_adjusted_now(time.monotonic())
         unfit, own = self.membership.unfit_nodes(self.state, at), self.machine.unfit_message
         return unfit | {self.name: own} if own else unfit
 
     @property
     def report(self) -> NodeReport:
         """This node's machine, jobs and installed champions now."""
-        progress, installed = self.membership.own_progress(), self.installer.installed
+        progress, installed = self.membership.own_job_progress(), self.installer.installed
         return build_node_report(self.session, self.machine, self.jobs, progress, installed, self._breaker)
 
     @property

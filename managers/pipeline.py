@@ -17,26 +17,26 @@ from types import TracebackType
 from typing import Protocol, Self
 
 from managers.audit.gauntlet_verifier import GauntletVerifier
-from managers.cluster.learning_watchdog import LearningSnapshot, LearningWatchdog
-from managers.cluster.net_reports import NetReports, PendingNetDownload, Receipts
+from managers.cluster.learning_watchdog import LearningWatchdog, LearningWatchdogInputs
+from managers.cluster.net_reports import ChampionInstallReports, PendingNetDownload, Receipts
 from managers.cluster.self_report import build_join_command
 from managers.deciders.decider_set import DeciderSet
-from managers.deciders.decision import Decision, build_wait
+from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.learning.fallback_nets import lost_net_conditions, replace_lost_nets
 from managers.deciders.learning.gpu_requirement import has_usable_gpu
 from managers.deciders.learning.promotion_controller import PromotionController
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.scheduling.child_jobs import decide_rivals
+from managers.deciders.scheduling.child_jobs import decide_rival_training
 from managers.deciders.scheduling.experiment_trials import decide_experiments
 from managers.deciders.scheduling.gauntlet_parts import PendingChunks, parse_pending_chunks
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, curriculum_weights
-from managers.deciders.scheduling.training_groups import decide_helpers, group_conditions
-from managers.deciders.voter_policy import VoterPolicy, describe_voter_wait, find_better_leader
-from managers.jobs.distillation import BackgroundTraining, DistillationService
-from managers.jobs.game_counter import COUNTING_DUTY, GameCounter
+from managers.deciders.scheduling.training_groups import decide_helper_jobs, undersized_group_conditions
+from managers.deciders.voter_policy import VoterPolicy, describe_voter_shortage, find_better_leader
+from managers.jobs.distillation import DistillationService, LocalTrainingRunner
+from managers.jobs.game_counter import COUNTING_DUTY, GameCountReporter
 from managers.jobs.gpu.usage import count_jobs_per_gpu
-from managers.jobs.offline_selfplay import OfflineSelfplay
+from managers.jobs.offline_selfplay import NoQuorumSelfplay
 from managers.local_node import LocalNode
 from managers.machine.gpu_probe import create_gpu_probe
 from managers.machine.resource_monitor import ResourceMonitor, ResourceSnapshot
@@ -94,23 +94,23 @@ class FileExchange(Protocol):
         """Fetches nets, and the files that jobs need."""
 
     @property
-    def counter(self) -> GameCounter:
+    def game_counter(self) -> GameCountReporter:
         """Counts the games that enough nodes hold."""
 
     @property
-    def accused(self) -> Mapping[str, str]:
+    def audit_failures(self) -> Mapping[str, str]:
         """Guests whose games failed this node's audit, each with the reason."""
 
     @property
-    def champions(self) -> Mapping[str, Mapping[str, str]]:
+    def peer_champions(self) -> Mapping[str, Mapping[str, str]]:
         """Digests of the champions that other nodes have installed, by node and configuration."""
 
     @property
-    def awaited_nets(self) -> Mapping[str, Mapping[str, PendingNetDownload]]:
+    def awaited_champions_by_node(self) -> Mapping[str, Mapping[str, PendingNetDownload]]:
         """Champions that are not installed yet, by node and digest."""
 
     @property
-    def all_receipts(self) -> Mapping[str, Receipts]:
+    def download_receipts(self) -> Mapping[str, Receipts]:
         """How this node and its neighbours have downloaded their champions, by node."""
 
     @property
@@ -121,7 +121,7 @@ class FileExchange(Protocol):
     def conditions(self) -> Iterator[Condition]:
         """What is wrong with the verification of games."""
 
-    def withdrawn_since(self) -> Mapping[str, float]:
+    def guest_withdrawal_times(self) -> Mapping[str, float]:
         """Guests whose results are no longer used, and since when."""
 
 
@@ -144,13 +144,15 @@ class Pipeline:
 
         # this node's machine
         self._resources = ResourceMonitor(settings.local, node.folder.root, create_gpu_probe())
-        self.own_selfplay = OfflineSelfplay(node.jobs, node.machine, time.monotonic)
-        self._own_training = BackgroundTraining(node.jobs, files.inputs, node, node.machine)
+        self.own_selfplay = NoQuorumSelfplay(node.jobs, node.machine, time.monotonic)
+        self._own_training = LocalTrainingRunner(node.jobs, files.inputs, node, node.machine)
 
         # deciders
         quarantine = node.membership.reliability.quarantine
-        self.evidence = GauntletVerifier(node.folder, node.launcher, node, quarantine, withdrawn=files.withdrawn_since)
-        self.promotions = PromotionController(settings, self.evidence.read_result, self.evidence.find_blocker)
+        self.evidence = GauntletVerifier(
+            node.folder, node.launcher, node, quarantine, withdrawn=files.guest_withdrawal_times
+        )
+        self.promotions = PromotionController(settings, self.evidence.read_result, self.evidence.find_promotion_blocker)
 
         # nets that people promote or roll back
         self.intake = NetImporter(node.folder, clock, inputs=files.inputs)
@@ -161,12 +163,12 @@ class Pipeline:
         # monitoring of outcomes
         self._counting = node.duties.register(
             COUNTING_DUTY,
-            lambda: files.counter.deadline_s,
+            lambda: files.game_counter.deadline_s,
             is_pending=self._is_counting_games,
-            is_blocked=node.is_cut_off,
+            is_blocked=node.is_write_blocked,
         )
         self._learning = LearningWatchdog(node.duties)
-        node.duties.add_observer(self._monitor_learning)
+        node.duties.add_pre_poll_hook(self._update_learning_duties)
 
         self.supervisor = node.create_supervisor(self._build_services())
         self._stack, self._work = AsyncExitStack(), asyncio.TaskGroup()
@@ -183,11 +185,11 @@ class Pipeline:
         self.consensus.on_applied(self._on_applied)
         self.consensus.on_snapshot(self._on_snapshot)
         if self.consensus.leader_term is not None:  # leads already, as in a cluster of one: joins without waiting
-            await self._join_and_lead()
+            await self._join_and_claim_if_elected()
             for hook in self.start_hooks:
                 await hook()
         await self._stack.enter_async_context(self._work)
-        self._stack.push_async_callback(self._release_jobs)  # runs after the supervisor has stopped
+        self._stack.push_async_callback(self._stop_and_requeue_jobs)  # runs after the supervisor has stopped
         await self._stack.enter_async_context(self.supervisor)
         return self
 
@@ -196,7 +198,7 @@ class Pipeline:
     ) -> None:
         await self._stack.__aexit__(kind, error, trace)
 
-    async def _release_jobs(self) -> None:
+    async def _stop_and_requeue_jobs(self) -> None:
         await self.own_selfplay.close()
         await self.node.jobs.close(self.node.state, lambda: self.consensus.write_problem)
 
@@ -216,11 +218,13 @@ class Pipeline:
         return self.deciders.rollbacks
 
     @property
-    def net_reports(self) -> NetReports:
+    def net_reports(self) -> ChampionInstallReports:
         """What all nodes report of the champions' nets."""
-        installed = self.node.membership.installed_champions(self.node.state, self.files.champions)
+        installed = self.node.membership.installed_champions(self.node.state, self.files.peer_champions)
         own = {self.node.name: self.node.installer.installed}
-        return NetReports(installed | own, self.files.awaited_nets, self.node.silent_nodes, self.files.all_receipts)
+        return ChampionInstallReports(
+            installed | own, self.files.awaited_champions_by_node, self.node.silent_nodes, self.files.download_receipts
+        )
 
     @property
     def lost(self) -> Mapping[str, str]:
@@ -234,11 +238,11 @@ class Pipeline:
         for condition in self.node.status.champion_files:
             if condition.needs_attention:
                 yield condition.model_copy(update={"node": self.node.name})
-        yield from self.node.membership.reliability.conditions
+        yield from self.node.membership.reliability.quarantine_conditions
         yield from self.files.conditions
         yield from self.node.live_settings.conditions
         yield from lost_net_conditions(self.node.state, self.lost)
-        yield from group_conditions(self.node.state, self.node.settings, self.node.clock())
+        yield from undersized_group_conditions(self.node.state, self.node.settings, self.node.clock())
 
     def _record_write_problem(self, reason: str) -> None:
         if reason and not self._write_problem:
@@ -258,14 +262,16 @@ class Pipeline:
             "TRAINING_COORDINATOR": lambda state, now: self.training.decide(
                 state, now, has_gpu=self.has_usable_gpu, silent=node.silent_nodes
             ),
-            "RUN_HELPER": lambda state, now: decide_helpers(node.settings, state, now, node.silent_nodes),
-            "RIVAL_TRAINING": lambda state, now: decide_rivals(node.settings, self.deciders.training, state, now),
+            "RUN_HELPER": lambda state, now: decide_helper_jobs(node.settings, state, now, node.silent_nodes),
+            "RIVAL_TRAINING": lambda state, now: decide_rival_training(
+                node.settings, self.deciders.training, state, now
+            ),
             "FEEDBACK_LOOP": self._bind_decider(lambda deciders: deciders.feedback.decide),
             "SHADOW_TOURNAMENT": self._bind_decider(lambda deciders: deciders.shadow.decide),
             "EXPERIMENTS": self._decide_experiments,
             "DISPATCHER": self._dispatch_jobs,
             "GAUNTLET_SPLITTER": lambda state, now: self.deciders.splitter.decide(
-                state, now, self._remaining_chunks(state), self.node.unfit_nodes
+                state, now, self._pending_gauntlet_chunks(state), self.node.unfit_nodes
             ),
         }
         ticks = {name: partial(self._run_controller, name, decide) for name, decide in controllers.items()}
@@ -281,8 +287,8 @@ class Pipeline:
             self._periodic_service("AUTO_PROMOTION", promote, wake=False),
             self._periodic_service("ROLLBACK", roll_back, wake=False, interval_s=ROLLBACK_S),
             self._periodic_service("VOTER_POLICY", choose_voters, wake=False),
-            self._periodic_service("CURRICULUM", self._report_curriculum, wake=False),
-            self._periodic_service("JOB_REAPER", self._reap_jobs),
+            self._periodic_service("CURRICULUM", self._publish_curriculum_change, wake=False),
+            self._periodic_service("JOB_REAPER", self._revoke_stale_leases),
             self._periodic_service("MODEL_DISTRIBUTION", self._install_champions),
             self._periodic_service("DATA_COUNTER", self._count_new_games, wake=False),
             self._periodic_service("RESOURCE_WATCH", self._watch_resources, wake=False, interval_s=MEASURE_S),
@@ -337,7 +343,7 @@ class Pipeline:
     @property
     def deciders(self) -> DeciderSet:
         """The deciders for the current settings."""
-        return self.node.live_settings.derive(self._build_deciders)
+        return self.node.live_settings.derive_cached(self._build_deciders)
 
     @property
     def has_usable_gpu(self) -> bool:
@@ -348,7 +354,7 @@ class Pipeline:
 
     def _build_deciders(self, settings: Settings) -> DeciderSet:
         reliability, is_refuted = self.node.membership.reliability, self.evidence.is_refuted
-        return DeciderSet(settings, is_refuted, self.files.withdrawn_since, lambda: reliability.quarantined)
+        return DeciderSet(settings, is_refuted, self.files.guest_withdrawal_times, lambda: reliability.quarantined)
 
     def _bind_decider(self, select: Callable[[DeciderSet], Decide]) -> Decide:
         def decide(state: ClusterState, now: float) -> Decision:
@@ -389,12 +395,14 @@ class Pipeline:
     def _decide_experiments(self, state: ClusterState, now: float) -> Decision:
         if not any(experiment.is_running for experiment in state.experiments.values()):
             return Decision()
-        return decide_experiments(self.node.settings, state, now, self.node.unfit_nodes, self.files.withdrawn_since())
+        return decide_experiments(
+            self.node.settings, state, now, self.node.unfit_nodes, self.files.guest_withdrawal_times()
+        )
 
     def _dispatch_jobs(self, state: ClusterState, now: float) -> Decision:
         dispatcher, unfit = self.deciders.dispatcher, self.node.unfit_nodes
         reason = unfit.get(self.node.name)
-        waits = tuple(build_wait(game, "jobs", reason) for game in self.node.settings.active_games if reason)
+        waits = tuple(wait_condition(game, "jobs", reason) for game in self.node.settings.active_games if reason)
         decision = dispatcher.decide(self._filter_dispatchable(state), now, unfit, self.node.machines)
         return decision + Decision(waits=waits)
 
@@ -409,16 +417,16 @@ class Pipeline:
         jobs = state.jobs.model_copy(update={"active": active})
         return state.model_copy(update={"jobs": jobs}) if disabled else state
 
-    def _remaining_chunks(self, state: ClusterState) -> Mapping[str, PendingChunks]:
+    def _pending_gauntlet_chunks(self, state: ClusterState) -> Mapping[str, PendingChunks]:
         """The chunks that each running gauntlet has yet to play, by job, as its node last reported them."""
         running = self.node.jobs.running
         own = {name: parse_pending_chunks(it.progress) for name, it in running.items() if it.job.kind == "gauntlet"}
         return {**self.node.membership.pending_chunks(state), **own}
 
     def _choose_voters(self, policy: VoterPolicy, state: ClusterState, now: float) -> Decision:
-        absent_s = self.node.membership.non_votable_s(state, time.monotonic())
+        absent_s = self.node.membership.ineligible_voters_s(state, time.monotonic())
         self.node.status.silent_s = {node: for_s for node, for_s in absent_s.items() if for_s}
-        self.node.status.voter_change_wait = describe_voter_wait(state, absent_s)
+        self.node.status.voter_change_wait = describe_voter_shortage(state, absent_s)
         decision = policy.decide(state, now, absent_s)
         self.node.status.better_leader = find_better_leader(state, policy.stable)
         return decision
@@ -429,48 +437,54 @@ class Pipeline:
         if self.node.jobs.running or self.own_selfplay.processes:
             self._worked_at = time.monotonic()
         self.node.jobs.pause_reason = self.node.machine.pause.reason
-        self.node.jobs.is_owner_waiting = self.node.machine.pause.is_for_owner
+        self.node.jobs.is_owner_waiting = self.node.machine.pause.is_paused_for_owner
         self.node.jobs.reconcile(self.node.state, self._work, self.files.inputs)
 
-    async def _reap_jobs(self) -> None:
+    async def _revoke_stale_leases(self) -> None:
         self.node.membership.update(self.node.state, time.monotonic())
-        decision = self.node.membership.decide_revocations(self.node.state, time.monotonic(), self.files.accused)
+        decision = self.node.membership.decide_lease_revocations(
+            self.node.state, time.monotonic(), self.files.audit_failures
+        )
         if self.node.is_leader:
-            self.node.membership.reliability.record_lost_nets(self.node.state, self.lost, self.node.silent_nodes)
+            self.node.membership.reliability.quarantine_for_lost_nets(
+                self.node.state, self.lost, self.node.silent_nodes
+            )
         await self._propose_decision("JOB_REAPER", self.node.leader_proposer("JOB_REAPER"), decision)
         if self._is_due("job folders", CLEAN_S):
             await asyncio.to_thread(self.node.jobs.cleanup_completed_jobs, self.node.state)
 
     async def _count_new_games(self) -> None:
         if self._is_due("unfinished files", CLEAN_S):
-            count = await asyncio.to_thread(self.files.counter.delete_abandoned_files, self.node.clock())
+            count = await asyncio.to_thread(self.files.game_counter.delete_abandoned_files, self.node.clock())
             if count:
                 logger.info("removed %d unfinished files left by killed processes", count)
         is_idle = time.monotonic() - self._worked_at >= IDLE_S
-        if not (self.files.counter.is_due and self._is_due("data", IDLE_S - PASS_S / 2 if is_idle else 0.0)):
+        if not (
+            self.files.game_counter.is_report_due and self._is_due("data", IDLE_S - PASS_S / 2 if is_idle else 0.0)
+        ):
             return
-        with self._counting.attempt():
-            decision = await asyncio.to_thread(self.files.counter.decide, self.node.state)
+        with self._counting.track_attempt():
+            decision = await asyncio.to_thread(self.files.game_counter.decide_count_updates, self.node.state)
             refusal = await self._propose_decision("DATA_COUNTER", self.node.proposer("DATA_COUNTER"), decision)
-            if error := self.files.counter.error or refusal:
+            if error := self.files.game_counter.error or refusal:
                 self._counting.record_failure(error)
 
     def _is_counting_games(self) -> bool:
-        return "DATA_COUNTER" in self.duty and self.files.counter.counts_own_games(self.node.state)
+        return "DATA_COUNTER" in self.duty and self.files.game_counter.counts_own_games(self.node.state)
 
-    def _monitor_learning(self) -> None:
+    def _update_learning_duties(self) -> None:
         node, state = self.node, self.node.state
         if self.duty != EVERYTHING or not (node.is_leader or node.name in state.voters):
             self._learning.update(None)
         elif self._is_due("learning duties", MONITOR_S):
             unfit = node.unfit_nodes
             has_cores = any(member.cores and name not in unfit for name, member in state.members.items())
-            snapshot = LearningSnapshot(
+            snapshot = LearningWatchdogInputs(
                 replace_lost_nets(state, self.files.lost),
                 node.settings,
                 node.clock(),
                 node.membership.job_progress(state),
-                can_run_jobs=has_cores and not node.is_cut_off(),
+                can_run_jobs=has_cores and not node.is_write_blocked(),
                 promotion_waits=node.status.waits.get("AUTO_PROMOTION", ()) if node.is_leader else None,
                 dispatch_waits=node.status.waits.get("DISPATCHER", ()),
             )
@@ -488,10 +502,10 @@ class Pipeline:
         return self._resources.measure(count_jobs_per_gpu(self.node.jobs, self.node.live_settings.for_own_jobs))
 
     async def _run_own_selfplay(self) -> None:
-        await self.own_selfplay.update(self.node.state, self.consensus.write_problem, self._work)
+        await self.own_selfplay.start_or_stop_processes(self.node.state, self.consensus.write_problem, self._work)
         self.node.status.waits["OWN_SELFPLAY"] = self.own_selfplay.waits
 
-    async def _report_curriculum(self) -> None:
+    async def _publish_curriculum_change(self) -> None:
         """Emit an event when the curriculum weights change; the scheduler computes them itself."""
         weights = curriculum_weights(self.node.state, self.node.settings, self.node.clock())
         if weights != self._weights:
@@ -500,7 +514,7 @@ class Pipeline:
 
     async def _install_champions(self) -> None:
         state, now = self.node.state, self.node.clock()
-        champions = [(it.game, it.reign, it.blocked, it.rollbacks) for it in state.learners.values()]
+        champions = [(it.game, it.current_reign, it.blocked, it.rollbacks) for it in state.learners.values()]
         if champions == self._installed_champions and not self._is_due("champions", IDLE_S - PASS_S / 2):
             return
         conditions = await asyncio.to_thread(self.node.installer.install_champions, state, now)
@@ -528,20 +542,20 @@ class Pipeline:
         """Join the cluster, unless this node was removed while it ran: then it does not rejoin automatically."""
         is_member = self.node.name in self.node.state.members
         if is_member or not self._was_member:
-            await self._join_and_lead()
+            await self._join_and_claim_if_elected()
         self._was_member |= is_member
 
-    async def _join_and_lead(self) -> None:
+    async def _join_and_claim_if_elected(self) -> None:
         """Join with this session, which ends the node's earlier leases; claim leadership after a won election."""
         node, proposer = self.node, self.node.proposer("MEMBERSHIP")
         member = node.state.members.get(node.name)
         if member is None or member.session < node.session:
             join = await asyncio.to_thread(build_join_command, node.settings, self._resources, node.own_record)
-            await self._propose_required(proposer, join)
-        if (claim := node.leadership.next_claim(node.clock())) is not None:
-            await self._propose_required(proposer, claim)
+            await self._propose_or_raise(proposer, join)
+        if (claim := node.leadership.claim_or_renew_command(node.clock())) is not None:
+            await self._propose_or_raise(proposer, claim)
 
-    async def _propose_required(self, proposer: Proposer, payload: CommandPayload) -> None:
+    async def _propose_or_raise(self, proposer: Proposer, payload: CommandPayload) -> None:
         """Propose a command that this node cannot run without; RingriftError when it is refused."""
         result = await proposer.propose(payload)
         if not result.accepted:

@@ -7,11 +7,11 @@ from pathlib import Path
 
 from managers.report.status_records import NodeStatus
 from p2p.api.schemas.manual_steps import ExportResponse
-from p2p.cli.node_target import TOKEN, call_node, choose_node, parse_json
+from p2p.cli.node_target import TOKEN, call_node, parse_response, resolve_node_target
 from p2p.client.experiments import ExperimentClient
 from p2p.client.pipeline_actions import EXPORT_S
 from p2p.transport.client.local_node import fetch_blocking
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 
@@ -23,13 +23,13 @@ class Cluster:
     """
 
     def __init__(self, url: str | None = None, *, data_dir: str | Path | None = None, token: str | None = None) -> None:
-        environment = {**process_environment(), **({TOKEN: token} if token else {})}
-        self._node = choose_node(url, None if data_dir is None else Path(data_dir).expanduser(), environment)
+        environment = {**copy_environment(), **({TOKEN: token} if token else {})}
+        self._node = resolve_node_target(url, None if data_dir is None else Path(data_dir).expanduser(), environment)
         self.experiments = ExperimentClient(self._send_request)
 
     def status(self) -> NodeStatus:
         """The nodes, jobs and champions (docs/formats/status.md)."""
-        return parse_json(NodeStatus, self._send_request("GET", "/status", None))
+        return parse_response(NodeStatus, self._send_request("GET", "/status", None))
 
     def export_games(self, game: str) -> Path:
         """Collect the replay window from all machines in a folder on this node, and return that folder.
@@ -42,7 +42,7 @@ class Cluster:
             content = fetch_blocking(self._node.data_dir, *request, timeout_s=EXPORT_S)
         else:
             content = replace(self._node.http, timeout_s=EXPORT_S).request(*request)
-        export = parse_json(ExportResponse, content)
+        export = parse_response(ExportResponse, content)
         if not export.shards:
             raise StorageError("; ".join(export.problems))
         if export.problems:

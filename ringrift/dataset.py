@@ -45,7 +45,7 @@ def iter_samples(
     key = ConfigKey.parse_typed(game or infer_game(root))
     seen, count = set[str](), 0
     for shard in _read_shards(list_shard_folders(root, str(key)) if is_data_dir(root) else [root], key):
-        for span in _find_new_games(shard, seen, batch_games):
+        for span in _unseen_game_ranges(shard, seen, batch_games):
             games = span if max_games is None else span[: max_games - count]
             batch = shard.samples(games.start, games.stop)
             yield replace(batch, row_of=batch.row_of + np.array([count - games.start, 0]))
@@ -76,7 +76,7 @@ def _read_shards(folders: Sequence[Path], key: ConfigKey) -> Iterator[Shard]:
         has_changed = len(damaged) < len(problems)
 
 
-def _find_new_games(shard: Shard, seen: set[str], length_max: int) -> Iterator[range]:
+def _unseen_game_ranges(shard: Shard, seen: set[str], length_max: int) -> Iterator[range]:
     """Spans of consecutive games that are not in `seen` yet; adds them to it."""
     flags = []
     for game_id in shard.game_ids():

@@ -80,7 +80,7 @@ class RingRiftEnv(AECEnv[str, Observation, int | None], EzPickle):
         self.terminations = dict.fromkeys(self.agents, False)
         self.truncations = dict.fromkeys(self.agents, False)
         self.infos = {agent: {} for agent in self.agents}
-        self._advance()
+        self._advance_to_choice()
 
     def step(self, action: int | None) -> None:
         """Play an action. An illegal one raises InvalidArgumentError and changes nothing."""
@@ -90,7 +90,7 @@ class RingRiftEnv(AECEnv[str, Observation, int | None], EzPickle):
         if action is None:
             raise InvalidArgumentError(f"{self.agent_selection} must act; None is valid only after the game has ended")
         self.game.decide(operator.index(action))
-        self._advance()
+        self._advance_to_choice()
         if outcome := self.game.outcome:
             self.rewards = dict.fromkeys(self.agents, -1 / (len(self.agents) - 1))
             self.rewards[self.possible_agents[outcome.winner_agent - 1]] = 1.0
@@ -122,7 +122,7 @@ class RingRiftEnv(AECEnv[str, Observation, int | None], EzPickle):
     def close(self) -> None:
         """There is nothing to release."""
 
-    def _advance(self) -> None:
+    def _advance_to_choice(self) -> None:
         self.game.advance()
         self.agent_selection = self.possible_agents[self.game.agent_of_seat[self.game.player - 1] - 1]
         if self.render_mode == "human":

@@ -26,7 +26,7 @@ class ComputeFallback(StrEnum):
         return {FALLBACK_EVENT: self.value}
 
 
-class _FallbackHandler(logging.Handler):
+class _FallbackLogHandler(logging.Handler):
     def __init__(self, report: Callable[[dict[str, object]], None]) -> None:
         super().__init__(logging.WARNING)
         self._report = report
@@ -40,7 +40,7 @@ class _FallbackHandler(logging.Handler):
 @contextmanager
 def reporting_fallbacks(report: Callable[[dict[str, object]], None]) -> Iterator[None]:
     """Report each fallback that is logged within the block."""
-    logger, handler = logging.getLogger("ringrift_core"), _FallbackHandler(report)
+    logger, handler = logging.getLogger("ringrift_core"), _FallbackLogHandler(report)
     logger.addHandler(handler)
     try:
         yield

@@ -100,7 +100,7 @@ def can_cache() -> bool:
     return jit.COMPILED and all(jit_cache.can_cache(entry.folder) for entry in jit.ENTRIES.values())
 
 
-def cache_warning() -> str:
+def cache_location_warning() -> str:
     """A message for the user when kernels are not kept in the usual folder, or not at all; else empty."""
     used, usual = cache_folders()[0].parents[1], cache_dir() / "kernels"
     if not jit.COMPILED:
@@ -121,7 +121,7 @@ def is_compiled(part: KernelSet) -> bool:
     return all((folder / part).exists() or (folder / KernelSet.ALL).exists() for folder in cache_folders())
 
 
-def compile_groups(part: KernelSet) -> Sequence[Sequence[str]]:
+def entries_per_process(part: KernelSet) -> Sequence[Sequence[str]]:
     """The entries of a kernel set, one group for each process, in the order in which they are needed."""
     if part is not KernelSet.ALL:
         return FIRST_GAMES if part is KernelSet.FIRST else REPLAY
@@ -135,7 +135,7 @@ def compile_groups(part: KernelSet) -> Sequence[Sequence[str]]:
 
 def compile_progress(part: KernelSet) -> tuple[int, int]:
     """How many entries of a kernel set any process has compiled so far, and how many the set has."""
-    names, ready = [name for group in compile_groups(part) for name in group], cache_folders()[0] / READY
+    names, ready = [name for group in entries_per_process(part) for name in group], cache_folders()[0] / READY
     return sum(os.path.exists(ready / name) for name in names), len(names)
 
 
@@ -145,7 +145,7 @@ def ensure_compiled(part: KernelSet, write: Write, should_stop: ShouldStop = nev
     Returns at once where no folder can keep kernels: then each process compiles what it uses. `should_stop` is called
     regularly; when it returns True a wait ends. InvariantError when compiling fails.
     """
-    if text := cache_warning():
+    if text := cache_location_warning():
         write(text)
     compile_under_lock(part, lambda: compile_kernel_set(part, write, should_stop), should_stop)
 
@@ -181,7 +181,7 @@ def compile_everything(write: Write) -> None:
 def compile_under_lock(part: KernelSet, work: Callable[[], None], should_stop: ShouldStop) -> None:
     """Call `work`, which compiles a kernel set, under the lock; or wait until another process has compiled it."""
     while can_cache() and not is_compiled(part) and not should_stop():
-        with compile_lock() as acquired:
+        with try_hold_compile_lock() as acquired:
             if acquired:
                 if not is_compiled(part):
                     work()
@@ -190,7 +190,7 @@ def compile_under_lock(part: KernelSet, work: Callable[[], None], should_stop: S
 
 
 @contextmanager
-def compile_lock() -> Iterator[bool]:
+def try_hold_compile_lock() -> Iterator[bool]:
     """Try to take the compile lock for the block; yields whether to compile, always True if no disk supports locks."""
     with ExitStack() as stack:
         yield try_compile_lock(stack)
@@ -212,7 +212,7 @@ def try_compile_lock(stack: ExitStack) -> bool:
 
 def compile_kernel_set(part: KernelSet, write: Write, should_stop: ShouldStop) -> None:
     """Compile a kernel set and mark it as compiled."""
-    started, groups = time.perf_counter(), compile_groups(part)
+    started, groups = time.perf_counter(), entries_per_process(part)
     count, folder = sum(len(group) for group in groups), cache_folders()[0].parents[1]
     write(f"kernels: compiling {count} into {folder}, only once on this machine (1 to 4 minutes)")
     if compile_in_processes(groups, write, should_stop):
@@ -253,10 +253,10 @@ def mark_compiled(part: KernelSet) -> None:
         with suppress(OSError):  # read-only, or full
             (folder / part).touch()
             os.utime(folder)
-            remove_old_folders(folder.parent)
+            prune_old_cache_folders(folder.parent)
 
 
-def mark_entry_ready(name: str) -> None:
+def mark_entry_compiled(name: str) -> None:
     """Record for `compile_progress` that an entry is compiled."""
     with suppress(OSError):  # read-only, or full
         ready = cache_folders()[0] / READY
@@ -264,7 +264,7 @@ def mark_entry_ready(name: str) -> None:
         (ready / name).touch()
 
 
-def remove_old_folders(parent: Path) -> None:
+def prune_old_cache_folders(parent: Path) -> None:
     """Remove all compiled versions but the FOLDERS_KEPT newest ones."""
     ours = [path for path in parent.iterdir() if path.is_dir() and re.fullmatch("[0-9a-f]{16}", path.name)]
     folders = sorted(ours, key=lambda path: path.stat().st_mtime)
@@ -281,7 +281,7 @@ def compile_entries(names: Sequence[str]) -> bool:
         entry.compiled.compile(entry.arguments)
         problem = entry.cache.error if entry.cache is not None else "no writable folder"
         if not problem:
-            mark_entry_ready(name)
+            mark_entry_compiled(name)
         was_cached = bool(entry.compiled.stats.cache_hits)
         print_progress(f"{name} {CACHE_HIT_TEXT if was_cached else f'in {time.perf_counter() - started:.1f} s'}")
         problems.add(problem)

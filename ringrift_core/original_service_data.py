@@ -31,7 +31,7 @@ ADVICE = {
 NET_KEYS = re.compile(rb"board_type|architecture_version|accumulator\.weight")  # `model_state_dict` alone is common
 
 
-def describe_original_data(path: Path, kind: str) -> str:
+def format_rejection_message(path: Path, kind: str) -> str:
     """The message for a file of one of the kinds above."""
     return f"{path}: this is {kind} of the original AI service, which RingRift cannot use; {ADVICE[kind]}"
 
@@ -42,7 +42,7 @@ def reject_original_data(paths: Iterable[Path]) -> None:
         files = (file for file in path.glob("*") if file.name.endswith(SUFFIXES)) if path.is_dir() else [path]
         for file in sorted(islice(files, FILES_MAX)):
             if (kind := identify_original_data(file)) is not None:
-                raise StorageError(describe_original_data(file, kind))
+                raise StorageError(format_rejection_message(file, kind))
 
 
 def identify_original_data(path: Path) -> str | None:

@@ -8,7 +8,7 @@ from pathlib import Path
 FOLDER = str(Path(__file__).parents[1])  # a checkout, or site-packages
 
 
-class OwnPackages(MetaPathFinder):
+class OwnPackageFinder(MetaPathFinder):
     """Looks for `managers` next to this package first."""
 
     def find_spec(self, fullname: str, *_: object) -> ModuleSpec | None:
@@ -16,6 +16,6 @@ class OwnPackages(MetaPathFinder):
         return PathFinder.find_spec(fullname, [FOLDER]) if fullname == "managers" else None
 
 
-def install() -> None:
+def install_import_finder() -> None:
     """Put the finder before all others."""
-    sys.meta_path.insert(0, OwnPackages())
+    sys.meta_path.insert(0, OwnPackageFinder())

@@ -62,7 +62,7 @@ def make_folder(folder: Path) -> None:
     try:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        raise _write_error(folder, error) from error
+        raise _build_write_error(folder, error) from error
 
 
 def make_writable_folder(folder: Path) -> None:
@@ -73,7 +73,7 @@ def make_writable_folder(folder: Path) -> None:
         probe.touch(exist_ok=False)
         probe.unlink()
     except OSError as error:
-        raise _write_error(folder, error) from error
+        raise _build_write_error(folder, error) from error
 
 
 def write_atomic(path: Path, content: bytes) -> None:
@@ -89,7 +89,7 @@ def write_atomic(path: Path, content: bytes) -> None:
     except OSError as error:
         with suppress(OSError):
             temporary.unlink(missing_ok=True)
-        raise _write_error(path, error) from error
+        raise _build_write_error(path, error) from error
 
 
 def move_atomic(source: Path, path: Path) -> None:
@@ -99,7 +99,7 @@ def move_atomic(source: Path, path: Path) -> None:
             fsync_file(file.fileno())
         source.replace(path)
     except OSError as error:
-        raise _write_error(path, error) from error
+        raise _build_write_error(path, error) from error
     fsync_folder(path.parent)
 
 
@@ -119,7 +119,7 @@ def copy_atomic(source: Path, path: Path) -> bool:
     except OSError as error:
         if error.filename == str(source):
             raise UnreadableError(f"{source}: cannot be read: {error.strerror}") from error
-        raise _write_error(path, error) from error
+        raise _build_write_error(path, error) from error
     finally:
         with suppress(OSError):
             temporary.unlink(missing_ok=True)
@@ -135,7 +135,7 @@ def fsync_folder(folder: Path) -> None:
         finally:
             os.close(handle)
     except OSError as error:
-        raise _write_error(folder, error) from error
+        raise _build_write_error(folder, error) from error
 
 
 def remove_temporary_files(folder: Path) -> None:
@@ -201,6 +201,6 @@ def read_bounded(path: Path, size_max: int) -> bytes:
     return content
 
 
-def _write_error(path: Path, error: OSError) -> StorageError:
+def _build_write_error(path: Path, error: OSError) -> StorageError:
     advice = ADVICE.get(error.errno or 0, "check the disk")
     return StorageError(f"{path}: cannot be written ({error.strerror}); {advice}")

@@ -16,7 +16,7 @@ ASCII_REPLACEMENTS = str.maketrans(
 )
 
 
-def normalize_text(text: str) -> str:
+def to_plain_characters(text: str) -> str:
     """The text in plain characters, with single spaces between its words and none around them."""
     plain = normalize("NFKC", text).translate(ASCII_REPLACEMENTS)  # NFKC also replaces full-width characters
     return " ".join(plain.split())
@@ -24,4 +24,4 @@ def normalize_text(text: str) -> str:
 
 def normalize_keyword(text: str) -> str:
     """A typed choice in the spelling of the list of choices: ` Nano` becomes `nano`."""
-    return normalize_text(text).lower()
+    return to_plain_characters(text).lower()

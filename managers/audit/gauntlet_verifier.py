@@ -18,11 +18,11 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from time import monotonic
 
-from managers.audit.verification_budget import new_verification_budget, search_limit_s
+from managers.audit.verification_budget import new_verification_budget, verification_time_limit_s
 from managers.deciders.audit.canary_cross_check import GetWithdrawn
 from managers.deciders.audit.trust import Quarantine, is_trusted_net
 from managers.deciders.learning.promotion_controller import PromotionBlocker
-from managers.deciders.scheduling.gauntlet_parts import find_parts, part_chunk
+from managers.deciders.scheduling.gauntlet_parts import find_gauntlet_part_jobs, part_chunk
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX
 from managers.jobs.spec_builder import build_job_spec
 from managers.machine.node_folder import NodeFolder
@@ -36,8 +36,8 @@ from managers.state.records.tasks import CanaryOutcome, GauntletOutcome, Gauntle
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
-from ringrift_core.evaluation.matches.stored_match import read_unrated, write_unrated
-from ringrift_core.jobs.spec import GauntletSpec, VerificationSpec
+from ringrift_core.evaluation.matches.stored_match import read_rating_exclusions, write_rating_exclusions
+from ringrift_core.jobs.spec import GauntletSpec, GauntletVerificationSpec
 
 REFUTED = "refuted"  # in place of a guest's name
 POLL_S = 1.0
@@ -79,27 +79,27 @@ class GauntletVerifier:
 
     @property
     def service(self) -> Service:
-        """The service that makes the checks that `find_blocker` needs."""
-        return Service(name="EVIDENCE", run=self._run)
+        """The service that makes the checks that `find_promotion_blocker` needs."""
+        return Service(name="EVIDENCE", run=self._verification_loop)
 
     def is_refuted(self, learner: Learner, net: NetRecord) -> bool:
         """Whether the verdict on a net has failed verification, as far as this node knows so far."""
         state = self._source.state
-        job = state.jobs.find_gauntlet(net.sha256, net.gauntlet) if state.guest_origins(learner.game) else None
+        job = state.jobs.find_finished_gauntlet(net.sha256, net.gauntlet) if state.guest_origins(learner.game) else None
         return job is not None and bool(self._lookup_fault(job))
 
     def read_result(self, game: str, stem: str) -> GauntletResult:
         """Read a stored gauntlet; StorageError if it is not here or damaged."""
         return read_gauntlet(self._folder.gauntlet(game, stem))
 
-    def find_blocker(self, learner: Learner, net: NetRecord) -> PromotionBlocker | None:
+    def find_promotion_blocker(self, learner: Learner, net: NetRecord) -> PromotionBlocker | None:
         """Why a net cannot become champion, or not yet; None if it can."""
         state = self._source.state
         if not is_trusted_net(state, net.sha256) and not self._folder.net(net.sha256).exists():
             return PromotionBlocker(f"none of the cluster's own machines has checked the net {net.sha256[:16]} yet")
         if net.gauntlet is None:
             return None
-        job = state.jobs.find_gauntlet(net.sha256, net.gauntlet)
+        job = state.jobs.find_finished_gauntlet(net.sha256, net.gauntlet)
         if job is None and not state.guest_origins(learner.game):
             return None  # only the cluster's own machines have ever been members
         if job is None:
@@ -112,7 +112,7 @@ class GauntletVerifier:
     def _lookup_fault(self, job: Job) -> str | None:
         """What is wrong with a gauntlet; "" if nothing, None while it is being verified."""
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
-        if not any(guest_blocks(self._source.state, job)):
+        if not any(guest_played_blocks(self._source.state, job)):
             return ""
         if (stem := job.outcome.result) not in self._faults:
             key = job.game, job.outcome.verdict
@@ -121,27 +121,27 @@ class GauntletVerifier:
                 self._wanted[key] = stem, job
         return self._faults.get(stem)
 
-    async def _run(self, beat: Beat) -> None:
+    async def _verification_loop(self, beat: Beat) -> None:
         async def poll() -> None:
             for key in tuple(self._wanted):
                 (stem, job), started = self._wanted[key], self._clock()
-                if not self._is_settled(stem, job) and self._budget.fill_level(started) > 0:
+                if not self._is_checked_or_obsolete(stem, job) and self._budget.fill_fraction(started) > 0:
                     await self._verify_if_ready(stem, job)
                     self._budget.spend(self._clock() - started, started)
-                if self._is_settled(stem, job):
+                if self._is_checked_or_obsolete(stem, job):
                     del self._wanted[key]  # a newer gauntlet is requested again, and then waits at the end
             waiting = {stem for stem, _ in tuple(self._wanted.values())}
             self._requested_at = {stem: at for stem, at in self._requested_at.items() if stem in waiting}
-            await self._update_unrated()
+            await self._refresh_unrated_matches()
 
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
-    def _is_settled(self, stem: str, job: Job) -> bool:
+    def _is_checked_or_obsolete(self, stem: str, job: Job) -> bool:
         """Whether a gauntlet has been checked, or was played against a former champion and so decides nothing."""
         assert isinstance(job.task, GauntletTask), "it is a gauntlet"
         return stem in self._faults or job.task.champion != self._source.state.learner(job.game).champion
 
-    async def _update_unrated(self) -> None:
+    async def _refresh_unrated_matches(self) -> None:
         state, guests = self._source.state, frozenset(self._withdrawn())
         refuted = frozenset(stem for stem, fault in self._faults.items() if fault)
         busy = frozenset(job.id for guest in guests for job in state.jobs.on(guest))  # these may still hand in matches
@@ -171,7 +171,7 @@ class GauntletVerifier:
             return  # a slow download is not the fault of the machine that played
         try:
             async with asyncio.timeout(CHECK_S):
-                fault = await self._run_check_process(stem, job, guest_blocks(self._source.state, job))
+                fault = await self._run_check_process(stem, job, guest_played_blocks(self._source.state, job))
                 self._record_verdict(stem, job, fault, await self._find_faulty_nodes(stem, job) if fault else ())
         except (RingriftError, TimeoutError) as error:
             self._requested_at[stem] = now + RETRY_S
@@ -213,8 +213,8 @@ class GauntletVerifier:
         assert isinstance(gauntlet, GauntletSpec), "it is a gauntlet"
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
         verdict = SprtOutcome(job.outcome.verdict)
-        search_s = search_limit_s(len(self._source.state.learners))
-        spec = VerificationSpec(
+        search_s = verification_time_limit_s(len(self._source.state.learners))
+        spec = GauntletVerificationSpec(
             gauntlet=gauntlet, result=stem, verdict=verdict, blocks=tuple(blocks), search_s=search_s
         )
         name = f"{LOCAL_JOB_PREFIX}evidence-{stem}"
@@ -223,7 +223,7 @@ class GauntletVerifier:
             LaunchRequest(name=name, fence=0, kind="evidence", spec=spec.model_dump_json().encode(), folder=folder)
         )
         try:
-            fault = await _read_fault(child)
+            fault = await _read_verification_result(child)
         finally:
             await child.stop(0)
             await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
@@ -243,10 +243,10 @@ def update_unrated_matches(
         elif job.node is not None and job.node in guests:
             found[job.game] |= dict.fromkeys(_match_stems(job, folder), job.node)
     for game in state.learners:
-        listed = read_unrated(folder.results(game))
+        listed = read_rating_exclusions(folder.results(game))
         kept = {stem: reason for stem, reason in listed.items() if reason == REFUTED or reason in guests}
         if (unrated := found[game] | kept) != listed:
-            write_unrated(folder.results(game), unrated)
+            write_rating_exclusions(folder.results(game), unrated)
 
 
 def is_guest_job(state: ClusterState, job: Job) -> bool:
@@ -254,7 +254,7 @@ def is_guest_job(state: ClusterState, job: Job) -> bool:
     return job.node is not None and state.is_guest(job.node)
 
 
-def guest_blocks(state: ClusterState, gauntlet: Job) -> Iterator[BlockRange]:
+def guest_played_blocks(state: ClusterState, gauntlet: Job) -> Iterator[BlockRange]:
     """The blocks of a gauntlet that guests have played."""
     if is_guest_job(state, gauntlet) and isinstance(gauntlet.task, GauntletTask):
         yield from ((matchup, 0, BLOCKS_MAX) for matchup in range(3 + len(gauntlet.task.anchors)))
@@ -273,7 +273,11 @@ def _match_stems(job: Job, folder: NodeFolder) -> list[str]:
 
 
 def _guest_parts(state: ClusterState, gauntlet: Job) -> list[Job]:
-    return [it for it in find_parts(state, gauntlet) if it.status is JobStatus.SUCCEEDED and is_guest_job(state, it)]
+    return [
+        it
+        for it in find_gauntlet_part_jobs(state, gauntlet)
+        if it.status is JobStatus.SUCCEEDED and is_guest_job(state, it)
+    ]
 
 
 def _part_blocks(part: Job) -> BlockRange:
@@ -281,7 +285,7 @@ def _part_blocks(part: Job) -> BlockRange:
     return chunk.row, chunk.first, chunk.last
 
 
-async def _read_fault(child: JobProcess) -> str | None:
+async def _read_verification_result(child: JobProcess) -> str | None:
     """What a check has found; None if it ended before."""
     fault = None
     async for report in child.reports():

@@ -27,7 +27,9 @@ def replay_window_start(state: ClusterState, game: str, node: str = "") -> float
 
     The trials on `node` count too: they read one window for much longer than a run of the loop.
     """
-    running = [it.task.rows_made for it in state.jobs.for_game(game, "training") if isinstance(it.task, TrainingTask)]
+    running = [
+        it.task.rows_made for it in state.jobs.active_for_game(game, "training") if isinstance(it.task, TrainingTask)
+    ]
     trials = (job.task for job in state.jobs.on(node) if job.task.kind == "trial" and job.game == game)
     running += [run.rows_made for trial in trials for run in trial.runs]
     samples = min([state.learner(game).total_data.rows, *running])
@@ -43,14 +45,14 @@ def is_auditable(ref: FileRef, now: float) -> bool:
     return ref.kind == "shard" and not ref.parts and ref.size_bytes <= SHARD_BYTES_MAX and ref.at <= now + AHEAD_S
 
 
-def matches_listing(ref: FileRef, manifest: ShardManifest) -> bool:
+def matches_advertised_ref(ref: FileRef, manifest: ShardManifest) -> bool:
     """Whether a shard is what its node has listed."""
     made_at, parts = int(manifest.header.created_at.timestamp()), tuple(it.stem for it in manifest.parts)
     actual = (manifest.blob.size_bytes, made_at, manifest.counts.samples, manifest.counts.games, parts)
     return actual == (ref.size_bytes, ref.at, ref.rows, ref.games, ref.parts)
 
 
-class RequestedSelfplay:
+class SelfplayJobMatcher:
     """The players and simulations that the selfplay jobs in a state have requested."""
 
     def __init__(self, state: ClusterState) -> None:

@@ -1,4 +1,4 @@
-"""MemberReliability: members that the leader cannot currently rely on, based on its own observations.
+"""UnreliableMemberTracker: members that the leader cannot currently rely on, based on its own observations.
 
 Such nodes do not start jobs (job_reaper.py), submit results that fail verification (gauntlet_verifier.py), have
 trained nets that no node can fetch, or send games that do not match their net.
@@ -7,7 +7,7 @@ trained nets that no node can fetch, or send games that do not match their net.
 from collections.abc import Callable, Collection, Iterator, Mapping
 from time import monotonic
 
-from managers.deciders.audit.trust import Quarantine, trainer_node
+from managers.deciders.audit.trust import Quarantine, node_that_trained_net
 from managers.deciders.decision import Decision
 from managers.deciders.scheduling.job_reaper import UnstartedJobReaper
 from managers.runtime.condition import Condition, ConditionType, Severity
@@ -16,7 +16,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Drain
 
 
-class MemberReliability:
+class UnreliableMemberTracker:
     """What a node knows of unreliable members while it leads; times are monotonic seconds."""
 
     def __init__(self, settings: LiveSettings, clock: Callable[[], float] = monotonic) -> None:
@@ -34,7 +34,7 @@ class MemberReliability:
         return barred | {node: it.reason for node, it in self.quarantine.active_entries(self._clock()).items()}
 
     @property
-    def conditions(self) -> Iterator[Condition]:
+    def quarantine_conditions(self) -> Iterator[Condition]:
         """The members whose results failed verification."""
         for node, entry in self.quarantine.active_entries(self._clock()).items():
             removing = f"remove it if you do not trust its owner (ringrift-p2p nodes remove {node})"
@@ -63,10 +63,10 @@ class MemberReliability:
             self.quarantine.record_fault(node, f"its games failed verification: {suspects[node]}", self._clock())
         return Decision(tuple(Drain(node=node) for node in found if not state.members[node].draining))
 
-    def record_lost_nets(self, state: ClusterState, lost: Mapping[str, str], silent: Collection[str]) -> None:
+    def quarantine_for_lost_nets(self, state: ClusterState, lost: Mapping[str, str], silent: Collection[str]) -> None:
         """Quarantine members that are in contact although a net that they trained is lost; `lost` has those by game."""
         for game, sha256 in lost.items() - self._lost.items():
-            trainer = trainer_node(state, game, sha256)
+            trainer = node_that_trained_net(state, game, sha256)
             if trainer in state.members and trainer not in silent:
                 reason = f"the net {sha256[:16]}, which it reported having trained, is not on any node"
                 self.quarantine.record_fault(trainer, reason, self._clock())

@@ -7,7 +7,7 @@ BURST_S = 300.0
 SEARCH_S_MIN, SEARCH_S_MAX = 45.0, 120.0
 
 
-def search_limit_s(games: int) -> float:
+def verification_time_limit_s(games: int) -> float:
     """The time for recomputing the decisions of one gauntlet, in a cluster with this many configurations."""
     return max(SEARCH_S_MIN, SEARCH_S_MAX / max(1, games))
 

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from managers.cluster.heartbeats import FORWARDED_MAX, NodeReport
-from managers.runtime.condition import Condition, ConditionType, Severity, select_conditions
+from managers.runtime.condition import Condition, ConditionType, Severity, pick_top_conditions
 from managers.state.cluster_state import ClusterState
 
 # The leader detects these itself, so it accepts them from nobody
@@ -25,7 +25,7 @@ OBSERVED_TYPES = frozenset({ConditionType.PATH_MTU_TOO_SMALL, ConditionType.GAME
 def select_forwarded(active: Iterable[Condition], node: str) -> tuple[Condition, ...]:
     """The conditions of `node` that need attention and that the leader cannot see."""
     own = (condition for condition in active if condition.node == node or condition.type in OBSERVED_TYPES)
-    return select_conditions(filter(_is_forwardable, own), FORWARDED_MAX)
+    return pick_top_conditions(filter(_is_forwardable, own), FORWARDED_MAX)
 
 
 def collect_member_conditions(

@@ -22,7 +22,7 @@ class NodeThroughput:
     games_per_h: float | None = None
 
 
-class GameRate:
+class GamesPerHourMeter:
     """The rate of one configuration or node; times are unix seconds that never decrease."""
 
     def __init__(self) -> None:
@@ -65,16 +65,16 @@ class GameRate:
         return min(latest, *rates), max(latest, *rates)
 
 
-class ThroughputMeter:
+class NodeThroughputMeter:
     """Measures the output of all members; times are unix seconds that never decrease."""
 
     def __init__(self) -> None:
-        self._rates: dict[str, GameRate] = {}
+        self._rates: dict[str, GamesPerHourMeter] = {}
 
     def record(self, now: float, state: ClusterState) -> None:
         """Record the number of games of each member at a moment."""
         playing = {it.node for it in state.jobs.active.values() if it.kind == "selfplay"}
-        self._rates = {node: self._rates.get(node) or GameRate() for node in state.members}
+        self._rates = {node: self._rates.get(node) or GamesPerHourMeter() for node in state.members}
         for node, rate in self._rates.items():
             counts = (it.data.get(node) for it in state.learners.values())
             rate.record(now, sum(it.games for it in counts if it is not None), is_playing=node in playing)

@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from managers.cluster.heartbeats import NodeReport
 from managers.cluster.machine_reports import GpuReport
-from managers.cluster.selfplay_backlogs import SampleOutcomes, UncountedGames, UntrainedSamples
+from managers.cluster.selfplay_backlogs import SampleUsageCounts, UncountedGames, UntrainedSamples
 from managers.jobs.game_counter import COUNTS_PER_S_MAX, PAUSE_S
 from managers.machine.gpu_monitor import IDLE_SHARE
 from managers.state.cluster_state import ClusterState
@@ -51,7 +51,7 @@ class WasteCause(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class UsefulWork:
+class UsefulGpuWork:
     """What a running job computes."""
 
     selfplay_game: str | None  # None: training or evaluation
@@ -70,7 +70,7 @@ class GpuEfficiency(StateRecord):
 
 
 @dataclass(slots=True)
-class _PollInterval:
+class _IntervalGpuSeconds:
     """The GPU seconds between two polls, and the outcomes of earlier ones that became known."""
 
     began: float
@@ -80,16 +80,16 @@ class _PollInterval:
     worked_by_node: dict[str, float] = field(default_factory=lambda: defaultdict(float))
     counted_s: float = 0.0
     uncounted_s: float = 0.0
-    samples: dict[str, SampleOutcomes] = field(default_factory=dict)  # by configuration
+    samples: dict[str, SampleUsageCounts] = field(default_factory=dict)  # by configuration
 
 
-class EfficiencyMeter:
+class RentedGpuEfficiencyMeter:
     """Measures the rented machines of a cluster while this node leads it."""
 
     def __init__(self) -> None:
         self._polled_at: float | None = None
         self._elapsed_s = 0.0  # without gaps; all other times here are on this scale
-        self._intervals: deque[_PollInterval] = deque()
+        self._intervals: deque[_IntervalGpuSeconds] = deque()
         self._rented_at: dict[str, float] = {}
         self._uncounted: dict[str, dict[str, UncountedGames]] = {}  # by node and configuration
         self._untrained: dict[str, UntrainedSamples] = {}
@@ -110,7 +110,7 @@ class EfficiencyMeter:
         if self._polled_at is not None and at - self._polled_at < POLL_S:
             return
         passed_s = 0.0 if self._polled_at is None or at - self._polled_at > GAP_MAX_S else at - self._polled_at
-        self._intervals.append(_PollInterval(self._elapsed_s))
+        self._intervals.append(_IntervalGpuSeconds(self._elapsed_s))
         self._polled_at, self._elapsed_s = at, self._elapsed_s + passed_s
         while self._intervals[0].began < self._elapsed_s - PERIOD_S:
             self._intervals.popleft()
@@ -118,7 +118,7 @@ class EfficiencyMeter:
         starting = [node for node in state.invitations if state.is_rented(node)]
         nodes = (*starting, *(member.node for member in rented))
         self._rented_at = {node: self._rented_at.get(node, self._elapsed_s) for node in nodes}
-        jobs, all_gpus = state.jobs.by_node(), len(starting)
+        jobs, all_gpus = state.jobs.assigned_by_node(), len(starting)
         for node in starting:
             self._charge_gpu_time(state, node, WasteCause.STARTING, passed_s, passed_s)
         for member in rented:
@@ -134,7 +134,7 @@ class EfficiencyMeter:
         self.efficiency = self._summarize(withdrawn, all_gpus)
 
     def _charge_gpu_time(
-        self, state: ClusterState, node: str, use: WasteCause | UsefulWork, gpu_s: float, passed_s: float
+        self, state: ClusterState, node: str, use: WasteCause | UsefulGpuWork, gpu_s: float, passed_s: float
     ) -> None:
         interval = self._intervals[-1]
         if isinstance(use, WasteCause):
@@ -157,8 +157,8 @@ class EfficiencyMeter:
         for node, backlogs in self._uncounted.items():
             due = now - COUNTED_S - len(backlogs) * pause_max_s if node in state.members else math.inf
             for game, backlog in backlogs.items():
-                interval.counted_s += backlog.pop_counted(_counted_games(state, node, game))
-                interval.uncounted_s += backlog.pop_overdue(due)
+                interval.counted_s += backlog.pop_counted_gpu_s(_counted_games(state, node, game))
+                interval.uncounted_s += backlog.pop_overdue_gpu_s(due)
         self._uncounted = {node: backlogs for node, backlogs in self._uncounted.items() if node in state.members}
         for game, learner in state.learners.items():
             if game not in self._untrained:
@@ -213,7 +213,7 @@ class EfficiencyMeter:
 
 def classify_gpu_time(
     member: Member, jobs: Sequence[Job], report: NodeReport | None
-) -> Iterator[tuple[WasteCause | UsefulWork, float]]:
+) -> Iterator[tuple[WasteCause | UsefulGpuWork, float]]:
     """Split the time of a responsive machine into shares that add up to 1; its `jobs` share it by their cores."""
     if report is None or report.session != member.session:
         yield WasteCause.STARTING, 1.0
@@ -229,7 +229,7 @@ def classify_gpu_time(
     for job in started:
         gauge = progress[job.id, job.fence].gauge
         games_per_s = 0.0 if gauge is None else gauge.per_s or 0.0
-        work = UsefulWork(job.game, games_per_s) if job.kind == "selfplay" else UsefulWork(None)
+        work = UsefulGpuWork(job.game, games_per_s) if job.kind == "selfplay" else UsefulGpuWork(None)
         yield work, used * job.cores / cores
 
 

@@ -40,7 +40,7 @@ class NodeProbe(Protocol):
         """The health of a node; ProbeError when it cannot be reached or does not respond in time."""
 
 
-class HealthCheck(StateRecord):
+class HealthCheckResult(StateRecord):
     """The result of one check."""
 
     name: str
@@ -55,7 +55,7 @@ class NodeHealth(StateRecord):
     node: str
     status: HealthStatus
     reasons: tuple[Line, ...]
-    checks: tuple[HealthCheck, ...]
+    checks: tuple[HealthCheckResult, ...]
     at: float  # unix seconds
 
 
@@ -120,9 +120,9 @@ class HealthCheckOrchestrator:
         except RulesError:  # it has left meanwhile
             return None
 
-    async def _probe_node(self, node: str) -> HealthCheck:
+    async def _probe_node(self, node: str) -> HealthCheckResult:
         if not self._breaker.can_execute(node):
-            return HealthCheck(name="probe", status="unknown", reason=self._skip_reason(node))
+            return HealthCheckResult(name="probe", status="unknown", reason=self._skip_reason(node))
         started = self._monotonic()
         try:
             async with asyncio.timeout(PROBE_S):
@@ -130,7 +130,9 @@ class HealthCheckOrchestrator:
         except (ProbeError, TimeoutError) as error:
             reason = str(error) or f"no answer in {PROBE_S:g} s"
             self._breaker.record_failure(node, reason)
-            return HealthCheck(name="probe", status="unhealthy", reason=reason, latency_ms=self._elapsed_ms(started))
+            return HealthCheckResult(
+                name="probe", status="unhealthy", reason=reason, latency_ms=self._elapsed_ms(started)
+            )
         self._breaker.record_success(node)
         return health_to_check("probe", response, self._elapsed_ms(started))
 
@@ -143,21 +145,23 @@ class HealthCheckOrchestrator:
     def _elapsed_ms(self, started: float) -> float:
         return 1000 * (self._monotonic() - started)
 
-    def _combine_checks(self, node: str, checks: tuple[HealthCheck, ...]) -> NodeHealth:
+    def _combine_checks(self, node: str, checks: tuple[HealthCheckResult, ...]) -> NodeHealth:
         found = {check.status for check in checks}
         worst = next(status for status in WORST_FIRST if status in found)
         reasons = tuple(f"{check.name}: {check.reason}" for check in checks if check.reason)
         return NodeHealth(node=node, status=worst, reasons=reasons, checks=checks, at=self._clock())
 
 
-def check_local_health(own: LocalHealthInputs) -> tuple[HealthCheck, ...]:
+def check_local_health(own: LocalHealthInputs) -> tuple[HealthCheckResult, ...]:
     """This node's checks of its own services, machine and GPUs."""
     services, resources = health_to_check("services", own.health), own.resources
     if resources is None:
-        return services, HealthCheck(name="machine", status="unknown", reason="not checked yet")
+        return services, HealthCheckResult(name="machine", status="unknown", reason="not checked yet")
     problems = {"machine": resources.unfit, "gpus": describe_gpu_problems(resources)}
     statuses: Mapping[bool, HealthStatus] = {True: "degraded", False: "healthy"}
-    checks = (HealthCheck(name=name, status=statuses[bool(reason)], reason=reason) for name, reason in problems.items())
+    checks = (
+        HealthCheckResult(name=name, status=statuses[bool(reason)], reason=reason) for name, reason in problems.items()
+    )
     return services, *checks
 
 
@@ -167,9 +171,9 @@ def describe_gpu_problems(resources: ResourceSnapshot) -> str:
     return "; ".join(filter(None, (resources.gpus.trouble, *broken)))
 
 
-def health_to_check(name: str, health: Health, latency_ms: float = 0.0) -> HealthCheck:
+def health_to_check(name: str, health: Health, latency_ms: float = 0.0) -> HealthCheckResult:
     """The response of `/health` as a check; a node that is halted works, but not on jobs."""
     halted = ["halted"] if health.status == "halted" else []
     reasons = health.reasons or (*halted, *health.degraded)
     status: HealthStatus = "unhealthy" if health.status == "failing" else "degraded" if reasons else "healthy"
-    return HealthCheck(name=name, status=status, reason="; ".join(reasons), latency_ms=latency_ms)
+    return HealthCheckResult(name=name, status=status, reason="; ".join(reasons), latency_ms=latency_ms)

@@ -30,7 +30,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.printable_line import Line
 from managers.state.records.base import Count, Digest, Game, Name, StateRecord
 from managers.state.records.jobs import Job
-from managers.state.records.members import MEMBERS_MAX, Member, describe_implausible
+from managers.state.records.members import MEMBERS_MAX, Member, describe_implausible_member
 
 LATE_S = 5.0  # requests of a process that has ended may still arrive, but all at once
 FORGET_S = 60.0
@@ -47,7 +47,7 @@ DUPLICATE_NODE = unschedulable_condition(DUPLICATE_KEY, ", because its data fold
 Seconds = Annotated[float, Field(ge=-SECONDS_MAX, le=SECONDS_MAX)]
 
 
-class RunningJob(StateRecord):
+class ReportedRunningJob(StateRecord):
     """A job that a node is running."""
 
     job: Name
@@ -62,7 +62,7 @@ class NodeReport(StateRecord):
     session: Count
     versions: NodeVersions
     resources: NodeResources | None = None  # None: not polled yet
-    jobs: Annotated[tuple[RunningJob, ...], Field(max_length=JOBS_MAX)] = ()
+    jobs: Annotated[tuple[ReportedRunningJob, ...], Field(max_length=JOBS_MAX)] = ()
     manifest: Annotated[str, Field(max_length=128)] = ""  # only older nodes send it, and nothing reads it
     champions: Annotated[dict[Game, Digest], Field(max_length=CHAMPIONS_MAX)] = Field(default_factory=dict)  # installed
     round_trip_s: Seconds | None = None  # of its previous heartbeat
@@ -160,7 +160,7 @@ class HeartbeatTable:
         """The progress that nodes report for their current jobs, by job."""
         return {job.id: running.word for job, running in self._reported_jobs(state)}
 
-    def _reported_jobs(self, state: ClusterState) -> Iterator[tuple[Job, RunningJob]]:
+    def _reported_jobs(self, state: ClusterState) -> Iterator[tuple[Job, ReportedRunningJob]]:
         for node, heartbeat in self._latest.items():
             for running in heartbeat.report.jobs:
                 job = state.jobs.active.get(running.job)
@@ -195,7 +195,7 @@ class HeartbeatTable:
         if self.twins.is_running_twice(member):
             return DUPLICATE_NODE
         if not member.is_real:
-            return unschedulable_condition("ImplausibleRecord", describe_implausible(member))
+            return unschedulable_condition("ImplausibleRecord", describe_implausible_member(member))
         heartbeat = self._latest.get(member.node)
         if heartbeat is not None and heartbeat.report.session == member.session:
             versions, resources = heartbeat.report.versions, heartbeat.report.resources

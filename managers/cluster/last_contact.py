@@ -48,7 +48,7 @@ class GossipView(Protocol):
     def is_cut_off(self) -> bool:
         """Whether so many members are missing at once that the fault may be this node's."""
 
-    def observations(self) -> Mapping[str, GossipObservation]:
+    def member_observations(self) -> Mapping[str, GossipObservation]:
         """The other members by name."""
 
 
@@ -57,7 +57,7 @@ class NoGossip:
 
     is_cut_off = False
 
-    def observations(self) -> Mapping[str, GossipObservation]:
+    def member_observations(self) -> Mapping[str, GossipObservation]:
         """Nothing."""
         return {}
 
@@ -88,15 +88,15 @@ class ContactTracker:
         self._excused_s += excused_s
         members = ((it.node, it.session) for it in state.members.values())
         self._heard_at = {who: min(at, self._heard_at.get(who, at) + excused_s) for who in members}
-        for node, found in gossip.observations().items():
+        for node, found in gossip.member_observations().items():
             if found.is_alive and node not in ignored and (node, found.session) in self._heard_at:
                 self._heard_at[node, found.session] = at
 
-    def observation_time(self, at: float) -> float:
+    def stall_adjusted_now(self, at: float) -> float:
         """`at`, or the time of the last update if this node has been stalled since and has yet to excuse that."""
         return self._polled_at if self._polled_at is not None and at - self._polled_at > self._standstill_s else at
 
-    def listening_time(self, at: float) -> float:
+    def clock_excluding_outages(self, at: float) -> float:
         """A time without the periods in which this node was stalled or cut off; for deadlines of other nodes."""
         return at - self._excused_s
 

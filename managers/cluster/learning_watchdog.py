@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
-from managers.cluster.stalled_jobs import is_playing_games
+from managers.cluster.stalled_jobs import is_progress_in_games
 from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, newest_candidate
 from managers.deciders.learning.promotion_controller import passed_nets
@@ -18,7 +18,7 @@ from managers.jobs.job_progress import QUIET_SHARE, JobProgress
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.duty import Duty, DutyRegistry, DutySpec
 from managers.state.cluster_state import ClusterState
-from managers.state.reason_text import job_reason
+from managers.state.reason_text import describe_job_end_reason
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.learners import NetStatus
 from managers.state.records.tasks import GauntletTask
@@ -55,7 +55,7 @@ DUTY_OF_JOB = {"selfplay": SELFPLAY, "training": TRAINING, "gauntlet": EVALUATIO
 
 
 @dataclass(frozen=True, slots=True)
-class LearningSnapshot:
+class LearningWatchdogInputs:
     """What one node knows of the learning loop at one moment."""
 
     state: ClusterState
@@ -67,7 +67,7 @@ class LearningSnapshot:
     dispatch_waits: Sequence[Condition] = ()
 
 
-class _GameDuty:
+class _MonitoredGameDuty:
     """One duty of one game, with the values that the registry polls."""
 
     def __init__(self, duties: DutyRegistry, spec: DutySpec, game: str, deadline_s: float) -> None:
@@ -93,12 +93,12 @@ class _GameDuty:
         elif job.status is not JobStatus.CANCELLED:
             self.failed_job = job
 
-    def record_failed_job(self) -> None:
+    def report_last_failure(self) -> None:
         if (job := self.failed_job) is not None:
             remedy = f"It is retried automatically. Run `ringrift-p2p jobs {job.id}` for details."
             if job.cause is JobEndCause.OUT_OF_MEMORY:
                 remedy = f"{MEMORY_REMEDY} {remedy}"
-            self.duty.record_failure(job_reason(job), remedy)
+            self.duty.record_failure(describe_job_end_reason(job), remedy)
 
     def record_memory_wait(self, message: str, *, is_busy: bool) -> None:
         """A job fits on no machine. If `is_busy`, other jobs may free their memory, so the full deadline applies."""
@@ -112,14 +112,14 @@ class LearningWatchdog:
 
     def __init__(self, duties: DutyRegistry) -> None:
         self._registry = duties
-        self._duties: dict[tuple[DutySpec, str], _GameDuty] = {}
+        self._duties: dict[tuple[DutySpec, str], _MonitoredGameDuty] = {}
         self._games: tuple[str, ...] = ()
         self._last_finished: str | None = None  # the latest finished job that was read
         self._counted_games: dict[str, int] = {}
 
-    def update(self, snapshot: LearningSnapshot | None) -> None:
+    def update(self, snapshot: LearningWatchdogInputs | None) -> None:
         """Record outcomes and progress; None: this node does not monitor the learning loop."""
-        self._set_games(() if snapshot is None else snapshot.settings.active_games)
+        self._set_monitored_games(() if snapshot is None else snapshot.settings.active_games)
         if snapshot is None:
             return
         state, settings, now = snapshot.state, snapshot.settings, snapshot.now
@@ -130,11 +130,11 @@ class LearningWatchdog:
         training, feedback = TrainingCoordinator(settings), FeedbackLoopController(settings)
         unevaluated = {payload.game for payload in feedback.decide(state, now).commands if payload.kind == "judge"}
         for game in self._games:
-            self._update_selfplay(snapshot, game, is_playing=game in playing, is_busy=_is_any_running(jobs))
+            self._update_selfplay_duty(snapshot, game, is_playing=game in playing, is_busy=_is_any_running(jobs))
             can_train = training.wait_reason(state, game, now) is None
             self._update_job_duty(snapshot, game, "training", jobs, is_due=can_train)
             self._update_job_duty(snapshot, game, "gauntlet", jobs, is_due=game in unevaluated)
-            self._update_promotion(snapshot, game)
+            self._update_promotion_duty(snapshot, game)
         for wait in snapshot.dispatch_waits:
             if wait.reason == INSUFFICIENT_MEMORY and wait.subject in DUTY_OF_JOB and wait.game in self._games:
                 is_busy = _is_any_running(jobs) or (wait.subject == "selfplay" and bool(playing))
@@ -143,7 +143,7 @@ class LearningWatchdog:
             entry.is_pending &= state.halt is None
             entry.is_blocked |= not snapshot.can_run_jobs
 
-    def _set_games(self, games: tuple[str, ...]) -> None:
+    def _set_monitored_games(self, games: tuple[str, ...]) -> None:
         deadlines_s = {SELFPLAY: GAMES_DEADLINE_S, PROMOTION: PROMOTION_DEADLINE_S}
         for game in set(games) ^ set(self._games):
             self._last_finished = None
@@ -151,7 +151,7 @@ class LearningWatchdog:
             for spec in (SELFPLAY, TRAINING, EVALUATION, PROMOTION):
                 if game in games:
                     deadline_s = deadlines_s.get(spec, JOB_DEADLINE_S)
-                    self._duties[spec, game] = _GameDuty(self._registry, spec, game, deadline_s)
+                    self._duties[spec, game] = _MonitoredGameDuty(self._registry, spec, game, deadline_s)
                 else:
                     self._registry.unregister(self._duties.pop((spec, game)).duty)
         self._games = games
@@ -167,7 +167,9 @@ class LearningWatchdog:
             if job.kind in DUTY_OF_JOB and job.game in self._games and not is_submitted:
                 self._duties[DUTY_OF_JOB[job.kind], job.game].record_finished(job)
 
-    def _update_selfplay(self, snapshot: LearningSnapshot, game: str, *, is_playing: bool, is_busy: bool) -> None:
+    def _update_selfplay_duty(
+        self, snapshot: LearningWatchdogInputs, game: str, *, is_playing: bool, is_busy: bool
+    ) -> None:
         entry, total = self._duties[SELFPLAY, game], snapshot.state.learner(game).total_data
         if game not in self._counted_games and total.games:
             entry.duty.record_success(min(total.newest_at, snapshot.now))
@@ -177,19 +179,21 @@ class LearningWatchdog:
         if entry.failed_job is not None and (entry.failed_job.ended_at or 0.0) < total.newest_at:
             entry.failed_job = None
         if not is_playing:  # one faulty machine among many does not stop selfplay
-            entry.record_failed_job()
-        entry.is_pending = not SelfplayScheduler(snapshot.settings).is_bootstrapped(snapshot.state, game, snapshot.now)
+            entry.report_last_failure()
+        entry.is_pending = not SelfplayScheduler(snapshot.settings).has_enough_bootstrap_games(
+            snapshot.state, game, snapshot.now
+        )
         entry.is_blocked = is_busy and not is_playing
 
     def _update_job_duty(
-        self, snapshot: LearningSnapshot, game: str, kind: str, others: Sequence[Job], *, is_due: bool
+        self, snapshot: LearningWatchdogInputs, game: str, kind: str, others: Sequence[Job], *, is_due: bool
     ) -> None:
         """Update the duty for a kind of job; `others` are all active jobs except selfplay."""
         entry, hang_s = self._duties[DUTY_OF_JOB[kind], game], snapshot.settings.jobs.hang_seconds
         jobs = [job for job in others if (job.game, job.kind) == (game, kind)]
         if kind == "gauntlet" and snapshot.settings.promotion.skip_gauntlet:
             entry.failed_job = None  # no gauntlet will follow
-        entry.record_failed_job()
+        entry.report_last_failure()
         entry.deadline_s = max(JOB_DEADLINE_S, HANG_PERIODS * hang_s)
         entry.is_pending = is_due or bool(jobs) or entry.failed_job is not None
         entry.is_blocked = {job.status for job in jobs} == {JobStatus.QUEUED} and _is_any_running(others)
@@ -201,14 +205,16 @@ class LearningWatchdog:
             if report.progress not in {"", entry.progress[job.id]}:
                 entry.progress[job.id], entry.progressed_at = report.progress, snapshot.now
                 entry.duty.record_progress()
-            elif not report.progress or is_playing_games(job, report):  # it is active, but has no figure to report yet
+            elif not report.progress or is_progress_in_games(
+                job, report
+            ):  # it is active, but has no figure to report yet
                 entry.progressed_at = entry.progressed_at or snapshot.now
                 entry.is_blocked |= snapshot.now - entry.progressed_at < GAMES_DEADLINE_S
 
-    def _update_promotion(self, snapshot: LearningSnapshot, game: str) -> None:
+    def _update_promotion_duty(self, snapshot: LearningWatchdogInputs, game: str) -> None:
         entry, learner = self._duties[PROMOTION, game], snapshot.state.learner(game)
-        if learner.reign is not None:
-            entry.duty.record_success(learner.reign.at)
+        if learner.current_reign is not None:
+            entry.duty.record_success(learner.current_reign.at)
         waits = [wait for wait in snapshot.promotion_waits or () if wait.game == game]
         policy = snapshot.settings.promotion
         is_limited = not policy.auto_promote or policy.max_promotions_per_day is not None

@@ -8,11 +8,11 @@ replicated state says who the members are.
 import math
 from collections.abc import Mapping
 
-from managers.audit.member_reliability import MemberReliability
+from managers.audit.member_reliability import UnreliableMemberTracker
 from managers.cluster.heartbeats import HeartbeatTable, NodeReport, NodesSnapshot
 from managers.cluster.last_contact import ContactTracker, GossipView, champions_digest
 from managers.cluster.leader_summary import LeaderSummary, build_summary
-from managers.cluster.schema_support import TOO_OLD, SchemaSupport
+from managers.cluster.schema_support import TOO_OLD, PeerSchemaTracker
 from managers.cluster.stalled_jobs import StalledJobReaper
 from managers.deciders.decision import Decision
 from managers.deciders.scheduling.gauntlet_parts import PendingChunks
@@ -42,9 +42,9 @@ class Membership:
         self._settings = settings
         self.gossip = gossip
         self.sightings = HeartbeatTable()  # the latest heartbeat of every other node, received while this one leads
-        self.schemas = SchemaSupport()
+        self.schemas = PeerSchemaTracker()
         self.problems: Mapping[str, str] = {}  # nodes that do not work, as this one has detected, and what to do
-        self.reliability = MemberReliability(settings)
+        self.reliability = UnreliableMemberTracker(settings)
         self._stalled = StalledJobReaper(settings)
         self._contacts = ContactTracker()
         self._summary = LeaderSummary()  # the latest of another leader
@@ -73,7 +73,7 @@ class Membership:
         """Record the leader's response to a heartbeat; None: it has no summary."""
         if summary is not None:
             self._summary = summary
-        observed = self.gossip.observations()
+        observed = self.gossip.member_observations()
         for member in state.members.values():
             if member.node == leader or (summary is not None and member.node not in observed):
                 ago_s = 0.0 if member.node == leader or summary is None else summary.silent_s.get(member.node, 0.0)
@@ -81,19 +81,19 @@ class Membership:
 
     # ---- who is online ----
 
-    def observation_time(self, at: float) -> float:
+    def stall_adjusted_now(self, at: float) -> float:
         """The time for queries between updates; just after a pause of this node, all others would seem silent."""
-        return self._contacts.observation_time(at)
+        return self._contacts.stall_adjusted_now(at)
 
-    def silent_s(self, state: ClusterState, at: float) -> dict[str, float]:
+    def silent_nodes_s(self, state: ClusterState, at: float) -> dict[str, float]:
         """Other nodes that were not heard for a whole lease, and for how long."""
         return self._silent_longer_than(self._lease_s, state, at)
 
     def silent_reasons(self, state: ClusterState, at: float) -> dict[str, str]:
         """The same as messages."""
-        return {node: f"silent for {for_s:.0f} s" for node, for_s in self.silent_s(state, at).items()}
+        return {node: f"silent for {for_s:.0f} s" for node, for_s in self.silent_nodes_s(state, at).items()}
 
-    def non_votable_s(self, state: ClusterState, at: float) -> dict[str, float]:
+    def ineligible_voters_s(self, state: ClusterState, at: float) -> dict[str, float]:
         """Nodes that are not made voters: they are silent, or have sent this leader no heartbeat yet (0 s)."""
         known = {self._own.node, *self.sightings.latest, *state.voters}
         new = {node: 0.0 for node in state.members if node not in known}
@@ -104,23 +104,25 @@ class Membership:
         found.pop(self._own.node, None)
         return found
 
-    def is_replaced(self, member: Member, session: int) -> bool:
+    def is_newer_session_gone(self, member: Member, session: int) -> bool:
         """Whether a later process of a member, as the leader knows it, is gone, while this `session` is alive."""
         return member.session > session and member.node in self._summary.silent_s
 
-    def decide_revocations(self, state: ClusterState, at: float, suspects: Mapping[str, str] | None = None) -> Decision:
+    def decide_lease_revocations(
+        self, state: ClusterState, at: float, suspects: Mapping[str, str] | None = None
+    ) -> Decision:
         """The leases that end now, because nodes are silent or jobs are stuck; nothing while another node leads.
 
         Members whose games failed verification, here (`suspects`) or on other nodes, get no more jobs.
         """
         if not self._leadership.is_leader:
             return Decision()
-        progress, listened = self.job_progress(state), self._contacts.listening_time(at)
+        progress, listened = self.job_progress(state), self._contacts.clock_excluding_outages(at)
         reporting = {node for node, heartbeat in self.sightings.latest.items() if at - heartbeat.at <= self._lease_s}
         late = self.reliability.reclaim_unstarted(state, progress, listened)
         late += self._stalled.decide(state, progress, reporting, listened)
         drains = self.reliability.drain_suspects(state, {**self.sightings.accused(state), **(suspects or {})})
-        return expire_silent_leases(state, self.silent_s(state, at)) + late + drains
+        return expire_silent_leases(state, self.silent_nodes_s(state, at)) + late + drains
 
     # ---- who gets jobs ----
 
@@ -148,15 +150,15 @@ class Membership:
         lists of files (`listed`).
         """
         present = {it.game: it.champion for it in state.learners.values() if it.champion is not None}
-        digest, observed = champions_digest(present), self.gossip.observations().items()
+        digest, observed = champions_digest(present), self.gossip.member_observations().items()
         current = ((node, it) for node, it in observed if is_current_session(state, node, it.session))
         complete = (node for node, it in current if it.champions == digest)
         reported = {node: it.champions for node, it in self.reports.items()}
         return {**listed, **reported, **dict.fromkeys(complete, present)}
 
-    def files_digest(self, node: str) -> str:
+    def peer_files_digest(self, node: str) -> str:
         """A digest that changes with the files and champions of another node; "" if gossip has none."""
-        found = self.gossip.observations().get(node)
+        found = self.gossip.member_observations().get(node)
         return "" if found is None else found.files
 
     def pending_chunks(self, state: ClusterState) -> Mapping[str, PendingChunks]:
@@ -173,7 +175,7 @@ class Membership:
             unfit=self._add_own_unfit(self._unfit_as_leader(state, at) if leads else self._summary.unfit),
             unfit_reasons=self._unfit_reasons(state) if leads else self._summary.unfit_reasons,
             heard_ago_s={it.node: self._contacts.since_contact_s(it.node, it.session, at) for it in others},
-            health={node: it.health_text for node, it in self.gossip.observations().items() if it.is_alive},
+            health={node: it.health_text for node, it in self.gossip.member_observations().items() if it.is_alive},
         )
 
     def leader_summary(self, state: ClusterState, at: float) -> LeaderSummary:
@@ -185,18 +187,18 @@ class Membership:
             active = state.jobs.active.values()
             first = {job.id: progress[job.id] for job in active if job.id in progress and job.kind in FORECAST_KINDS}
             jobs = first | dict(progress)
-            self._own_summary = build_summary(self.silent_s(state, at), unfit, jobs, self._unfit_reasons(state))
+            self._own_summary = build_summary(self.silent_nodes_s(state, at), unfit, jobs, self._unfit_reasons(state))
             self._own_summary_at = at
         return self._own_summary
 
     def job_progress(self, state: ClusterState) -> Mapping[str, JobProgress]:
         """The progress of jobs, here and elsewhere, as last reported."""
-        own = self.own_progress()
+        own = self.own_job_progress()
         others = self.sightings.words(state) if self._leadership.is_leader else self._summary.jobs
         return own | {job: progress for job, progress in others.items() if job not in own}
 
     def _unfit_as_leader(self, state: ClusterState, at: float) -> dict[str, str]:
-        listened = self._contacts.listening_time(at)
+        listened = self._contacts.clock_excluding_outages(at)
         outdated = {node: TOO_OLD for node in self.schemas.outdated_nodes(state, at) if node in state.members}
         unreliable = {**self.reliability.unfit_nodes(listened), **self._stalled.penalized_nodes(listened)}
         return {**unreliable, **self.sightings.unfit(state), **outdated}
@@ -212,12 +214,12 @@ class Membership:
 
     # ---- this node's jobs ----
 
-    def own_progress(self) -> dict[str, JobProgress]:
+    def own_job_progress(self) -> dict[str, JobProgress]:
         """The progress of this node's jobs."""
         usage, hang_s = self._jobs.usage(), self._settings.for_own_jobs.jobs.hang_seconds
         silent_s = {name: it.silent_s for name, it in usage.items()}
         return {
-            name: build_job_progress(it.job.kind, it.progress, silent_s.get(name), hang_s, it.gauge)
+            name: build_job_progress(it.job.kind, it.progress, silent_s.get(name), hang_s, it.progress_metrics)
             for name, it in self._jobs.running.items()
         }
 

@@ -39,7 +39,7 @@ Receipts = Mapping[str, NetDownloadReceipt]  # by digest
 
 
 @dataclass(frozen=True, slots=True)
-class NetReports:
+class ChampionInstallReports:
     """The reports of all nodes, this one included."""
 
     installed: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # verified digests, by node and game
@@ -48,4 +48,4 @@ class NetReports:
     receipts: Mapping[str, Receipts] = field(default_factory=dict)  # by node
 
 
-NO_REPORTS = NetReports()
+NO_REPORTS = ChampionInstallReports()

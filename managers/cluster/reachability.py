@@ -30,7 +30,7 @@ class Reachability:
         membership, others = self._membership, state.members.keys() - {self._node}
         observed = {
             node: observation
-            for node, observation in membership.gossip.observations().items()
+            for node, observation in membership.gossip.member_observations().items()
             if node in others and observation.session >= state.members[node].session
         }
         alive = {node for node, observation in observed.items() if observation.is_alive}
@@ -41,7 +41,7 @@ class Reachability:
             for node, heartbeat in membership.sightings.latest.items()
             if heartbeat.at > max(at - lease_s, self._suspected_at.get(node, at - lease_s))
         }
-        missing = {*self._suspected_at, *membership.silent_s(state, membership.observation_time(at))} - alive
+        missing = {*self._suspected_at, *membership.silent_nodes_s(state, membership.stall_adjusted_now(at))} - alive
         if membership.gossip.is_cut_off:  # gossip probes only neighbours, so its view of the rest is out of date
             missing |= (others - alive) | (others & membership.sightings.latest.keys() if is_leader else set())
             missing |= others.intersection(disconnected)

@@ -1,4 +1,4 @@
-"""SchemaSupport: the newest state schema that each other node supports. Pure: `at` is monotonic seconds.
+"""PeerSchemaTracker: the newest state schema that each other node supports. Pure: `at` is monotonic seconds.
 
 Nodes name it in every request. A report holds for one session, since a restart may change the release.
 """
@@ -24,7 +24,7 @@ class SchemaReport(NamedTuple):
     at: float
 
 
-class SchemaSupport:
+class PeerSchemaTracker:
     """The latest report of each node."""
 
     def __init__(self) -> None:
@@ -57,7 +57,7 @@ class SchemaSupport:
         too_old = (node for node, report in self._reports.items() if report.schema < needed)
         return sorted(node for node in too_old if self.newest_supported(state, node, at - OUTDATED_S) is not None)
 
-    def conditions(self, state: ClusterState, at: float) -> Iterator[Condition]:
+    def outdated_node_conditions(self, state: ClusterState, at: float) -> Iterator[Condition]:
         """The first outdated nodes, for `/advice`."""
         for node in self.outdated_nodes(state, at)[:NAMED_MAX]:
             text = f"the node {node} is too old for this cluster, which uses state schema {state.schema_version}"

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from itertools import islice
 
-from managers.cluster.heartbeats import JOBS_MAX, NodeReport, RunningJob
+from managers.cluster.heartbeats import JOBS_MAX, NodeReport, ReportedRunningJob
 from managers.cluster.machine_reports import (
     CONDITIONS_MAX,
     GPU_JOBS_MAX,
@@ -29,7 +29,7 @@ from managers.machine.throttling import wall_time
 from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from managers.state.commands import Join
 from managers.state.printable_line import one_line
-from managers.state.records.members import NodeOrigin
+from managers.state.records.members import NodeTrustOrigin
 from ringrift_core.config.schema import Settings
 from ringrift_core.system.capacity import usable_cores
 
@@ -47,12 +47,12 @@ class OwnMemberFields:
     spot: bool = False
     protocol: int = 0
     rules: str = ""
-    origin: NodeOrigin = NodeOrigin.OWN  # a guest claims the least trust; its invitation decides
+    origin: NodeTrustOrigin = NodeTrustOrigin.OWN  # a guest claims the least trust; its invitation decides
 
     @property
     def is_guest(self) -> bool:
         """Whether the node joins with a token of its own."""
-        return self.origin is not NodeOrigin.OWN
+        return self.origin is not NodeTrustOrigin.OWN
 
 
 def build_join_command(settings: Settings, resources: ResourceMonitor, own: OwnMemberFields) -> Join:
@@ -79,7 +79,9 @@ def build_node_report(
         versions=OWN_VERSIONS,
         resources=None if usage is None else summarize_resources(usage, unfit, jobs.gpus.usable_gpu_count),
         jobs=tuple(
-            RunningJob(job=name, fence=it.job.fence, ahead=parse_pending_chunks(it.progress), word=progress[name])
+            ReportedRunningJob(
+                job=name, fence=it.job.fence, ahead=parse_pending_chunks(it.progress), word=progress[name]
+            )
             for name, it in islice(jobs.running.items(), JOBS_MAX)
         ),
         champions=dict(champions),

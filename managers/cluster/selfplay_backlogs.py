@@ -41,7 +41,7 @@ class UncountedGames:
         else:
             self._batches[-1] = _GameBatch(at if games else last.at, last.gpu_s + gpu_s, last.games + games)
 
-    def pop_counted(self, counted: int) -> float:
+    def pop_counted_gpu_s(self, counted: int) -> float:
         """Record the machine's total in the state; returns the GPU seconds of the games by which it has grown."""
         games, gpu_s = float(counted - self._counted), 0.0
         self._counted = counted
@@ -54,7 +54,7 @@ class UncountedGames:
             games, gpu_s = games - batch.games, gpu_s + batch.gpu_s
         return gpu_s
 
-    def pop_overdue(self, before: float) -> float:
+    def pop_overdue_gpu_s(self, before: float) -> float:
         """Give up the games that were finished before a time; returns their GPU seconds."""
         batches, gpu_s = self._batches, 0.0
         while batches and batches[0].at + (0.0 if batches[0].games else FIRST_GAME_S) < before:
@@ -63,7 +63,7 @@ class UncountedGames:
 
 
 @dataclass(frozen=True, slots=True)
-class SampleOutcomes:
+class SampleUsageCounts:
     """What became of counted samples."""
 
     trained: float = 0.0
@@ -79,7 +79,7 @@ class UntrainedSamples:
         self._totals: deque[tuple[float, int]] = deque()  # when, and the samples that were counted by then
         self._spare_draws = 0  # of earlier runs; a short run between long ones, such as a contest, wastes nothing
 
-    def update(self, at: float, state: ClusterState, game: str) -> SampleOutcomes:
+    def update(self, at: float, state: ClusterState, game: str) -> SampleUsageCounts:
         """The outcomes since the previous call."""
         learner, trained, skipped, overdue = state.learner(game), 0.0, 0.0, 0
         self._totals.append((at, learner.total_data.rows))
@@ -93,7 +93,7 @@ class UntrainedSamples:
         self._trained = learner.trained_rows
         while self._totals[0][0] < at - TRAINED_S:
             overdue += self._settle_up_to(self._totals.popleft()[1])
-        return SampleOutcomes(trained, skipped, overdue)
+        return SampleUsageCounts(trained, skipped, overdue)
 
     def _settle_up_to(self, total: int) -> int:
         before, self._resolved = self._resolved, max(self._resolved, total)

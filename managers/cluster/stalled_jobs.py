@@ -11,11 +11,11 @@ from dataclasses import dataclass
 
 from managers.cluster.heartbeats import JOBS_MAX
 from managers.deciders.decision import Decision
-from managers.deciders.scheduling.job_reaper import UNREPORTED_S, NodePenalty, extend_penalty
+from managers.deciders.scheduling.job_reaper import UNREPORTED_S, NodeAssignmentBackoff, extend_penalty
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Release
+from managers.state.commands import RequeueJob
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import is_size_contest
 from ringrift_core.backoff import backoff_s
@@ -45,7 +45,7 @@ class StalledJobReaper:
         self._epoch = 0
         self._attempts: dict[tuple[str, int], _AttemptProgress] = {}  # by job and fence
         self._stalls = Counter[str]()  # by job
-        self._penalties: dict[str, NodePenalty] = {}
+        self._penalties: dict[str, NodeAssignmentBackoff] = {}
 
     @property
     def _unreported_limit_s(self) -> float:
@@ -64,8 +64,8 @@ class StalledJobReaper:
         if state.halt is not None:
             return Decision()
         self._stalls = Counter({job: count for job, count in self._stalls.items() if job in state.jobs.active})
-        releases = list[Release]()
-        for node, jobs in state.jobs.by_node().items():
+        releases = list[RequeueJob]()
+        for node, jobs in state.jobs.assigned_by_node().items():
             before, is_guest = len(releases), state.is_guest(node)
             for job in jobs:
                 if job.status is not JobStatus.RUNNING or (len(jobs) > JOBS_MAX and job.id not in progress):
@@ -73,13 +73,13 @@ class StalledJobReaper:
                 attempt = self._attempts[job.id, job.fence] = known.get((job.id, job.fence)) or _AttemptProgress(at, at)
                 if job.id in progress or node not in reporting:
                     attempt.reported_at = at
-                if reason := self._check_progress(job, attempt, progress.get(job.id), at, is_guest=is_guest):
-                    releases.append(Release(job=job.id, fence=job.fence, reason=reason))
+                if reason := self._update_and_check_stall(job, attempt, progress.get(job.id), at, is_guest=is_guest):
+                    releases.append(RequeueJob(job=job.id, fence=job.fence, reason=reason))
             if len(releases) > before and node not in self.penalized_nodes(at):
                 self._penalties[node] = extend_penalty(self._penalties.get(node), at)
         return Decision(tuple(releases))
 
-    def _check_progress(
+    def _update_and_check_stall(
         self, job: Job, attempt: _AttemptProgress, progress: JobProgress | None, at: float, *, is_guest: bool
     ) -> str:
         """Record a job's progress; returns why the job is taken back, "" if it is not."""
@@ -92,7 +92,7 @@ class StalledJobReaper:
             attempt.text, attempt.advanced_at = progress.progress, at
             attempt.pause_max_s = max(attempt.pause_max_s, paused_s)
             return ""
-        factor = GAMES_FACTOR if is_playing_games(job, progress) else 1
+        factor = GAMES_FACTOR if is_progress_in_games(job, progress) else 1
         limit_s = backoff_s(self._stall_limit_s * factor, self._stalls[job.id])
         if paused_s <= max(limit_s, PAUSE_FACTOR * attempt.pause_max_s) or not is_guest:
             return ""
@@ -108,7 +108,7 @@ class StalledJobReaper:
         }
 
 
-def is_playing_games(job: Job, progress: JobProgress | None) -> bool:
+def is_progress_in_games(job: Job, progress: JobProgress | None) -> bool:
     """Whether progress is counted in games; a training run in which two sizes compete begins and ends with matches."""
     if job.kind not in {"training", "rival"}:
         return True

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload
-from managers.state.reason_text import job_reason
+from managers.state.reason_text import describe_job_end_reason
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from ringrift_core.backoff import backoff_s
 
@@ -19,7 +19,9 @@ PAUSE_MAX_S = 3600.0
 INSUFFICIENT_MEMORY = "InsufficientMemory"
 
 
-def build_wait(game: str, work: str, message: str, *, is_stuck: bool = False, lacks_memory: bool = False) -> Condition:
+def wait_condition(
+    game: str, work: str, message: str, *, is_stuck: bool = False, lacks_memory: bool = False
+) -> Condition:
     """Why a controller does not do some work yet. `work`, the subject, is a kind of job, promotion, rollback or data.
 
     `is_stuck`: the work keeps failing, or continues only after someone acts.
@@ -49,7 +51,11 @@ class Decision:
 def describe_retry(job: Job, now: float) -> str:
     """When a queued job that has failed is tried again, and why it failed; "" when it may begin now."""
     wait_s = job.not_before - now
-    return f"next attempt in {wait_s:.0f} s; attempt {job.attempts} failed: {job_reason(job)}" if wait_s > 0 else ""
+    return (
+        f"next attempt in {wait_s:.0f} s; attempt {job.attempts} failed: {describe_job_end_reason(job)}"
+        if wait_s > 0
+        else ""
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +67,7 @@ class FailureStreak:
     reason: str
     cause: JobEndCause | None = None
 
-    def pause_left_s(self, now: float, failures_max: int) -> float:
+    def backoff_left_s(self, now: float, failures_max: int) -> float:
         """Seconds until another job of the kind may be queued; `failures_max` failures make the pause PAUSE_MAX_S."""
         pause_s = backoff_s(PAUSE_S, self.count - 1, PAUSE_MAX_S) if self.count else 0.0
         if self.count >= failures_max:
@@ -85,7 +91,7 @@ def failure_streak(state: ClusterState, game: str, kind: str) -> FailureStreak:
                 break
             continue  # cancelled: neither a failure nor a success
         if not count:
-            ended_at, reason, cause = job.ended_at or 0.0, job_reason(job), job.cause
+            ended_at, reason, cause = job.ended_at or 0.0, describe_job_end_reason(job), job.cause
         if (job.ended_at or 0.0) <= since:
             count, since = count + 1, job.queued_at
         else:
@@ -99,15 +105,15 @@ def _is_successful_selfplay(job: Job) -> bool:
     return job.kind == "selfplay" and played_s >= PAUSE_S
 
 
-def failure_backoff(state: ClusterState, game: str, kind: str, now: float, failures_max: int) -> Condition | None:
+def backoff_condition(state: ClusterState, game: str, kind: str, now: float, failures_max: int) -> Condition | None:
     """Why no job of a kind is queued now, if the last ones failed; else None.
 
     `failures_max` is the setting `safety.max_consecutive_failures`.
     """
     streak = failure_streak(state, game, kind)
-    left_s = streak.pause_left_s(now, failures_max)
+    left_s = streak.backoff_left_s(now, failures_max)
     if not left_s:
         return None
     times = "" if streak.count == 1 else f" {streak.count} times in a row"
     reason = f"failed{times} ({streak.reason}); next attempt in {left_s:.0f} s"
-    return build_wait(game, kind, reason, is_stuck=True, lacks_memory=streak.cause is JobEndCause.OUT_OF_MEMORY)
+    return wait_condition(game, kind, reason, is_stuck=True, lacks_memory=streak.cause is JobEndCause.OUT_OF_MEMORY)

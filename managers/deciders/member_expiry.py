@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from managers.deciders.decision import Decision
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Leave
+from managers.state.commands import RemoveMember
 from ringrift_core.config.schema import Settings
 
 HOUR_S = 3600.0
@@ -28,14 +28,14 @@ class MemberExpiryPolicy:
         `silent_s` are the members without heartbeats, and for how long (SilenceAccumulator).
         """
         tokens = state.invitations | state.view_tokens
-        gone = [Leave(node=name) for name, token in tokens.items() if token.expires_at <= now]
+        gone = [RemoveMember(node=name) for name, token in tokens.items() if token.expires_at <= now]
         for node, for_s in silent_s.items():
             member = state.members.get(node)
             if member is None or node in state.voters:
                 continue
             limit_s = self._spot_after_s if member.spot else self._after_s
             if 0 < limit_s <= for_s:
-                gone.append(Leave(node=node))
+                gone.append(RemoveMember(node=node))
         return Decision(tuple(gone))
 
 

@@ -3,7 +3,7 @@
 from typing import Literal
 
 from managers.state.cluster_state import ClusterState
-from managers.state.records.settings import ChangeSource, ClusterSettings
+from managers.state.records.settings import ClusterSettings, SettingsChangeSource
 from ringrift_core.config.cluster_patch import SettingsPatch, Values, cluster_values, find_differences
 from ringrift_core.config.cluster_scope import MACHINE_OVERRIDES
 from ringrift_core.config.environment import ConfigError
@@ -12,7 +12,7 @@ from ringrift_core.config.schema import Settings
 GameAction = Literal["add", "pause", "resume", "remove"]
 
 
-def plan_restart(state: ClusterState, node: str, previous: Values, current: Values) -> SettingsPatch:
+def settings_patch_for_restart(state: ClusterState, node: str, previous: Values, current: Values) -> SettingsPatch:
     """The change that a node makes whose explicit values were `previous` at its last start.
 
     A removed value is unset only by the node that has set it, or by any node once that one has left. So dropping a
@@ -36,13 +36,13 @@ def plan_restart(state: ClusterState, node: str, previous: Values, current: Valu
     return SettingsPatch(values, tuple(sorted(filter(is_owner, removed))))
 
 
-def plan_undo(settings: ClusterSettings, number: int) -> SettingsPatch:
+def settings_patch_for_undo(settings: ClusterSettings, number: int) -> SettingsPatch:
     """The change that reverts one revision; ConfigError if it is unknown, or would revert a later change too."""
     revision = settings.find_revision(number)
     if revision is None:
         oldest = settings.history[0].origin.revision
         raise ConfigError(f"revision {number} is not in the history, which has {oldest} to {settings.revision}")
-    if revision.origin.source is ChangeSource.SEED:
+    if revision.origin.source is SettingsChangeSource.SEED:
         raise ConfigError(
             f"revision {number} holds the cluster's initial settings and cannot be undone; use `config unset KEY`"
         )
@@ -55,7 +55,7 @@ def plan_undo(settings: ClusterSettings, number: int) -> SettingsPatch:
     return SettingsPatch(revision.before, tuple(key for key in revision.after if key not in revision.before))
 
 
-def plan_game_change(settings: Settings, action: GameAction, game: str) -> SettingsPatch:
+def settings_patch_for_game(settings: Settings, action: GameAction, game: str) -> SettingsPatch:
     """The change that adds, pauses, resumes or removes a game; ConfigError if the cluster does not train it."""
     games, paused = settings.games, settings.paused_games
     if action == "add":

@@ -38,6 +38,6 @@ def choose_net_strategy(settings: Settings, state: ClusterState, node: str, game
     return strategy
 
 
-def is_ephemeral(settings: Settings, state: ClusterState, node: str) -> bool:
+def needs_urgent_game_copies(settings: Settings, state: ClusterState, node: str) -> bool:
     """Whether the strategy requires a second copy of a node's games within five seconds."""
     return resolve_auto(settings.exchange.strategy, state, node) == "ephemeral"

@@ -47,11 +47,13 @@ def choose_voters(state: ClusterState, silent_s: Mapping[str, float], stable: Se
     alone = [] if leader is None or not leader.raft_address else [leader]
     present = [state.members[it] for it in state.voters if it in state.members] if state.voters else alone
     kept = [it for it in present if silent_s.get(it.node, 0.0) < REPLACE_AFTER_S and not it.draining]
-    heard = [it for it in state.members.values() if can_vote(it) and it not in present and it.node not in silent_s]
+    heard = [
+        it for it in state.members.values() if is_eligible_voter(it) and it not in present and it.node not in silent_s
+    ]
     eligible = [*kept, *(it for it in heard if it.node in stable)]
     if len(present) >= GROUP:
         whole = not any(it.node in silent_s for it in present)
-        size = GROUP_MAX if whole and _count_durable(eligible) >= GROUP_MAX else _non_growing_size(present, kept)
+        size = GROUP_MAX if whole and _count_durable(eligible) >= GROUP_MAX else _odd_size_without_growth(present, kept)
     elif len(kept) + len(heard) >= GROUP and _count_durable([*kept, *heard]) != 1:
         size, eligible = GROUP, [*kept, *heard]
     else:  # no second one: both would be needed. Nor two spot instances, which may be taken away at once
@@ -68,11 +70,11 @@ def choose_voters(state: ClusterState, silent_s: Mapping[str, float], stable: Se
     return tuple(sorted(it.node for it in chosen if it.raft_address)) or state.voters  # the state accepts no others
 
 
-def describe_voter_wait(state: ClusterState, silent_s: Mapping[str, float]) -> str:
+def describe_voter_shortage(state: ClusterState, silent_s: Mapping[str, float]) -> str:
     """What is missing for three voters, and what will be done about silent ones, as a message; "" without either."""
     parts = []
     members, voters = state.members, state.voters
-    heard = [it.node for it in members.values() if can_vote(it) and it.node not in silent_s]
+    heard = [it.node for it in members.values() if is_eligible_voter(it) and it.node not in silent_s]
     if max(len(heard), len(voters)) < GROUP:
         parts.append(f"for {GROUP} nodes that can vote; reachable: {', '.join(heard) or 'nobody'}")
     elif len(voters) < GROUP and _count_durable([members[it] for it in heard]) == 1:
@@ -95,7 +97,7 @@ def find_better_leader(state: ClusterState, stable: Set[str]) -> str | None:
     return next((it.node for it in voters if is_durable_voter(it) and it.node in stable), None)
 
 
-def next_voters(voters: Set[str], wanted: Set[str], heard: Set[str], leader: str) -> Set[str]:
+def next_single_voter_change(voters: Set[str], wanted: Set[str], heard: Set[str], leader: str) -> Set[str]:
     """The group after its next change towards `wanted`, which adds or removes one voter; the same while none is safe.
 
     A voter that is gone leaves before its successor comes: until then one more node would be needed for a majority.
@@ -122,7 +124,7 @@ def has_majority(voters: Set[str], heard: Set[str]) -> bool:
     return 2 * len(voters & heard) > len(voters)
 
 
-def can_vote(member: Member) -> bool:
+def is_eligible_voter(member: Member) -> bool:
     """Whether a node can be made a voter while it is heard."""
     return bool(member.raft_address) and not member.draining and not member.is_guest
 
@@ -142,6 +144,6 @@ def _count_durable(members: Sequence[Member]) -> int:
     return sum(is_durable_voter(it) for it in members)
 
 
-def _non_growing_size(present: Sequence[Member], kept: Sequence[Member]) -> int:
+def _odd_size_without_growth(present: Sequence[Member], kept: Sequence[Member]) -> int:
     """The size of a group that does not grow: an odd one for those that stay, if they are enough for a group."""
     return len(kept) | 1 if len(kept) >= GROUP else len(present)

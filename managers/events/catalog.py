@@ -16,13 +16,13 @@ from managers.events.event import (
     CustomEventType,
     DataEventType,
     Event,
-    GameEvent,
+    GameConfigEvent,
     Numbers,
     Positive,
     Reason,
     Seconds,
     Share,
-    encode_payload,
+    encode_custom_payload,
     invalid_event_error,
     parse_event_type,
 )
@@ -93,7 +93,7 @@ class WorkCancelled(WorkEvent):
     reason: Reason
 
 
-class SelfplayComplete(GameEvent):
+class SelfplayComplete(GameConfigEvent):
     """New selfplay games can be used for training: their shard was verified and counted."""
 
     type = DataEventType.SELFPLAY_COMPLETE
@@ -107,7 +107,7 @@ class SelfplayComplete(GameEvent):
     games_per_second: Seconds | None = None
 
 
-class TrainingThresholdReached(GameEvent):
+class TrainingThresholdReached(GameConfigEvent):
     """There are enough new samples for a training run."""
 
     type = DataEventType.TRAINING_THRESHOLD_REACHED
@@ -116,7 +116,7 @@ class TrainingThresholdReached(GameEvent):
     quality_score: Share | None = None
 
 
-class TrainingEvent(GameEvent):
+class TrainingEvent(GameConfigEvent):
     """An event about one training run."""
 
     job_id: Label | None = None
@@ -164,7 +164,7 @@ class TrainingFailed(TrainingEvent):
     reason: Reason
 
 
-class ModelEvent(GameEvent):
+class ModelEvent(GameConfigEvent):
     """An event about one net."""
 
     model_sha256: Digest | None = None
@@ -203,7 +203,7 @@ class EvaluationCompleted(ModelEvent):
     vs_previous_rate: Share | None = None
 
 
-class CurrentNetChanged(GameEvent):
+class SelfplayNetChanged(GameConfigEvent):
     """Selfplay uses another net."""
 
     type = DataEventType.CURRENT_NET_CHANGED
@@ -211,7 +211,7 @@ class CurrentNetChanged(GameEvent):
     previous_sha256: Digest | None = None
 
 
-class ModelPromoted(GameEvent):
+class ModelPromoted(GameConfigEvent):
     """A candidate became champion."""
 
     type = DataEventType.MODEL_PROMOTED
@@ -237,7 +237,7 @@ class ModelPromotionFailed(ModelEvent):
     thresholds: Numbers | None = None
 
 
-class ModelRolledBack(GameEvent):
+class ModelRolledBack(GameConfigEvent):
     """The champion was replaced by an earlier one."""
 
     type = DataEventType.MODEL_ROLLED_BACK
@@ -247,7 +247,7 @@ class ModelRolledBack(GameEvent):
     trigger: Literal["manual", "auto_elo", "auto_error"]
 
 
-class RegressionDetected(GameEvent):
+class RegressionDetected(GameConfigEvent):
     """The champion proved weaker than its earlier results had shown."""
 
     type = DataEventType.REGRESSION_DETECTED
@@ -259,7 +259,7 @@ class RegressionDetected(GameEvent):
     recommendation: Reason | None = None
 
 
-class EloUpdated(GameEvent):
+class EloUpdated(GameConfigEvent):
     """A net got a new rating."""
 
     type = DataEventType.ELO_UPDATED
@@ -359,7 +359,7 @@ class MemoryPressure(Event):
     threshold_bytes: Count
 
 
-class CanonicalDamaged(GameEvent):
+class ChampionFileDamaged(GameConfigEvent):
     """A node's canonical file unexpectedly does not contain the champion."""
 
     type = DataEventType.CANONICAL_DAMAGED
@@ -369,7 +369,7 @@ class CanonicalDamaged(GameEvent):
     found_sha256: Digest | None = None
 
 
-class DataSyncCompleted(GameEvent):
+class DataSyncCompleted(GameConfigEvent):
     """A node has copied new games from other nodes."""
 
     type = DataEventType.DATA_SYNC_COMPLETED
@@ -377,7 +377,7 @@ class DataSyncCompleted(GameEvent):
     games_copied: Positive
 
 
-class EventsMissed(Event):
+class EventsSkippedBySnapshot(Event):
     """A node installed a snapshot, so it published no events for the transitions that the snapshot skipped."""
 
     type = DataEventType.EVENTS_MISSED
@@ -386,7 +386,7 @@ class EventsMissed(Event):
     last_seq: Positive
 
 
-class StateReplaced(Event):
+class DivergedStateReplaced(Event):
     """A voter's copy of the replicated state was incomplete or had diverged, and was replaced by the cluster's."""
 
     type = DataEventType.STATE_REPLACED
@@ -447,7 +447,7 @@ class LeaderChanged(Event):
     previous: Label
 
 
-class NodeRestarted(Event):
+class NodeRestartedAfterCrash(Event):
     """A node started after a crash, a kill or a power cut; `down_seconds` may be up to a minute too high."""
 
     type = DataEventType.NODE_RESTARTED
@@ -455,30 +455,39 @@ class NodeRestarted(Event):
     down_seconds: Seconds | None = None
 
 
-INCIDENT_TYPES = frozenset(kind.type for kind in (ConditionRaised, ConditionCleared, LeaderChanged, NodeRestarted))
+INCIDENT_TYPES = frozenset(
+    kind.type for kind in (ConditionRaised, ConditionCleared, LeaderChanged, NodeRestartedAfterCrash)
+)
 EVENTS: Mapping[DataEventType, type[Event]] = MappingProxyType(
     {
         kind.type: kind
         for kind in (
             *(WorkQueued, WorkClaimed, WorkStarted, WorkCompleted, WorkFailed, WorkLost, WorkCancelled),
             *(SelfplayComplete, TrainingThresholdReached, TrainingStarted, TrainingProgress, TrainingCompleted),
-            *(TrainingFailed, EvaluationStarted, EvaluationProgress, EvaluationCompleted, CurrentNetChanged),
+            *(TrainingFailed, EvaluationStarted, EvaluationProgress, EvaluationCompleted, SelfplayNetChanged),
             *(ModelPromoted, ModelPromotionFailed, ModelRolledBack, RegressionDetected, EloUpdated),
             SettingsChanged,
             *(CurriculumRebalanced, LoopHalted, LoopResumed, DaemonStarted, DaemonStopped, DaemonStatusChanged),
-            *(DiskSpaceLow, MemoryPressure, CanonicalDamaged, DataSyncCompleted, EventsMissed, StateReplaced),
-            *(UpgradeFinalized, ConditionRaised, ConditionCleared, LeaderChanged, NodeRestarted),
+            *(
+                DiskSpaceLow,
+                MemoryPressure,
+                ChampionFileDamaged,
+                DataSyncCompleted,
+                EventsSkippedBySnapshot,
+                DivergedStateReplaced,
+            ),
+            *(UpgradeFinalized, ConditionRaised, ConditionCleared, LeaderChanged, NodeRestartedAfterCrash),
         )
     }
 )
 
 
-def make_event(name: str, payload: Mapping[str, object], source: str, at: float) -> Event:
+def make_event_by_name(name: str, payload: Mapping[str, object], source: str, at: float) -> Event:
     """Make an event from a public name, alias or dotted topic; InvalidArgumentError names the field that is wrong."""
     event_type = parse_event_type(name)
     if isinstance(event_type, CustomEventType):
         kind: type[Event] = CustomEvent
-        payload = {"type_name": event_type.value, "payload_json": encode_payload(event_type, payload)}
+        payload = {"type_name": event_type.value, "payload_json": encode_custom_payload(event_type, payload)}
     else:
         kind = EVENTS[event_type]
     if reserved := set(payload) & set(Event.model_fields):

@@ -174,7 +174,7 @@ class Event(BaseModel):
         }
 
 
-class _GamePayload(dict[str, Any]):
+class _ConfigAliasPayload(dict[str, Any]):
     """A payload whose `config_key` can also be read as `config`, the other name under which it can be published."""
 
     def __missing__(self, name: str) -> Any:  # noqa: ANN401 - a JSON value
@@ -186,7 +186,7 @@ class _GamePayload(dict[str, Any]):
         return super().get("config_key" if name == "config" else name, default)
 
 
-class GameEvent(Event):
+class GameConfigEvent(Event):
     """An event about one configuration; its board type and number of players follow from `config_key` (or `config`)."""
 
     config_key: GameName
@@ -196,7 +196,7 @@ class GameEvent(Event):
     @property
     def payload(self) -> dict[str, Any]:
         """The fields that only this kind of event has; `config` is another name for `config_key`."""
-        return _GamePayload(super().payload)
+        return _ConfigAliasPayload(super().payload)
 
     @model_validator(mode="before")
     @classmethod
@@ -257,7 +257,7 @@ def invalid_event_error(name: str, error: ValidationError) -> RulesError:
     return InvalidArgumentError(f"{name}: {f'{field_path}: ' if field_path else ''}{message}"[:500])
 
 
-def encode_payload(name: str, payload: Mapping[str, object]) -> str:
+def encode_custom_payload(name: str, payload: Mapping[str, object]) -> str:
     """The payload of a custom event as JSON; InvalidArgumentError unless every node and dashboard can show it."""
     try:
         _validate_payload(dict(payload), DEPTH_MAX)

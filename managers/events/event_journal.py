@@ -167,7 +167,7 @@ class EventJournal:
         self._changed.set()
         self._changed = asyncio.Event()
 
-    def retain_last(self) -> None:
+    def pin_latest_event(self) -> None:
         """Keep the latest event beyond `kept_max`.
 
         At the limit the most frequent kind loses its older half, so a flapping condition does not erase a rare one.

@@ -16,7 +16,7 @@ from itertools import count
 from types import TracebackType
 from typing import Any, Self, TypeVar, overload
 
-from managers.events.catalog import make_event
+from managers.events.catalog import make_event_by_name
 from managers.events.event import CUSTOM, Event, parse_event_type
 from managers.events.event_journal import EVENTS_KEPT_MAX, LAST, EventJournal
 from managers.events.subscriber import DeadLetter, Handler, Subscriber, SubscriberStatus, current_subscriber
@@ -51,7 +51,7 @@ class CoordinatorStats:
     by_type: Mapping[str, int]
 
 
-class PublishResult:
+class AwaitablePublish:
     """The result of `publish`, which need not be awaited; if it is, that waits until the node has the event."""
 
     __slots__ = ("_arrived", "event")
@@ -89,7 +89,7 @@ class BaseRouter:
         """The event that the arguments of `publish` describe; InvalidArgumentError for an invalid one."""
         if not isinstance(event, Event):
             name = event if isinstance(event, str) else event.type
-            return make_event(name, payload or {}, source or self._source, self._wall())
+            return make_event_by_name(name, payload or {}, source or self._source, self._wall())
         if payload is not None or source is not None:
             raise InvalidArgumentError("do not pass a payload or source with an event object; it already contains both")
         return event
@@ -191,7 +191,7 @@ class EventRouter(BaseRouter):
 
     def publish(
         self, event: Event | EventName, payload: Mapping[str, object] | None = None, source: str | None = None
-    ) -> PublishResult:
+    ) -> AwaitablePublish:
         """Publish an event, or one made from a name, a payload and a source (default: the node), on all nodes.
 
         May be called from any thread, and never waits for a handler. InvalidArgumentError for an invalid event,
@@ -207,7 +207,7 @@ class EventRouter(BaseRouter):
 
     def publish_here(
         self, event: Event | EventName, payload: Mapping[str, object] | None = None, source: str | None = None
-    ) -> PublishResult:
+    ) -> AwaitablePublish:
         """Publish an event on this node only."""
         event = self._build_event(event, payload, source)
         if not event.event_id:
@@ -215,12 +215,12 @@ class EventRouter(BaseRouter):
             event = event.model_copy(update={"event_id": name})
         publisher = current_subscriber.get()
         if publisher is not None and self._loop is not None:
-            publisher.count_publish(self._loop.time())
+            publisher.enforce_publish_limit(self._loop.time())
         if threading.get_ident() == self._thread:
             self._deliver(event)
         else:
             self._enqueue_from_thread(event)
-        return PublishResult(event)
+        return AwaitablePublish(event)
 
     def get_recent_events(self, limit: int = 100) -> list[Event]:
         """The latest events, oldest first."""

@@ -61,7 +61,7 @@ def _is_service_down(event: catalog.DaemonStatusChanged) -> bool:
     return event.stalled or event.status != "running"
 
 
-def _on_node(event: catalog.DaemonEvent | catalog.TrainingEvent) -> str:
+def _format_node_suffix(event: catalog.DaemonEvent | catalog.TrainingEvent) -> str:
     return "" if event.node_id is None else f" on {event.node_id}"
 
 
@@ -69,7 +69,7 @@ def _retry_note(event: catalog.WorkFailed | catalog.WorkLost) -> str:
     return "It will be retried." if event.attempts_left else "It will not be retried."
 
 
-def _describe_gauntlet(event: catalog.EvaluationCompleted) -> str:
+def _describe_gauntlet_result(event: catalog.EvaluationCompleted) -> str:
     won = "" if event.win_rate is None else f": it won {_format_percent(event.win_rate)} of {event.games_played} games"
     passed = "passed" if event.passed else "did not pass"
     return f"{event.config_key}: candidate {short_digest(event.model_sha256)} {passed} its gauntlet{won}."
@@ -84,24 +84,26 @@ def _describe_promotion(event: catalog.ModelPromoted) -> str:
 
 def _describe_service(event: catalog.DaemonStatusChanged) -> str:
     if not _is_service_down(event):
-        return f"{event.daemon}{_on_node(event)} is running again."
+        return f"{event.daemon}{_format_node_suffix(event)} is running again."
     reason = "" if event.reason is None else f": {event.reason}"
-    return f"{event.daemon}{_on_node(event)} {'is stalled' if event.stalled else f'is {event.status}'}{reason}."
+    return (
+        f"{event.daemon}{_format_node_suffix(event)} {'is stalled' if event.stalled else f'is {event.status}'}{reason}."
+    )
 
 
-def _describe_training(event: catalog.TrainingProgress) -> str:
+def _describe_training_progress(event: catalog.TrainingProgress) -> str:
     step = "" if event.step is None or event.steps is None else f", step {event.step} of {event.steps}"
     loss = "" if event.loss is None else f", loss {event.loss:.3f}"
     return f"{event.config_key}: training{step}{loss}."
 
 
-def _describe_evaluation(event: catalog.EvaluationProgress) -> str:
+def _describe_gauntlet_progress(event: catalog.EvaluationProgress) -> str:
     won = "" if event.win_rate is None else f", {_format_percent(event.win_rate)} won"
     games = f"{event.games_played or 0} games against {event.opponent or 'its opponents'}"
     return f"{event.config_key}: testing a candidate, {games}{won}."
 
 
-def _describe_restart(event: catalog.NodeRestarted) -> str:
+def _describe_restart(event: catalog.NodeRestartedAfterCrash) -> str:
     duration = "" if event.down_seconds is None else f" for up to {math.ceil(event.down_seconds / 60) or 1:,} min"
     return f"{event.node_id} is back after being down{duration}. It had not been shut down cleanly."
 
@@ -121,15 +123,15 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         Type.WORK_CANCELLED: lambda it: f"{it.work_id} was cancelled: {it.reason}.",
         Type.SELFPLAY_COMPLETE: lambda it: f"{it.config_key}: {it.games_completed:,} new games.",
         Type.TRAINING_THRESHOLD_REACHED: lambda it: f"{it.config_key} has enough games for the next training run.",
-        Type.TRAINING_STARTED: lambda it: f"{it.config_key}: training started{_on_node(it)}.",
-        Type.TRAINING_PROGRESS: _describe_training,
+        Type.TRAINING_STARTED: lambda it: f"{it.config_key}: training started{_format_node_suffix(it)}.",
+        Type.TRAINING_PROGRESS: _describe_training_progress,
         Type.TRAINING_COMPLETED: lambda it: f"{it.config_key}: candidate {short_digest(it.model_sha256)} is ready.",
         Type.TRAINING_FAILED: lambda it: f"{it.config_key}: training ended without a candidate: {it.reason}.",
         Type.EVALUATION_STARTED: lambda it: (
             f"{it.config_key}: the gauntlet of {short_digest(it.model_sha256)} started."
         ),
-        Type.EVALUATION_PROGRESS: _describe_evaluation,
-        Type.EVALUATION_COMPLETED: _describe_gauntlet,
+        Type.EVALUATION_PROGRESS: _describe_gauntlet_progress,
+        Type.EVALUATION_COMPLETED: _describe_gauntlet_result,
         Type.CURRENT_NET_CHANGED: lambda it: f"{it.config_key}: selfplay now uses {short_digest(it.model_sha256)}.",
         Type.MODEL_PROMOTED: _describe_promotion,
         Type.MODEL_PROMOTION_FAILED: lambda it: (
@@ -145,8 +147,8 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         Type.LOOP_HALTED: lambda it: f"{it.by or 'Someone'} halted all jobs: {it.reason}.",
         Type.LOOP_RESUMED: lambda _: "All jobs were resumed.",
         Type.UPGRADE_FINALIZED: lambda it: f"The upgrade was finalized: the state schema is now {it.schema_version}.",
-        Type.DAEMON_STARTED: lambda it: f"{it.daemon}{_on_node(it)} has started.",
-        Type.DAEMON_STOPPED: lambda it: f"{it.daemon}{_on_node(it)} has stopped.",
+        Type.DAEMON_STARTED: lambda it: f"{it.daemon}{_format_node_suffix(it)} has started.",
+        Type.DAEMON_STOPPED: lambda it: f"{it.daemon}{_format_node_suffix(it)} has stopped.",
         Type.DAEMON_STATUS_CHANGED: _describe_service,
         Type.DISK_SPACE_LOW: lambda it: (
             f"{it.node_id} is not getting jobs: only {it.free_bytes / GB:.1f} GB of disk space is left (minimum "

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 
 from pydantic import BaseModel, ValidationError
 
-from managers.events.catalog import ConditionCleared, ConditionEvent, make_event
+from managers.events.catalog import ConditionCleared, ConditionEvent, make_event_by_name
 from managers.events.event import Event
 from managers.events.event_journal import Cursor, JournalEntry
 from managers.events.event_router import EventRouter
@@ -48,10 +48,10 @@ class IncidentHistory:
                     del incidents[condition.key]
         return incidents
 
-    def record(self, kind: type[Event], payload: Mapping[str, object]) -> None:
+    def publish_and_retain(self, kind: type[Event], payload: Mapping[str, object]) -> None:
         """Publish an event on this node, and have the journal retain it."""
         self._router.publish_here(kind, payload)
-        self._journal.retain_last()
+        self._journal.pin_latest_event()
         self._is_dirty = True
 
     async def save(self) -> None:
@@ -73,7 +73,7 @@ def _decode_entries(records: Mapping[str, str]) -> Iterator[JournalEntry]:
     for event_id, text in records.items():
         try:
             stored = _StoredEvent.model_validate_json(text)
-            event = make_event(stored.type, stored.payload, stored.source, stored.timestamp)
+            event = make_event_by_name(stored.type, stored.payload, stored.source, stored.timestamp)
             if isinstance(event, ConditionEvent):
                 event.to_condition()  # validates it
         except (ValidationError, RulesError) as error:

@@ -123,7 +123,7 @@ class Subscriber:
             disabled=self._disabled,
         )
 
-    def count_publish(self, now: float) -> None:
+    def enforce_publish_limit(self, now: float) -> None:
         """Count an event that the handler publishes; PreconditionError when it publishes too many."""
         if now - self._window_began >= PUBLISHES_WINDOW_S:
             self._window_began, self._published = now, 0

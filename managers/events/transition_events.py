@@ -11,11 +11,11 @@ from managers.deciders.learning.signal_computer import elo_with_margin
 from managers.events.catalog import EVENTS
 from managers.events.event import DataEventType, Event
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
-from managers.state.reason_text import job_reason
+from managers.state.reason_text import describe_job_end_reason
 from managers.state.records import tasks
 from managers.state.records.base import truncate
 from managers.state.records.jobs import Job
-from managers.state.records.settings import ChangeSource, SettingsRevision
+from managers.state.records.settings import SettingsChangeSource, SettingsRevision
 
 SOURCE = "cluster"  # replicated facts do not come from a single node
 NO_REASON = "no reason given"
@@ -53,7 +53,7 @@ def _transition_payloads(transition: StateTransition, before: ClusterState, afte
 
 def _settings_events(revision: SettingsRevision) -> TypedPayloads:
     origin = revision.origin
-    if origin.source is not ChangeSource.SEED:  # a seed records what is already in force
+    if origin.source is not SettingsChangeSource.SEED:  # a seed records what is already in force
         payload: Payload = {"revision": origin.revision, "by": origin.by, "trigger": origin.source.value}
         yield DataEventType.SETTINGS_CHANGED, {**payload, "changes": truncate(revision.summary)}
 
@@ -167,12 +167,15 @@ def _job_failed_events(job: Job, before: ClusterState, after: ClusterState) -> T
 
 def _training_failed_events(job: Job) -> TypedPayloads:
     if isinstance(job.task, tasks.TrainingTask):
-        yield DataEventType.TRAINING_FAILED, {**_training_payload(job), "reason": job_reason(job) or NO_REASON}
+        yield (
+            DataEventType.TRAINING_FAILED,
+            {**_training_payload(job), "reason": describe_job_end_reason(job) or NO_REASON},
+        )
 
 
 def _failure_payload(job: Job) -> Payload:
     attempts_left = job.attempts_max - job.attempts if job.ended_at is None else 0
-    return {**_job_payload(job), "reason": job_reason(job) or NO_REASON, "attempts_left": attempts_left}
+    return {**_job_payload(job), "reason": describe_job_end_reason(job) or NO_REASON, "attempts_left": attempts_left}
 
 
 def _job_released_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
@@ -180,7 +183,7 @@ def _job_released_events(job: Job, _before: ClusterState, _after: ClusterState) 
 
 
 def _job_cancelled_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
-    yield DataEventType.WORK_CANCELLED, {**_job_payload(job), "reason": job_reason(job) or NO_REASON}
+    yield DataEventType.WORK_CANCELLED, {**_job_payload(job), "reason": describe_job_end_reason(job) or NO_REASON}
 
 
 def _job_lost_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
@@ -200,14 +203,14 @@ def _new_games_events(game: str, before: ClusterState, after: ClusterState) -> T
         yield DataEventType.SELFPLAY_COMPLETE, {"config_key": game, **payload}
 
 
-def _current_net_events(game: str, before: ClusterState, after: ClusterState) -> TypedPayloads:
+def _selfplay_net_events(game: str, before: ClusterState, after: ClusterState) -> TypedPayloads:
     payload: Payload = {"config_key": game, "model_sha256": after.learner(game).current}
     yield DataEventType.CURRENT_NET_CHANGED, {**payload, "previous_sha256": before.learner(game).current}
 
 
 def _promotion_events(game: str, _before: ClusterState, after: ClusterState) -> TypedPayloads:
     learner = after.learner(game)
-    reign = learner.reign
+    reign = learner.current_reign
     assert reign is not None, "a promotion begins one"
     new, old = elo_with_margin(learner, reign.sha256), elo_with_margin(learner, reign.replaced)
     payload: Payload = {
@@ -261,7 +264,7 @@ JOB_EVENTS: Mapping[TransitionKind, Callable[[Job, ClusterState, ClusterState], 
 }
 GAME_EVENTS: Mapping[TransitionKind, Callable[[str, ClusterState, ClusterState], TypedPayloads]] = {
     TransitionKind.DATA_COUNTED: _new_games_events,
-    TransitionKind.CURRENT_CHANGED: _current_net_events,
+    TransitionKind.CURRENT_CHANGED: _selfplay_net_events,
     TransitionKind.CHAMPION_PROMOTED: _promotion_events,
     TransitionKind.CHAMPION_ROLLED_BACK: _rollback_events,
 }

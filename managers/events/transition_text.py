@@ -9,12 +9,18 @@ from typing import Literal
 
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.printable_line import Line
-from managers.state.reason_text import job_reason
+from managers.state.reason_text import describe_job_end_reason
 from managers.state.records.base import StateRecord, Time
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.learners import Learner
-from managers.state.records.settings import ChangeSource, SettingsRevision
-from managers.state.records.tasks import GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask, is_dry_run
+from managers.state.records.settings import SettingsChangeSource, SettingsRevision
+from managers.state.records.tasks import (
+    GauntletOutcome,
+    GauntletTask,
+    TrainingOutcome,
+    TrainingTask,
+    is_dry_run_gauntlet,
+)
 
 DIGEST_CHARS = 10  # of a net's digest, in texts for people
 
@@ -63,9 +69,9 @@ def format_net_name(learner: Learner, sha256: str | None) -> str:
 def _describe_transition(state: ClusterState, transition: StateTransition) -> WeightedText:
     job = state.jobs.get(transition.job or "")
     if transition.what.startswith("job_") and job is not None:
-        return _describe_job(state, transition.what, job, transition.node)
+        return _describe_job_transition(state, transition.what, job, transition.node)
     if transition.what is TransitionKind.SETTINGS_CHANGED and state.settings is not None:
-        return _describe_revision(state.settings.history[-1])
+        return _describe_settings_change(state.settings.history[-1])
     if transition.what is TransitionKind.HALTED and state.halt is not None:
         return "outcome", f"halted by {state.halt.by}: {state.halt.reason}"
     if transition.what is TransitionKind.RESUMED:
@@ -77,27 +83,27 @@ def _describe_transition(state: ClusterState, transition: StateTransition) -> We
     return "step", f"{subject} {transition.what.value.replace('_', ' ')}".strip()
 
 
-def _describe_revision(revision: SettingsRevision) -> WeightedText:
-    if revision.origin.source is ChangeSource.SEED:
+def _describe_settings_change(revision: SettingsRevision) -> WeightedText:
+    if revision.origin.source is SettingsChangeSource.SEED:
         return "step", f"initial settings from {revision.origin.by}: {revision.summary}"
     return "outcome", f"settings changed by {revision.origin.by}: {revision.summary}"
 
 
-def _describe_job(state: ClusterState, what: TransitionKind, job: Job, node: str | None) -> WeightedText:
+def _describe_job_transition(state: ClusterState, what: TransitionKind, job: Job, node: str | None) -> WeightedText:
     name = partial(format_net_name, state.learner(job.game))
-    gauntlet = "dry run" if is_dry_run(job.task) else "gauntlet"
+    gauntlet = "dry run" if is_dry_run_gauntlet(job.task) else "gauntlet"
     if what in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
         again = "; it was queued again" if job.status is JobStatus.QUEUED else ""
         where = "" if node is None else f" on {node}"
         # Routine when a whole cluster stops, and has no quorum left to record its last jobs. Crashes have an event.
         weight: Importance = "step" if again and job.cause is JobEndCause.NODE_RESTARTED else "trouble"
-        return weight, f"{job.id} {what.removeprefix('job_')}{where}: {job_reason(job)}{again}"
+        return weight, f"{job.id} {what.removeprefix('job_')}{where}: {describe_job_end_reason(job)}{again}"
     match job.task, job.outcome:
         case _, GauntletOutcome() as outcome:
             assert isinstance(job.task, GauntletTask)
             return "outcome", f"{gauntlet} of {name(job.task.candidate)}: {describe_verdict(outcome)}"
         case TrainingTask(size=str(smaller), rival_size=str(larger)), TrainingOutcome() as outcome:
-            return "outcome", _describe_size_contest(smaller, larger, outcome.arch)
+            return "outcome", _describe_net_growth(smaller, larger, outcome.arch)
         case _, TrainingOutcome() as outcome:
             losses = ", ".join(f"{name} {value:.3f}" for name, value in sorted(outcome.losses.items()))
             candidate = short_digest(outcome.candidate)
@@ -111,11 +117,11 @@ def _describe_job(state: ClusterState, what: TransitionKind, job: Job, node: str
             contest = f"; a {task.rival_size} net competes, so this takes longer" if task.rival_size else ""
             return "outcome", f"training started: {task.steps:,} steps from {parent}{contest}"
         case _:
-            reason = f": {job_reason(job)}" if job_reason(job) else ""
+            reason = f": {describe_job_end_reason(job)}" if describe_job_end_reason(job) else ""
             return "step", f"{job.id} {what.removeprefix('job_')}{reason}"
 
 
-def _describe_size_contest(smaller: str, larger: str, winner: str) -> str:
+def _describe_net_growth(smaller: str, larger: str, winner: str) -> str:
     if winner == larger:
         return f"the net grows from {smaller} to {larger}, which played better in the same time"
     return f"the net stays {smaller}: a {larger} net was not clearly stronger in the same time"
@@ -142,12 +148,12 @@ def _describe_candidate(learner: Learner) -> WeightedText:
     return "outcome", f"candidate {format_net_name(learner, net.sha256)} is ready"
 
 
-def _describe_current_net(learner: Learner) -> WeightedText:
+def _describe_selfplay_net(learner: Learner) -> WeightedText:
     return "outcome", f"selfplay now uses {format_net_name(learner, learner.current)}"
 
 
 def _describe_promotion(learner: Learner) -> WeightedText:
-    reign, rating = learner.reign, learner.rating(learner.champion)
+    reign, rating = learner.current_reign, learner.rating(learner.champion)
     assert reign is not None, "a promotion begins a reign"
     elo = "" if rating is None else f", Elo {rating.elo:.0f} +- {rating.margin:.0f}"
     by_hand = "" if reign.kind == "gate" else ", promoted by hand"
@@ -175,7 +181,7 @@ def _describe_game_totals(learner: Learner) -> WeightedText:
 
 _LEARNER_DESCRIBERS: dict[TransitionKind, Callable[[Learner], WeightedText]] = {
     TransitionKind.CANDIDATE_ADDED: _describe_candidate,
-    TransitionKind.CURRENT_CHANGED: _describe_current_net,
+    TransitionKind.CURRENT_CHANGED: _describe_selfplay_net,
     TransitionKind.CHAMPION_PROMOTED: _describe_promotion,
     TransitionKind.CHAMPION_ROLLED_BACK: _describe_rollback,
     TransitionKind.ROLLBACKS_HELD: _describe_rollback_hold,

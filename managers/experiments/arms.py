@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 
 from managers.deciders.learning.net_growth import FIRST_SIZE
-from managers.deciders.learning.pace import BATCH_MIN, RunSize
+from managers.deciders.learning.pace import BATCH_MIN, StepsAndBatch
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.experiments.records import ExperimentRequest
 from managers.report.learning.time_estimates import USUAL_STEPS
@@ -14,8 +14,14 @@ from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.net_labels import find_named_net
 from managers.state.records.tasks import NET_FREE_EVALUATORS, TrainingTask, TrialPlayer
-from ringrift_core.config.catalog import format_yaml
-from ringrift_core.config.cluster_patch import Values, cluster_values, explicit_values, parse_patch, validate_patch
+from ringrift_core.config.catalog import format_yaml_value
+from ringrift_core.config.cluster_patch import (
+    Values,
+    cluster_values,
+    explicitly_set_values,
+    parse_patch,
+    validate_patch,
+)
 from ringrift_core.config.cluster_scope import validate_cluster_values
 from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.config.schema import Settings
@@ -23,7 +29,7 @@ from ringrift_core.errors import InvalidArgumentError, PreconditionError, RulesE
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.architecture import NetArch
 from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERTS, NET_SIMS, normalize_player, parse_player
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERTS, NET_SIMS, normalize_player_name, parse_player
 from ringrift_core.text_normalization import normalize_keyword
 
 # These limits pace the loop. A trial's nets have no descendants, and may learn from the games of a stopped cluster.
@@ -69,7 +75,7 @@ def find_net(learner: Learner, typed: str) -> NetRecord:
     return matches[0]
 
 
-def describe_net(learner: Learner, net: NetRecord) -> str:
+def stable_net_name(learner: Learner, net: NetRecord) -> str:
     """A name that `find_net` accepts, and that stays true when the champion changes."""
     is_unique = sum(other.version == net.version for other in learner.nets.values()) == 1
     return net.name or (f"v{net.version}" if is_unique else net.sha256[:12])
@@ -82,11 +88,11 @@ def plan_match_arms(request: ExperimentRequest, learner: Learner) -> list[Planne
     if unused := [name for name in ("parent", "steps", "seeds") if getattr(request, name) is not None]:
         raise InvalidArgumentError(f"{unused[0]} applies only to training experiments")
     *variants, base = request.players
-    return [_plan_player(text, learner, _default_search(request)) for text in (base, *variants)]
+    return [_plan_player(text, learner, _default_search_suffix(request)) for text in (base, *variants)]
 
 
 def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedArm:
-    text = normalize_player(SEARCH.sub(lambda search: "".join(search[0].lower().split()), typed.strip()))
+    text = normalize_player_name(SEARCH.sub(lambda search: "".join(search[0].lower().split()), typed.strip()))
     name, effort, *_ = parse_player(text)
     search = text.removeprefix(name)
     if name.startswith(LEVEL_PREFIX):
@@ -99,11 +105,11 @@ def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedAr
     if name in EXPERTS:
         return PlannedArm(ExperimentArm(label=name + search), TrialPlayer(built_in=name, search=search), FIRST_SIZE)
     net = find_net(learner, name)
-    arm = ExperimentArm(label=describe_net(learner, net) + search)
+    arm = ExperimentArm(label=stable_net_name(learner, net) + search)
     return PlannedArm(arm, TrialPlayer(net=net.sha256, search=search), net.arch)
 
 
-def _default_search(request: ExperimentRequest) -> str:
+def _default_search_suffix(request: ExperimentRequest) -> str:
     if request.seconds is None:
         return f":{NET_SIMS if request.sims is None else request.sims}"
     if request.sims is not None:
@@ -123,11 +129,11 @@ def plan_training_arms(
     named = request.parent or (learner.player or NO_PARENT)
     parent = None if normalize_keyword(named) == NO_PARENT else find_net(learner, named)
     base = _base_run_size(request, state, settings, game, parent)
-    player, arms = TrialPlayer(search=_default_search(request)), list[PlannedArm]()
+    player, arms = TrialPlayer(search=_default_search_suffix(request)), list[PlannedArm]()
     for typed in ({}, *request.variants):
         values = _parse_variant(typed, settings)
-        label = ", ".join(f"{key}={format_yaml(value)}" for key, value in values.items()) or "the base"
-        run = _build_run(values, settings, learner, parent, base)
+        label = ", ".join(f"{key}={format_yaml_value(value)}" for key, value in values.items()) or "the base"
+        run = _build_variant_training(values, settings, learner, parent, base)
         if twin := next((other for other in arms if other.run == run), None):
             raise InvalidArgumentError(f"{label} would train exactly like {twin.arm.label}; choose another value")
         size = run.size or (parent.arch if parent else FIRST_SIZE)
@@ -136,7 +142,7 @@ def plan_training_arms(
 
 
 def _parse_variant(typed: Values, settings: Settings) -> Values:
-    current = explicit_values(settings)
+    current = explicitly_set_values(settings)
     keyed = {key if "." in key or key in cluster_values(settings) else f"training.{key}": typed[key] for key in typed}
     patch = parse_patch(current, keyed, ())
     if untestable := [key for key in patch.values if key not in TESTABLE]:
@@ -153,23 +159,23 @@ def _parse_variant(typed: Values, settings: Settings) -> Values:
 
 def _base_run_size(
     request: ExperimentRequest, state: ClusterState, settings: Settings, game: str, parent: NetRecord | None
-) -> RunSize:
+) -> StepsAndBatch:
     """The steps and batch in the request, else in the settings, else in the loop's latest run."""
-    training, latest = settings.training, RunSize(settings.training.bootstrap_steps or USUAL_STEPS, BATCH_MIN)
+    training, latest = settings.training, StepsAndBatch(settings.training.bootstrap_steps or USUAL_STEPS, BATCH_MIN)
     for job in reversed(state.jobs.finished.values()) if parent else ():
         if job.task.kind == "training" and job.game == game and job.status is JobStatus.SUCCEEDED:
-            latest = RunSize(job.task.steps, job.task.batch)
+            latest = StepsAndBatch(job.task.steps, job.task.batch)
             break
     configured = training.steps if parent and training.steps != "auto" else 0
     batch = latest.batch if training.batch_size == "auto" else training.batch_size
-    return RunSize(request.steps or configured or latest.steps, batch)
+    return StepsAndBatch(request.steps or configured or latest.steps, batch)
 
 
-def _build_run(
-    values: Values, settings: Settings, learner: Learner, parent: NetRecord | None, base: RunSize
+def _build_variant_training(
+    values: Values, settings: Settings, learner: Learner, parent: NetRecord | None, base: StepsAndBatch
 ) -> TrainingTask:
     """The run that the loop would queue with a variant's values."""
-    changed = validate_cluster_values({**explicit_values(settings), **values, **UNLIMITED})
+    changed = validate_cluster_values({**explicitly_set_values(settings), **values, **UNLIMITED})
     training = changed.training
     batch = base.batch if training.batch_size == "auto" else training.batch_size
     if training.steps == "auto":  # the loop then fixes the samples, so a larger batch means fewer steps
@@ -189,7 +195,7 @@ def _build_run(
             )
     try:
         # The warm-up of an imported parent would shrink the learning rates that the experiment compares.
-        run = RunSize(steps, batch)
+        run = StepsAndBatch(steps, batch)
         return TrainingCoordinator(changed).build_task(learner, parent, size, run, seed=0, warmup=False)
     except RulesError:
         raise PreconditionError(

@@ -5,11 +5,11 @@ from dataclasses import dataclass
 from math import ceil
 
 from managers.deciders.learning.net_growth import FIRST_SIZE
-from managers.deciders.learning.pace import CPU_COST_PER_S, LearningPace, LearningSpeed
-from managers.deciders.scheduling.experiment_trials import count_trial_slots
+from managers.deciders.learning.pace import CPU_COST_PER_S, LearningLoopTuner, TrainingAndSelfplayRates
+from managers.deciders.scheduling.experiment_trials import cluster_trial_slots
 from managers.experiments.arms import PlannedArm, plan_match_arms, plan_training_arms
 from managers.experiments.records import GAMES_MAX, SEEDS_MIN, ExperimentRequest
-from managers.report.learning.time_estimates import NET_GAME, scale_to_board
+from managers.report.learning.time_estimates import NET_GAME, scale_cost_to_board_size
 from managers.state.cluster_state import ClusterState
 from managers.state.records.experiments import ExperimentPlan
 from managers.state.records.tasks import TRIALS_MAX, TrainingTask, TrialDesign
@@ -17,7 +17,7 @@ from managers.state.reducers.apply import derive_seed
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.net_size import inference_cost
+from ringrift_core.nn.net_size import inference_multiplications
 from ringrift_core.players.names import EXPERT, parse_player
 
 CPU_START_S, GPU_START_S = 5.0, 30.0  # to start a process, or a run in it
@@ -42,7 +42,7 @@ class TrialCostModel:
 
     game: str
     on_gpu: bool
-    speed: LearningSpeed | None
+    speed: TrainingAndSelfplayRates | None
     loop_size: str
 
     @property
@@ -54,20 +54,22 @@ class TrialCostModel:
         """Seconds per decision with a net, or none; `effort` is simulations if it is an int, else seconds."""
         if not isinstance(effort, int):
             return effort
-        cost = 0.0 if size is None else inference_cost(self.game, size)
+        cost = 0.0 if size is None else inference_multiplications(self.game, size)
         net_s = cost / (GPU_PLAY_PER_S if self.on_gpu else CPU_PLAY_PER_S)
         return (1 + effort) * (SEARCH_S + net_s)
 
-    def block_s(self, decisions_s: Sequence[float], players: int) -> float:
+    def game_block_s(self, decisions_s: Sequence[float], players: int) -> float:
         """Seconds for all variants to play one opening in every seat; the base is the first of `decisions_s`."""
         base_s, *variants_s = decisions_s
-        return scale_to_board(self.game, DECISIONS) * sum(own_s + (players - 1) * base_s for own_s in variants_s)
+        return scale_cost_to_board_size(self.game, DECISIONS) * sum(
+            own_s + (players - 1) * base_s for own_s in variants_s
+        )
 
     def training_s(self, run: TrainingTask, size: str) -> float:
         """Seconds for one training run."""
-        cost = inference_cost(self.game, size)
+        cost = inference_multiplications(self.game, size)
         if self.speed is not None and self.speed.on_gpu == self.on_gpu:
-            loop_cost = inference_cost(self.game, self.loop_size)
+            loop_cost = inference_multiplications(self.game, self.loop_size)
             samples_per_s = self.speed.samples_per_s / self.speed.speedup * loop_cost / cost
         else:
             samples_per_s = min(GPU_SAMPLES_PER_S_MAX, (GPU_TRAIN_PER_S if self.on_gpu else CPU_COST_PER_S) / cost)
@@ -83,12 +85,12 @@ def plan_experiment(
     key = ConfigKey.parse_typed(request.game or (settings.active_games or settings.games)[0])
     game, learner = str(key), state.learner(str(key))
     arms = plan_training_arms(request, state, settings, game) if request.variants else plan_match_arms(request, learner)
-    on_gpu = count_trial_slots(state, settings, unfit, needs_gpu=True) > 0
+    on_gpu = cluster_trial_slots(state, settings, unfit, needs_gpu=True) > 0
     current = learner.nets.get(learner.player or "")
-    speed = LearningPace(settings).learning_speeds(state).get(game)
+    speed = LearningLoopTuner(settings).learning_speeds(state).get(game)
     model = TrialCostModel(game, on_gpu, speed, current.arch if current else FIRST_SIZE)
     fixed_s, block_s = _estimate_trial_cost(model, arms, key.players)
-    plan_size = _plan_training_size if request.variants else _plan_match_size
+    plan_size = _plan_seeds_and_blocks if request.variants else _plan_trials_and_blocks
     trials, blocks = plan_size(request, key.players, fixed_s, block_s)
     trial_s = fixed_s + blocks * block_s
     if trials * trial_s > (limit_s := request.budget_s or ESTIMATE_MAX_S):
@@ -126,10 +128,10 @@ def _estimate_trial_cost(model: TrialCostModel, arms: Sequence[PlannedArm], play
     """The seconds of a trial before its games, and for each block of games."""
     runs_s = sum(model.training_s(arm.run, arm.size) for arm in arms if arm.run and arm.size)
     decisions_s = [model.decision_s(arm.size, parse_player(EXPERT + arm.player.search)[1] or 0) for arm in arms]
-    return model.startup_s + runs_s, model.block_s(decisions_s, players)
+    return model.startup_s + runs_s, model.game_block_s(decisions_s, players)
 
 
-def _plan_training_size(request: ExperimentRequest, players: int, fixed_s: float, block_s: float) -> tuple[int, int]:
+def _plan_seeds_and_blocks(request: ExperimentRequest, players: int, fixed_s: float, block_s: float) -> tuple[int, int]:
     """Seeds, and blocks for each. A budget buys seeds, and then as many games as fit."""
     blocks = ceil((request.games or SEED_GAMES) / players)
     if request.budget_s is None:
@@ -143,7 +145,9 @@ def _plan_training_size(request: ExperimentRequest, players: int, fixed_s: float
     return seeds, blocks
 
 
-def _plan_match_size(request: ExperimentRequest, players: int, fixed_s: float, block_s: float) -> tuple[int, int]:
+def _plan_trials_and_blocks(
+    request: ExperimentRequest, players: int, fixed_s: float, block_s: float
+) -> tuple[int, int]:
     """Trials, and blocks for each."""
 
     def count_trials(total_s: float) -> int:

@@ -13,13 +13,13 @@ FileKind = Literal["net", "shard", "match", "gauntlet", "part", "run", "weights"
 KINDS: tuple[FileKind, ...] = ("net", "shard", "match", "gauntlet")
 
 
-class PeerMessage(BaseModel):
+class BasePeerMessage(BaseModel):
     """A message from another node; fields that a later version adds are ignored."""
 
     model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False)
 
 
-class FileRef(PeerMessage):
+class FileRef(BasePeerMessage):
     """A file that a node holds."""
 
     kind: FileKind
@@ -41,6 +41,6 @@ class FileRef(PeerMessage):
         return self.sha256[:STEM_DIGITS]
 
     @property
-    def sort_key(self) -> tuple[int, str]:
+    def newest_first_key(self) -> tuple[int, str]:
         """The sort key for newest first."""
         return -self.at, self.sha256

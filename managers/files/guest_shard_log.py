@@ -11,7 +11,7 @@ from pathlib import Path
 from threading import Lock
 
 from managers.files.file_ref import FileRef
-from managers.state.records.learners import DataCount
+from managers.state.records.learners import SelfplayCount
 from managers.state.records.tokens import GUEST_NAME
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.shard_manifest import STEM
@@ -26,11 +26,11 @@ class GuestShardLog:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._lines: dict[tuple[str, str], str] = {}  # by configuration and shard, the latest last
-        self._counts: dict[str, dict[str, DataCount]] = {}  # by configuration and guest
+        self._counts: dict[str, dict[str, SelfplayCount]] = {}  # by configuration and guest
         self._is_loaded = False
         self._lock = Lock()
 
-    def counts_by_guest(self, game: str) -> Mapping[str, DataCount]:
+    def counts_by_guest(self, game: str) -> Mapping[str, SelfplayCount]:
         """What each guest has made of a configuration, as far as this node counts it."""
         with self._lock:
             self._load()
@@ -43,12 +43,12 @@ class GuestShardLog:
             line = self._lines.get((game, stem))
         return None if line is None else line.split(" ")[2]
 
-    def record_copy(self, ref: FileRef) -> None:
+    def record_uncounted_copy(self, ref: FileRef) -> None:
         """Remember who made a shard that another node has read; StorageError when it cannot be stored."""
         if ref.guest is not None:
-            self.record_shard(ref, ref.guest, DataCount(), DataCount())
+            self.count_guest_shard(ref, ref.guest, SelfplayCount(), SelfplayCount())
 
-    def record_shard(self, ref: FileRef, guest: str, made: DataCount, known: DataCount) -> None:
+    def count_guest_shard(self, ref: FileRef, guest: str, made: SelfplayCount, known: SelfplayCount) -> None:
         """Add what a shard has to the counts of its maker; `known` are those in the state.
 
         StorageError when it cannot be stored: then it does not count.
@@ -57,11 +57,11 @@ class GuestShardLog:
             self._load()
             self._append_entry(ref.game, ref.stem, guest, made, known)
 
-    def _append_entry(self, game: str, stem: str, guest: str, made: DataCount, known: DataCount) -> None:
+    def _append_entry(self, game: str, stem: str, guest: str, made: SelfplayCount, known: SelfplayCount) -> None:
         if (game, stem) in self._lines:
             return
-        before = self._counts.get(game, {}).get(guest, DataCount())
-        count = DataCount(
+        before = self._counts.get(game, {}).get(guest, SelfplayCount())
+        count = SelfplayCount(
             games=max(before.games, known.games) + made.games,
             rows=max(before.rows, known.rows) + made.rows,
             evaluations=max(before.evaluations, known.evaluations) + made.evaluations,
@@ -101,7 +101,7 @@ class GuestShardLog:
             games, samples, evaluations, newest_at = map(int, fields[3:])
         except ValueError:
             return
-        count = DataCount(games=games, rows=samples, evaluations=evaluations, newest_at=newest_at)
+        count = SelfplayCount(games=games, rows=samples, evaluations=evaluations, newest_at=newest_at)
         self._counts.setdefault(game, {})[guest] = count
         self._lines[game, stem] = line
         while len(self._lines) > SHARDS_MAX:

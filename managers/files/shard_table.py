@@ -99,7 +99,7 @@ class ShardTable:
         suffix = shard_manifest.ARRAYS_SUFFIX if sha256 == ref.sha256 else shard_manifest.MANIFEST_SUFFIX
         return self._shard_folder(ref.game, own=ref.own) / f"{ref.stem}{suffix}"
 
-    def announce(self, stems: Iterable[str]) -> None:
+    def mark_replicated(self, stems: Iterable[str]) -> None:
         """Let the games of own shards count, for good."""
         new = frozenset(stems)
         with self._lock:
@@ -118,13 +118,13 @@ class ShardTable:
         if self._own[game].problem:
             raise StorageError(self._own[game].problem)
         if known is None:
-            self.announce(self._index.names_in(folder))
+            self.mark_replicated(self._index.names_in(folder))
             # Earlier releases list their announced shards there. They would trust an outdated list, but make a new one.
             self._folder.announced.unlink(missing_ok=True)
         elif known[0] == (refs, self.announced, is_alone):
             return known[1]
         here = {ref.stem for ref in refs if ref.own and ref.game == game}
-        self.announce(here if is_alone else ())
+        self.mark_replicated(here if is_alone else ())
         announced = self.announced
         found = self._index.scan(folder, INDEXED_MAX, here & announced)
         counted = OwnShardCounts(found.of(ConfigKey.parse(game)), len(here - announced), found.is_complete)
@@ -138,7 +138,7 @@ class ShardTable:
         """
         refs, freed, errors = list(refs), 0, list[Exception]()
         try:
-            used = self._read_window_stems() if refs else set()
+            used = self._shards_in_replay_windows() if refs else set()
         except (UnreadableError, OSError) as error:  # any shard may be in that window
             refs, used, errors = [], set(), [error]
         for ref in refs:
@@ -161,7 +161,7 @@ class ShardTable:
             errors.append(error)
         return [error for error in errors if error]
 
-    def _read_window_stems(self) -> set[str]:
+    def _shards_in_replay_windows(self) -> set[str]:
         stems = set[str]()
         for job in list_folder(self._folder.jobs):
             for path in walk_files(self._folder.run(job.name)):
@@ -179,9 +179,9 @@ class ShardTable:
         if any(changed) or is_first:
             found = {ref.sha256: ref for scanned in folders for _, ref in scanned}
             self._by_digest = found | {ref.manifest: ref for ref in found.values() if ref.manifest}
-            self._refs = tuple(sorted(found.values(), key=lambda ref: ref.sort_key))
+            self._refs = tuple(sorted(found.values(), key=lambda ref: ref.newest_first_key))
         if is_first and not self._folder.shard_index.exists():  # it is lost, and old shards may have no copies any more
-            self.announce(ref.stem for ref in self._refs if ref.own)
+            self.mark_replicated(ref.stem for ref in self._refs if ref.own)
         self._scanned_at = self._monotonic()
         return self._refs
 

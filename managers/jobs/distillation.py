@@ -27,7 +27,7 @@ from managers.state.records.jobs import Job
 from managers.state.records.tasks import TrainingOutcome
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.net_size import inference_cost
+from ringrift_core.nn.net_size import inference_multiplications
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_atomic
 
@@ -41,7 +41,7 @@ JOB_PREFIX = f"{LOCAL_JOB_PREFIX}distillation"
 logger = logging.getLogger(__name__)
 
 
-class BackgroundTraining:
+class LocalTrainingRunner:
     """Runs training jobs that are not in the replicated state; their names begin with LOCAL_JOB_PREFIX."""
 
     def __init__(self, jobs: JobManager, inputs: JobInputs, source: StateSource, machine: LocalMachine) -> None:
@@ -88,7 +88,7 @@ class BackgroundTraining:
         try:
             await self._inputs.fetch(job)
             gpus = await self.jobs.gpus.acquire(job.id, job.task)
-            request = await self.jobs.host.prepare_launch(job, job.cores, cuda_visible_devices(gpus))
+            request = await self.jobs.host.prepare_launch_request(job, job.cores, cuda_visible_devices(gpus))
             child = await self.jobs.launcher.start(replace(request, is_background=True))
             try:
                 return await self._wait_for_done_report(child)
@@ -100,7 +100,7 @@ class BackgroundTraining:
     async def _wait_for_done_report(self, child: JobProcess) -> JobMessage | None:
         done = None
         async for report in child.reports():
-            self.jobs.gpus.handle_job_report(child.name, report)
+            self.jobs.gpus.check_device_report(child.name, report)
             if report.get("event") == "done":
                 done = report
         exit_info = await child.wait()
@@ -112,7 +112,7 @@ class BackgroundTraining:
 class DistillationService:
     """Keeps a small net for each configuration whose champion is larger."""
 
-    def __init__(self, training: BackgroundTraining, role: ExclusiveRole, clock: Clock) -> None:
+    def __init__(self, training: LocalTrainingRunner, role: ExclusiveRole, clock: Clock) -> None:
         self._training, self._jobs, self._source = training, training.jobs, training.source
         self._settings = training.jobs.host.live_settings
         self._role, self._clock = role, clock
@@ -124,9 +124,9 @@ class DistillationService:
     def service(self) -> Service:
         """The service that checks every POLL_S whether a champion has no small net."""
         stop_timeout_s = self._jobs.stop_timeout_s + 5
-        return Service(name="DISTILLATION", run=self._run, progress_s=2 * POLL_S, stop_timeout_s=stop_timeout_s)
+        return Service(name="DISTILLATION", run=self._poll_loop, progress_s=2 * POLL_S, stop_timeout_s=stop_timeout_s)
 
-    async def _run(self, beat: Beat) -> None:
+    async def _poll_loop(self, beat: Beat) -> None:
         async def run_pass() -> None:
             await self.train_due_nets(beat)
 
@@ -160,7 +160,7 @@ class DistillationService:
         if now - made_at < DAY_S or learner.reigns[-1].at < made_at or now - self._failed_at.get(game, 0.0) < RETRY_S:
             return None
         try:
-            task = self._settings.derive(TrainingCoordinator).distillation_task(state, game, size)
+            task = self._settings.derive_cached(TrainingCoordinator).distillation_task(state, game, size)
         except RulesError:  # there are too few samples
             return None
         return Job(id=f"{JOB_PREFIX}-{game}", task=task, priority=0, cores=1, attempts_max=1, queued_at=now)
@@ -186,6 +186,6 @@ class DistillationService:
 
 def _is_larger_net(game: str, arch: str, size: str) -> bool:
     try:
-        return inference_cost(game, arch) > inference_cost(game, size)
+        return inference_multiplications(game, arch) > inference_multiplications(game, size)
     except RulesError:  # a size of a later release
         return False

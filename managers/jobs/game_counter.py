@@ -1,4 +1,4 @@
-"""GameCounter: reports how many games and samples this node has ever produced, and deletes abandoned files.
+"""GameCountReporter: reports how many games and samples this node has ever produced, and deletes abandoned files.
 
 The counts come from the table of shards, which remembers deleted shards; the state keeps the largest counts that it
 got. When the table has fewer (its index was lost, or shards were quarantined), new games are added to the state's
@@ -11,14 +11,14 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
-from managers.deciders.decision import Decision, build_wait
+from managers.deciders.decision import Decision, wait_condition
 from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import ReportDataCount
-from managers.state.records.learners import DataCount, Learner
+from managers.state.commands import ReportSelfplayCount
+from managers.state.records.learners import Learner, SelfplayCount
 from managers.state.reducers.apply import SEED_BITS, derive_seed
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
@@ -47,7 +47,7 @@ def report_interval_s(state: ClusterState, node: str) -> float:
     return 2 * share * paced / min(COUNTS_PER_S_MAX, max(COUNTS_PER_S, paced / PAUSE_S))
 
 
-class GameCounter:
+class GameCountReporter:
     """Reports what the table of shards has counted; its methods block on the disk, so call them in a thread."""
 
     def __init__(
@@ -57,26 +57,26 @@ class GameCounter:
         self._node, self._folder, self._may_count = node, folder, may_count
         self.shards = shards
         self._next_at = 0.0  # when this node may report again, in monotonic seconds
-        self._unindexed: dict[str, DataCount] = {}  # by game: counted earlier, but no longer in the shard index
+        self._unindexed: dict[str, SelfplayCount] = {}  # by game: counted earlier, but no longer in the shard index
         self.deadline_s = DEADLINE_S
-        self.error = ""  # why the latest call of `decide` could not count some game
+        self.error = ""  # why the latest call of `decide_count_updates` could not count some game
 
     def counts_own_games(self, state: ClusterState) -> bool:
         """False for a guest whose games other nodes count."""
         return not state.is_known_guest(self._node) or self._may_count(self._node)
 
     @property
-    def is_due(self) -> bool:
+    def is_report_due(self) -> bool:
         """Whether the pause after the latest report is over; does not read the disk."""
         return time.monotonic() >= self._next_at
 
-    def report_next_at_once(self) -> None:
+    def skip_report_delay(self) -> None:
         """Let the next count be reported at once, because this node is about to leave."""
         self._next_at = 0.0
 
-    def decide(self, state: ClusterState) -> Decision:
+    def decide_count_updates(self, state: ClusterState) -> Decision:
         """The counts that have grown beyond the state's, and waits for games that cannot be counted yet; if due."""
-        if not self.is_due:
+        if not self.is_report_due:
             return Decision()
         self.error = ""
         is_audited = self._may_count(self._node)
@@ -93,11 +93,11 @@ class GameCounter:
             self.deadline_s = max(self.deadline_s, DEADLINE_S + 3 * pause_s)
         return own
 
-    def _guest_count_updates(self, state: ClusterState, learner: Learner) -> Iterator[ReportDataCount]:
+    def _guest_count_updates(self, state: ClusterState, learner: Learner) -> Iterator[ReportSelfplayCount]:
         """The counts of guests that have grown beyond the state's."""
         for guest, count in self.shards.guests.counts_by_guest(learner.game).items():
-            if guest in state.members and count.games > learner.data.get(guest, DataCount()).games:
-                yield ReportDataCount(game=learner.game, node=guest, count=count)
+            if guest in state.members and count.games > learner.data.get(guest, SelfplayCount()).games:
+                yield ReportSelfplayCount(game=learner.game, node=guest, count=count)
 
     def _decide_own_count(self, state: ClusterState, learner: Learner, *, is_alone: bool) -> Decision:
         folder, node = self._folder.shards(learner.game), self._node
@@ -107,18 +107,18 @@ class GameCounter:
             counted = self.shards.index_and_count(learner.game, is_alone=is_alone)
         except (StorageError, OSError) as error:
             self.error, reason = str(error), f"cannot count new games: {error}"
-            return Decision(waits=(build_wait(learner.game, "data", reason, is_stuck=True),))
+            return Decision(waits=(wait_condition(learner.game, "data", reason, is_stuck=True),))
         if counted is None:
             self.error = f"{folder} is still being scanned"
             return Decision()
         total, pending = counted.total, counted.pending
         newest = 0.0 if total.newest_at is None else total.newest_at.timestamp()
-        count = DataCount(games=total.games, rows=total.samples, evaluations=total.evaluations, newest_at=newest)
-        known = learner.data.get(node, DataCount())
-        indexed, count = count, _add_counts(count, self._unindexed.get(learner.game, DataCount()))
+        count = SelfplayCount(games=total.games, rows=total.samples, evaluations=total.evaluations, newest_at=newest)
+        known = learner.data.get(node, SelfplayCount())
+        indexed, count = count, _add_counts(count, self._unindexed.get(learner.game, SelfplayCount()))
         if count.games < known.games and pending:
             reason = f"{pending} shards will be counted once another node has verified a copy"
-            return Decision(waits=(build_wait(learner.game, "data", reason),))
+            return Decision(waits=(wait_condition(learner.game, "data", reason),))
         if count.games < known.games:
             if counted.is_complete and self.counts_own_games(state):
                 self._unindexed[learner.game] = _add_counts(known, indexed, sign=-1)
@@ -126,10 +126,10 @@ class GameCounter:
                 f"the shard index has {indexed.games} games, but {known.games} were counted before: new games will "
                 "be added to the earlier count"
             )
-            return Decision(waits=(build_wait(learner.game, "data", reason),))
+            return Decision(waits=(wait_condition(learner.game, "data", reason),))
         if count.games == known.games:
             return Decision()
-        return Decision((ReportDataCount(game=learner.game, node=node, count=count),))
+        return Decision((ReportSelfplayCount(game=learner.game, node=node, count=count),))
 
     def delete_abandoned_files(self, now: float) -> int:
         """Delete unfinished files of killed writers an hour after their last change; returns how many there were.
@@ -152,8 +152,8 @@ class GameCounter:
         return count
 
 
-def _add_counts(count: DataCount, other: DataCount, sign: int = 1) -> DataCount:
-    return DataCount(
+def _add_counts(count: SelfplayCount, other: SelfplayCount, sign: int = 1) -> SelfplayCount:
+    return SelfplayCount(
         games=max(0, count.games + sign * other.games),
         rows=max(0, count.rows + sign * other.rows),
         evaluations=max(0, count.evaluations + sign * other.evaluations),

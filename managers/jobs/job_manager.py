@@ -29,19 +29,19 @@ from managers.jobs.gpu.allocator import (
     describe_device_mismatch,
     reported_device,
 )
-from managers.jobs.gpu.selfplay_pool import SelfplayPool
-from managers.jobs.job_outcome import build_completion
+from managers.jobs.gpu.selfplay_pool import SelfplayGpuPool
+from managers.jobs.job_outcome import build_complete_command
 from managers.jobs.job_progress import ProgressMetrics
 from managers.jobs.lost_training_data import GamesLostError
 from managers.jobs.memory_budget import job_memory_budget
 from managers.jobs.progress_estimator import ProgressEstimator
-from managers.jobs.selfplay_net_updater import NetSymlink, SelfplayNetUpdater, initial_net_link, repoint_symlink
-from managers.jobs.selfplay_team import PROCESS_KEY, PROCESS_SEPARATOR, SelfplayTeam, split_into_processes
+from managers.jobs.selfplay_net_updater import NetSymlink, SelfplayNetUpdater, initial_net_symlink, repoint_symlink
+from managers.jobs.selfplay_team import PROCESS_KEY, PROCESS_SEPARATOR, MultiprocessSelfplayJob, split_into_processes
 from managers.jobs.spec_builder import build_job_spec, ddp_group_options, recorded_bytes_max, shard_writing_options
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.commands import Enqueue, Fail, QualifyCandidate, Release, Start
+from managers.state.commands import Enqueue, Fail, MarkJobStarted, QualifyCandidate, RequeueJob
 from managers.state.ports import (
     NO_INPUTS,
     ExitCause,
@@ -58,12 +58,12 @@ from managers.state.ports import (
 from managers.state.printable_line import one_line
 from managers.state.proposer import PROPOSE_S, Proposer
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, ReportedCause
-from managers.state.records.learners import DataCount
+from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import CanaryTask, TrainingTask, effective_task, is_child_task
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
-from ringrift_core.jobs.spec import GauntletSpec, RecordingSpec, SelfplaySpec
+from ringrift_core.jobs.spec import GameRecordingSpec, GauntletSpec, SelfplaySpec
 from ringrift_core.storage import make_folder
 
 REFUSAL_MAX = 500  # characters of the log line about a part that a gauntlet refused
@@ -74,7 +74,9 @@ PAUSED_STOP_S = 4.0  # for jobs to end in a pause: the owner of the machine wait
 REQUEUE_DELAY_MIN_S = 1.0  # before a canary that the machine made fail is released
 GPU_RETRY_S = 30.0  # for which a job waits for a GPU before it is requeued, so that no leader reassigns it in a loop
 PROCESSES_PER_GPU = 4  # of a training run; selfplay that waits for the same GPU leaves them its cores
-LOCAL_JOB_PREFIX = "own-"  # of jobs outside the state (OfflineSelfplay, BackgroundTraining), which remove their folders
+LOCAL_JOB_PREFIX = (
+    "own-"  # of jobs outside the state (NoQuorumSelfplay, LocalTrainingRunner), which remove their folders
+)
 FOLDERS_KEPT = 50  # of ended jobs, for inspection
 OnReport = Callable[[Job, JobMessage], None]
 
@@ -102,7 +104,7 @@ class ActiveJob:
     trusted_network: str | None = None  # when the job began
 
     @property
-    def gauge(self) -> ProgressMetrics | None:
+    def progress_metrics(self) -> ProgressMetrics | None:
         """Its progress; None before anything was measured."""
         return None if self.estimator is None else self.estimator.gauge
 
@@ -127,7 +129,7 @@ class NodeIdentity:
 
 
 @dataclass(frozen=True, slots=True)
-class JobHost:
+class JobNodeContext:
     """The node on which jobs run: its name and session, its settings, its folder."""
 
     node: str
@@ -148,14 +150,14 @@ class JobHost:
         is_excluded = self.is_guest or settings.uses_slurm or settings.training.machines == 1
         return None if is_excluded else settings.training.trusted_network
 
-    async def prepare_launch(self, job: Job, cores: int, gpus: str = "") -> LaunchRequest:
+    async def prepare_launch_request(self, job: Job, cores: int, gpus: str = "") -> LaunchRequest:
         """Make the folders of a job and return its launch request; StorageError when they cannot be made."""
         folder, settings = self.folder, self.settings
         devices = len(gpus.split(",")) if gpus else 0
         threads = self.thread_count(job, cores, devices)
         spec = build_job_spec(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
         if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
-            spec = spec.model_copy(update={"record": RecordingSpec(folder=folder.games, bytes_max=bytes_max)})
+            spec = spec.model_copy(update={"record": GameRecordingSpec(folder=folder.games, bytes_max=bytes_max)})
         kind, game = job.process_kind, job.game
         memory = await asyncio.to_thread(job_memory_budget, kind, cores, settings, max(1, devices), on_gpu=devices > 0)
         if isinstance(spec, SelfplaySpec):
@@ -169,7 +171,7 @@ class JobHost:
         leases = folder.gpu_leases if gpus and not settings.uses_slurm else None  # Slurm allocates GPUs itself
         for path in filter(None, (*folders, leases)):
             await asyncio.to_thread(make_folder, path)
-        if isinstance(spec, SelfplaySpec) and (link := initial_net_link(job, folder)) is not None:
+        if isinstance(spec, SelfplaySpec) and (link := initial_net_symlink(job, folder)) is not None:
             with suppress(StorageError):  # on a disk without links it plays with this net until it ends
                 await asyncio.to_thread(repoint_symlink, link.link, folder.net(link.net))
                 spec = spec.model_copy(update={"model": str(link.link)})
@@ -224,15 +226,15 @@ class JobManager:
         self.launcher = launcher
         self._proposer_of = proposer_of
         self._on_report = on_report
-        self.host = JobHost(identity.node, identity.session, settings, folder, identity.is_guest)
+        self.host = JobNodeContext(identity.node, identity.session, settings, folder, identity.is_guest)
         self.gpus = gpus
-        self._pool = SelfplayPool(gpus, launcher, lambda: self.stop_timeout_s)
+        self._pool = SelfplayGpuPool(gpus, launcher, lambda: self.stop_timeout_s)
         self._net_updater = SelfplayNetUpdater(folder)
         self.pause_reason = ""  # why this node runs no jobs now and returns those it has; "" when it may
         self.is_owner_waiting = False  # the pause is for the owner of the machine, so jobs must stop quickly
-        self.selfplay_pause_reason = ""  # why no selfplay runs here, set by OfflineSelfplay; "" when it may run
+        self.selfplay_pause_reason = ""  # why no selfplay runs here, set by NoQuorumSelfplay; "" when it may run
         self._running: dict[str, ActiveJob] = {}
-        self.background_trainings: dict[str, Job] = {}  # those that are not in the state, set by BackgroundTraining
+        self.background_trainings: dict[str, Job] = {}  # those that are not in the state, set by LocalTrainingRunner
         self.failure_listeners: list[Callable[[Job, str, str], Awaitable[None]]] = []  # get job, process and reason
         self._numbers = count(1)
         self._closing = False
@@ -342,7 +344,7 @@ class JobManager:
         with suppress(StorageError, TimeoutError):
             async with asyncio.timeout(END_S):
                 for job in waiting:  # the tasks of the others have done so themselves
-                    payload = Release(job=job.id, fence=job.fence, reason="the node is shutting down")
+                    payload = RequeueJob(job=job.id, fence=job.fence, reason="the node is shutting down")
                     await self._proposer_of("release").propose_once(payload)
 
     async def _wait_for_jobs(
@@ -373,7 +375,7 @@ class JobManager:
             if running.stop_reason:
                 return
             try:
-                if not await self._fetch_inputs(running, inputs):
+                if not await self._acquire_unless_stopped(running, inputs):
                     return
                 running.child = child = await self._start_job_processes(running)
             except GamesLostError as error:
@@ -382,7 +384,7 @@ class JobManager:
             except (LaunchError, StorageError) as error:
                 is_oom = isinstance(error, LaunchMemoryError)
                 cause: ReportedCause | None = JobEndCause.OUT_OF_MEMORY if is_oom else None
-                await self._handle_machine_failure(proposer, job, str(error), cause)
+                await self._fail_job_or_release_canary(proposer, job, str(error), cause)
                 return
             except (RingriftError, ValidationError) as error:  # the job itself is invalid
                 await self._propose_failure(proposer, job, str(error), retry=False)
@@ -390,22 +392,22 @@ class JobManager:
             if running.stop_reason:  # while it was starting
                 await child.stop(self.stop_timeout_s)
             elif job.status is JobStatus.LEASED and job.kind != "helper":
-                await proposer.propose(Start(job=name, fence=job.fence))
+                await proposer.propose(MarkJobStarted(job=name, fence=job.fence))
             done = await self._read_reports(running, child, proposer)
             job_exit = await child.wait()
             running.ended = True
-            self._free_job_gpus(running)
+            self._release_job_gpus(running)
             await self._propose_outcome(running, job_exit, done, proposer)
         finally:
-            self._free_job_gpus(running)
+            self._release_job_gpus(running)
             if running.stop_reason and job.id in self._running:
                 with suppress(RingriftError):  # the state refuses it if the job is no longer this node's
-                    await proposer.propose_once(Release(job=job.id, fence=job.fence, reason=running.stop_reason))
+                    await proposer.propose_once(RequeueJob(job=job.id, fence=job.fence, reason=running.stop_reason))
             if is_child_task(job.task):  # its weights are large, and it never resumes
                 await asyncio.to_thread(shutil.rmtree, self._folder.job(name), ignore_errors=True)
             self._running.pop(name, None)
 
-    async def _fetch_inputs(self, running: ActiveJob, inputs: JobInputs) -> bool:
+    async def _acquire_unless_stopped(self, running: ActiveJob, inputs: JobInputs) -> bool:
         """Get the job's files and GPUs; False if it is stopped meanwhile, LaunchError if that fails."""
         if is_child_task(running.job.task) and self.host.settings.training.machines == 1:
             raise LaunchError("training.machines is 1 on this node")
@@ -452,31 +454,33 @@ class JobManager:
             await asyncio.gather(*(child.stop(0.0) for child in children))
             raise
         self._record_granted_gpus(running)
-        return children[0] if len(children) == 1 else SelfplayTeam(children, self.stop_timeout_s)
+        return children[0] if len(children) == 1 else MultiprocessSelfplayJob(children, self.stop_timeout_s)
 
     async def _start_process(self, running: ActiveJob, process: Job) -> JobProcess:
-        child = await (self.start_selfplay if process.kind == "selfplay" else self._launch_process)(process)
-        if (link := initial_net_link(process, self._folder)) is not None:
+        child = await (self.start_selfplay_process if process.kind == "selfplay" else self._launch_process)(process)
+        if (link := initial_net_symlink(process, self._folder)) is not None:
             running.net_links += (link,)
         return child
 
-    async def start_selfplay(self, process: Job) -> JobProcess:
-        """Start one selfplay process, perhaps on standby; call `free_gpus` when it has ended or failed to start."""
+    async def start_selfplay_process(self, process: Job) -> JobProcess:
+        """Start one selfplay process, perhaps on standby; call `release_gpus` when it has ended or failed to start."""
         if uses_gpu(process.task) and (devices := self.gpus.devices()):
             if is_open_ended(process) and not self.host.settings.uses_slurm:
                 gpu = cuda_device_id(devices[0])  # a placeholder: the pool chooses the GPU
-                return await self._pool.start(await self.host.prepare_launch(process, process.cores, gpu), process.game)
+                return await self._pool.start(
+                    await self.host.prepare_launch_request(process, process.cores, gpu), process.game
+                )
             self.gpus.try_allocate(process.id, process.kind, preemptible=False)
         return await self._launch_process(process)
 
-    def free_gpus(self, process: str) -> None:
+    def release_gpus(self, process: str) -> None:
         """Free the GPUs of a process that has ended, or its place in the queue for one."""
         self._pool.remove(process)
         self.gpus.release(process)
 
     async def _launch_process(self, process: Job) -> JobProcess:
         gpus = cuda_visible_devices(self.gpus.granted_gpus(process.id))
-        return await self.launcher.start(await self.host.prepare_launch(process, process.cores, gpus))
+        return await self.launcher.start(await self.host.prepare_launch_request(process, process.cores, gpus))
 
     def _record_granted_gpus(self, running: ActiveJob) -> None:
         """Record which GPUs a job has now; those of selfplay change while it runs."""
@@ -485,9 +489,9 @@ class JobManager:
         if (name := cuda_visible_devices(self.gpus.granted_gpus(running.job.id))) != running.gpu_name:
             running.gpu_name, running.device = name, ""
 
-    def _free_job_gpus(self, running: ActiveJob) -> None:
+    def _release_job_gpus(self, running: ActiveJob) -> None:
         for process in split_into_processes(running.job, running.cores):
-            self.free_gpus(process.id)
+            self.release_gpus(process.id)
 
     async def _read_reports(self, running: ActiveJob, child: JobProcess, proposer: Proposer) -> JobMessage | None:
         """Handle the job's reports until its output ends; returns the last `done` report, if one came."""
@@ -498,11 +502,11 @@ class JobManager:
         async for report in child.reports():
             running.progress.update(report)
             estimator.record_report(report, time.monotonic() - began)
-            process = str(report[PROCESS_KEY]) if isinstance(child, SelfplayTeam) else job.id
+            process = str(report[PROCESS_KEY]) if isinstance(child, MultiprocessSelfplayJob) else job.id
             if process == job.id:
                 self._record_granted_gpus(running)
                 running.device = reported_device(report) or running.device
-            self.gpus.handle_job_report(process, report)
+            self.gpus.check_device_report(process, report)
             is_on_cpu = reported_device(report) == CPU
             if is_on_cpu and running.gpus and job.kind != "gauntlet" and self.gpus.must_wait_for_gpu(job.task):
                 self._requeue_for_gpu(running)
@@ -510,17 +514,17 @@ class JobManager:
             if report.get("event") == "done":
                 done = report
             elif report.get("event") == "qualified" and not running.stop_reason:
-                await self._propose_qualification(job, report, proposer)
+                await self._propose_qualifier_result(job, report, proposer)
             elif report.get("event") == "refused":
                 refusal = one_line(f"{report.get('part')} was rejected: {report.get('reason')}")[:REFUSAL_MAX]
                 logger.warning("gauntlet %s: part %s", job.id, refusal)
             self._on_report(job, report)
             if is_starting and report.get("event") == "ready":
                 is_starting = False
-                await proposer.propose(Start(job=job.id, fence=job.fence))
+                await proposer.propose(MarkJobStarted(job=job.id, fence=job.fence))
         return done
 
-    async def _propose_qualification(self, job: Job, report: JobMessage, proposer: Proposer) -> None:
+    async def _propose_qualifier_result(self, job: Job, report: JobMessage, proposer: Proposer) -> None:
         """Propose the qualification match of a gauntlet, by which its candidate may become the current net."""
         games, wins = report.get("games"), report.get("wins")
         fields = {"job": job.id, "fence": job.fence, "games": games, "wins": wins}
@@ -541,7 +545,7 @@ class JobManager:
             return
         if job_exit.cause is ExitCause.DONE and done is not None:
             try:
-                payload = await build_completion(job, done, self._folder)
+                payload = await build_complete_command(job, done, self._folder)
             except (InvariantError, StorageError) as error:
                 await self._propose_failure(proposer, job, str(error))
                 return
@@ -552,9 +556,11 @@ class JobManager:
         reason = job_exit.error or f"the job ended ({job_exit.cause.value}) without a result"
         machine_fault = job_exit.cause is ExitCause.KILLED or running.progress.get("event") == "device_failed"
         cause: ReportedCause | None = JobEndCause.OUT_OF_MEMORY if job_exit.out_of_memory else None
-        await (self._handle_machine_failure if machine_fault else self._propose_failure)(proposer, job, reason, cause)
+        await (self._fail_job_or_release_canary if machine_fault else self._propose_failure)(
+            proposer, job, reason, cause
+        )
 
-    async def _handle_machine_failure(
+    async def _fail_job_or_release_canary(
         self, proposer: Proposer, job: Job, reason: str, cause: ReportedCause | None
     ) -> None:
         """Fail the job; a canary is released after a pause instead, as its failure would count against the champion."""
@@ -564,11 +570,11 @@ class JobManager:
         logger.warning("job %s could not run here and was returned to the queue: %s", job.id, reason)
         await self._notify_failure(job, reason)
         await asyncio.sleep(max(REQUEUE_DELAY_MIN_S, self.host.settings.jobs.backoff_seconds))
-        await proposer.propose(Release(job=job.id, fence=job.fence, reason=reason, cause=cause))
+        await proposer.propose(RequeueJob(job=job.id, fence=job.fence, reason=reason, cause=cause))
 
     async def _propose_failure(
         self, proposer: Proposer, job: Job, reason: str, cause: ReportedCause | None = None, *, retry: bool = True,
-        available: DataCount | None = None,
+        available: SelfplayCount | None = None,
     ) -> None:  # fmt: skip
         logger.warning("job %s failed: %s", job.id, reason)
         await self._notify_failure(job, reason)
@@ -581,4 +587,6 @@ class JobManager:
     async def _notify_failure(self, job: Job, reason: str) -> None:
         child = self._running[job.id].child
         for listener in self.failure_listeners:
-            await listener(job, child.first_ended.name if isinstance(child, SelfplayTeam) else job.id, reason)
+            await listener(
+                job, child.first_ended.name if isinstance(child, MultiprocessSelfplayJob) else job.id, reason
+            )

@@ -26,18 +26,18 @@ Record = TypeVar("Record", bound=BaseModel)
 logger = logging.getLogger(__name__)
 
 
-async def build_completion(job: Job, done: Report, folder: NodeFolder) -> Complete:
+async def build_complete_command(job: Job, done: Report, folder: NodeFolder) -> Complete:
     """Collect what a job has left in its folder; InvariantError for a malformed report, StorageError for a lost net."""
     outcome, curve = parse_outcome(job, done), tuple[LossSample, ...]()
     if job.kind == "rival":
         await asyncio.to_thread(move_atomic, folder.run(job.id) / CANDIDATE_FILE, folder.rival(job.game))
     elif job.kind == "training" and "candidate" in done:
         # In a contest each net has its own folder.
-        curve = await asyncio.to_thread(_read_loss_samples, Path(str(done["candidate"])).parent)
+        curve = await asyncio.to_thread(_read_loss_curve, Path(str(done["candidate"])).parent)
     return Complete(job=job.id, fence=job.fence, outcome=outcome, curve=curve)
 
 
-def _read_loss_samples(run_folder: Path) -> LossCurve:
+def _read_loss_curve(run_folder: Path) -> LossCurve:
     """A net is worth more than its curve, so an unreadable metrics file does not fail the job."""
     try:
         return tuple(
@@ -69,24 +69,24 @@ def _build_outcome(job: Job, done: dict[str, object]) -> tasks.JobOutcome:
             names = ("size_bytes", "arch", "version", "samples_total", "rows", "evaluations", "steps")
             fields = {name: done[name] for name in names} | {"candidate": done["sha256"], "losses": done["validation"]}
             return tasks.TrainingOutcome.model_validate(fields)
-        case tasks.RivalTask():
-            return tasks.RivalOutcome.model_validate({"steps": done["steps"]})
-        case tasks.HelperTask():
+        case tasks.RivalTrainingTask():
+            return tasks.RivalTrainingOutcome.model_validate({"steps": done["steps"]})
+        case tasks.TrainingHelperTask():
             raise ValueError("a helper runs until it is stopped")
         case tasks.GauntletTask():
             fields = {name: done[name] for name in ("result", "verdict", "reason")}
             fields["rows"] = [_parse_record(it, tasks.GauntletMatchup) for it in _require_dicts(done["rows"])]
-            return tasks.GauntletOutcome.model_validate({**fields, "ratings": _parse_measured_ratings(done)})
+            return tasks.GauntletOutcome.model_validate({**fields, "ratings": _parse_anchored_ratings(done)})
         case tasks.GauntletPartTask():
             return tasks.GauntletPartOutcome.model_validate({name: done[name] for name in ("sha256", "games")})
         case tasks.TrialTask():
             return tasks.TrialOutcome.model_validate({name: done[name] for name in ("counts", "diverged")})
         case tasks.CanaryTask():
             blocks = [_parse_record(it, tasks.CanaryBlocks) for it in _require_dicts(done["blocks"])]
-            return tasks.CanaryOutcome.model_validate({"blocks": blocks, "ratings": _parse_measured_ratings(done)})
+            return tasks.CanaryOutcome.model_validate({"blocks": blocks, "ratings": _parse_anchored_ratings(done)})
 
 
-def _parse_measured_ratings(done: dict[str, object]) -> list[tasks.AgentRating]:
+def _parse_anchored_ratings(done: dict[str, object]) -> list[tasks.AgentRating]:
     """The ratings of agents that wins in both directions connect with the anchor; the others are mere guesses."""
     measured = (it for it in _require_dicts(done["ratings"]) if it.get("link") == "measured")
     return [_parse_record(it, tasks.AgentRating) for it in measured][:RATINGS_MAX]

@@ -51,7 +51,7 @@ def build_job_progress(
 ) -> JobProgress:
     """The progress of a job that has been inactive for `silent_s`, and is stopped after `hang_s` of silence."""
     compiled = None if gauge is None else gauge.compiled
-    parts = [format_progress(kind, report) if compiled is None else format_compiling(compiled)]
+    parts = [format_progress(kind, report) if compiled is None else format_compile_progress(compiled)]
     if silent_s is not None and silent_s > QUIET_SHARE * hang_s:
         parts.append(f"no activity for {silent_s:.0f} s; the job will be stopped after {hang_s:.0f} s")
     text = one_line("; ".join(part for part in parts if part), TEXT_CHARS_MAX)
@@ -59,7 +59,7 @@ def build_job_progress(
     return JobProgress(progress=text, silent_s=silent_s, gauge=gauge)
 
 
-def format_compiling(share: float) -> str:
+def format_compile_progress(share: float) -> str:
     """What a job is waiting for while this share of its kernels is ready."""
     return f"compiling the game engine (once per machine), {share:.0%} done"
 
@@ -74,12 +74,12 @@ def format_progress(kind: str, report: Mapping[str, object]) -> str:
             now_with = f", now with {net[:16]}" if isinstance(net, str) else ""
             return "" if games is None else f"{games:.0f} games{now_with}{_format_gpu_wait(report)}"
         case "training" | "rival":
-            return _format_training(report)
+            return _format_training_progress(report)
         case "helper":
             step = get_number(report, "step")
             return "" if step is None else f"step {step:.0f}"
         case "gauntlet":
-            return _format_gauntlet(report)
+            return _format_gauntlet_progress(report)
         case _:
             met, opponents = get_number(report, "met"), get_number(report, "opponents")
             if met is None or opponents is None:
@@ -100,14 +100,14 @@ def _format_gpu_wait(report: Mapping[str, object]) -> str:
     return "; paused while its GPU is training" if report.get("paused") is True else ""
 
 
-def _format_training(report: Mapping[str, object]) -> str:
+def _format_training_progress(report: Mapping[str, object]) -> str:
     step, steps, loss = get_number(report, "step"), get_number(report, "steps"), get_number(report, "total")
     if step is None or steps is None:
         return ""
     return f"step {step:.0f} of {steps:.0f}" + ("" if loss is None else f", loss {loss:.3f}")
 
 
-def _format_gauntlet(report: Mapping[str, object]) -> str:
+def _format_gauntlet_progress(report: Mapping[str, object]) -> str:
     games, wins, cap = (get_number(report, name) for name in ("games", "wins", "cap"))
     opponent = report.get("opponent")
     if games is None or wins is None or cap is None or not isinstance(opponent, str):

@@ -3,7 +3,7 @@
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import LaunchError
 from managers.state.records.jobs import Job
-from managers.state.records.learners import DataCount
+from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
 
@@ -14,7 +14,7 @@ LATER_RUN_SHARE = 0.5  # lower, because rented machines come and go, and the nex
 class GamesLostError(LaunchError):
     """A training run can read too few of the games that were counted for it."""
 
-    def __init__(self, available: DataCount) -> None:
+    def __init__(self, available: SelfplayCount) -> None:
         super().__init__(
             f"games to train on were deleted or are on unreachable machines ({available.games:,} left); "
             "selfplay will replace them"
@@ -22,7 +22,7 @@ class GamesLostError(LaunchError):
         self.available = available
 
 
-def count_required_samples(state: ClusterState, job: Job) -> int:
+def min_samples_to_start(state: ClusterState, job: Job) -> int:
     """The fewest samples with which a job may start; 0 if a loss could not be recorded for it."""
     task, learner = job.task, state.learner(job.game)
     if state.schema_version < 2 or not isinstance(task, TrainingTask) or job.id not in state.jobs.active:

@@ -1,4 +1,4 @@
-"""OfflineSelfplay: keeps the free cores of a node busy with selfplay while the cluster cannot assign jobs.
+"""NoQuorumSelfplay: keeps the free cores of a node busy with selfplay while the cluster cannot assign jobs.
 
 A node that cannot reach a majority keeps its running jobs, but gets no new ones. So once the state has been unwritable
 for a while, each free core continues the latest selfplay that the state records for this node: same configuration, same
@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
 
-from managers.deciders.decision import build_wait
+from managers.deciders.decision import wait_condition
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX, JobManager
 from managers.jobs.job_progress import format_progress
 from managers.machine.local_machine import LocalMachine
@@ -37,7 +37,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class OfflineProcess:
+class NoQuorumSelfplayProcess:
     """A selfplay process of this node that is not in the state."""
 
     job: Job
@@ -46,10 +46,10 @@ class OfflineProcess:
     report: dict[str, object] = field(default_factory=dict)
 
 
-class OfflineSelfplay:
+class NoQuorumSelfplay:
     """Starts selfplay on free cores while no leader can assign jobs, because the state cannot be written.
 
-    Call `update` each second, and `close` when the node stops.
+    Call `start_or_stop_processes` each second, and `close` when the node stops.
     """
 
     def __init__(self, jobs: JobManager, machine: LocalMachine, monotonic: Callable[[], float]) -> None:
@@ -58,16 +58,16 @@ class OfflineSelfplay:
         self._since_s: float | None = None  # since when the state cannot be written
         self._failed_s = -RETRY_S
         self._numbers = count(1)
-        self._processes: dict[str, OfflineProcess] = {}
+        self._processes: dict[str, NoQuorumSelfplayProcess] = {}
         self._swept = False
         self.waits: tuple[Condition, ...] = ()
 
     @property
-    def processes(self) -> Mapping[str, OfflineProcess]:
+    def processes(self) -> Mapping[str, NoQuorumSelfplayProcess]:
         """The running processes, by the name of their job."""
         return self._processes
 
-    async def update(self, state: ClusterState, write_error: str, group: asyncio.TaskGroup) -> None:
+    async def start_or_stop_processes(self, state: ClusterState, write_error: str, group: asyncio.TaskGroup) -> None:
         """Start or stop processes as needed; `write_error` is why the state cannot be written, "" when it can."""
         if not self._swept:
             await asyncio.to_thread(self._remove_stale_folders)
@@ -82,7 +82,7 @@ class OfflineSelfplay:
             await self._start_process(await asyncio.to_thread(self._with_current_net, task, state), group)
         playing = [(it.job.game, format_progress("selfplay", it.report)) for it in self._processes.values()]
         self.waits = tuple(
-            build_wait(game, "selfplay", f"playing independently ({text}): {write_error}") for game, text in playing
+            wait_condition(game, "selfplay", f"playing independently ({text}): {write_error}") for game, text in playing
         )
 
     async def close(self) -> None:
@@ -120,28 +120,28 @@ class OfflineSelfplay:
         name = f"{JOB_PREFIX}-{self._host.node}-{self._host.session}-{next(self._numbers)}"
         job = Job(id=name, task=task, priority=0, cores=1, attempts_max=1, queued_at=0.0)
         try:
-            child = await self._jobs.start_selfplay(job)
+            child = await self._jobs.start_selfplay_process(job)
         except (LaunchError, RingriftError) as error:
-            self._jobs.free_gpus(name)
+            self._jobs.release_gpus(name)
             self._record_failure(name, str(error))
             return
         game, net = task.game, task.model[:16]
         logger.warning("%s: continuing selfplay of %s with %s until the cluster can assign jobs again", name, game, net)
-        process = self._processes[name] = OfflineProcess(job, child)
+        process = self._processes[name] = NoQuorumSelfplayProcess(job, child)
         process.task = group.create_task(self._monitor_process(process), name=name)
 
-    async def _monitor_process(self, process: OfflineProcess) -> None:
+    async def _monitor_process(self, process: NoQuorumSelfplayProcess) -> None:
         """Read the reports of a process until it ends, then remove its folder."""
         child, name = process.child, process.job.id
         try:
             async for report in child.reports():
                 process.report.update(report)
-                self._jobs.gpus.handle_job_report(name, report)
+                self._jobs.gpus.check_device_report(name, report)
             if error := (await child.wait()).error:
                 self._record_failure(name, error)
             logger.info("%s: ended, %s", name, format_progress("selfplay", process.report))
         finally:
-            self._jobs.free_gpus(name)
+            self._jobs.release_gpus(name)
             del self._processes[name]
         with suppress(OSError):
             await asyncio.to_thread(shutil.rmtree, self._host.folder.job(name))

@@ -25,7 +25,7 @@ NET_ROLES = frozenset({OpponentRole.CHAMPION.value, OpponentRole.ANCHOR.value}) 
 
 
 @dataclass(frozen=True, slots=True)
-class MatchupForecast:
+class MatchupLengthForecast:
     """The games against one opponent: those that are played, and how many will follow."""
 
     role: str
@@ -35,7 +35,7 @@ class MatchupForecast:
     most: float
 
     @classmethod
-    def not_started(cls, role: str) -> "MatchupForecast":
+    def not_started(cls, role: str) -> "MatchupLengthForecast":
         """A matchup that has not begun."""
         return cls(role, 0, GAMES_MIN, USUAL_GAMES[role], GAME_CAPS[role])
 
@@ -56,7 +56,7 @@ class ProgressEstimator:
     def __init__(self, task: Task) -> None:
         self._task = task
         self._points: deque[tuple[float, float]] = deque(maxlen=POINTS_MAX)  # seconds, steps or games
-        self._matchups: dict[tuple[str, str], MatchupForecast] = {}  # by role and name
+        self._matchups: dict[tuple[str, str], MatchupLengthForecast] = {}  # by role and name
         self._qualified = 0.0  # games
         self._resumed = 0.0  # games of an earlier attempt, which take no time
         self._began = (0.0, 0.0, 0.0)  # seconds, games and their cost when this attempt began to play
@@ -90,7 +90,7 @@ class ProgressEstimator:
                 return self._estimate_gauntlet(task, report, spent_s)
             case "progress", CanaryTask():
                 if share := _fraction(get_number(report, "met"), get_number(report, "opponents")):
-                    return ProgressMetrics(share=share, run=_run_time(spent_s, spent_s / share - spent_s))
+                    return ProgressMetrics(share=share, run=_estimate_run_time(spent_s, spent_s / share - spent_s))
         return None
 
     def _estimate_selfplay(self, task: SelfplayTask, report: Report, spent_s: float) -> ProgressMetrics | None:
@@ -98,18 +98,18 @@ class ProgressEstimator:
         if games is None:
             return None
         per_s = self._update_rate(spent_s, games)
-        run = _run_time(spent_s, (task.games - games) / per_s) if task.games and per_s else None
-        unsaved = 0 if written is None else int(_clamp(games - written))
+        run = _estimate_run_time(spent_s, (task.games - games) / per_s) if task.games and per_s else None
+        unsaved = 0 if written is None else int(_clamp_metric(games - written))
         return ProgressMetrics(share=_fraction(games, task.games), per_s=per_s, run=run, unsaved_games=unsaved)
 
     def _estimate_training(self, task: TrainingTask, report: Report, spent_s: float) -> ProgressMetrics | None:
         step, steps, loss = (get_number(report, name) for name in ("step", "steps", "total"))
         if step is None or steps is None:
             return None
-        reported_per_s = _clamp((get_number(report, "samples_per_s") or 0.0) / task.batch)
+        reported_per_s = _clamp_metric((get_number(report, "samples_per_s") or 0.0) / task.batch)
         per_s = self._update_rate(spent_s, step) or reported_per_s or None
-        run = None if per_s is None else _run_time(spent_s, max(0.0, steps - step) / per_s + FINISH_S)
-        loss = None if loss is None else _clamp(loss)
+        run = None if per_s is None else _estimate_run_time(spent_s, max(0.0, steps - step) / per_s + FINISH_S)
+        loss = None if loss is None else _clamp_metric(loss)
         return ProgressMetrics(share=_fraction(step, steps), per_s=per_s, run=run, loss=loss)
 
     def _estimate_gauntlet(self, task: GauntletTask, report: Report, spent_s: float) -> ProgressMetrics | None:
@@ -120,11 +120,11 @@ class ProgressEstimator:
         if report["event"] == "qualified":
             self._qualified = games
         elif isinstance(role, str) and role in GAME_CAPS and len(self._matchups) < POINTS_MAX:
-            self._matchups[role, str(report.get("name"))] = _forecast_matchup(role, games, report)
+            self._matchups[role, str(report.get("name"))] = _forecast_matchup_length(role, games, report)
             won = _fraction(get_number(report, "wins"), games) if role == OpponentRole.HEURISTIC else won
         else:
             return None
-        matchups = list(self._all_matchups(task))
+        matchups = list(self._all_matchup_forecasts(task))
         played, done = sum(it.played for it in matchups), sum(it.played * it.cost_per_game for it in matchups)
         least, likely, most = (
             sum(getattr(it, name) * it.cost_per_game for it in matchups) for name in ("least", "likely", "most")
@@ -136,18 +136,18 @@ class ProgressEstimator:
         if spent_s <= began_s or done <= done_before:
             return ProgressMetrics(share=share, heuristic_share=won)
         each_s = (spent_s - began_s) / (done - done_before)
-        run = _run_time(spent_s, likely * each_s, least * each_s, most * each_s)
-        per_s = _clamp((played - played_before) / (spent_s - began_s))
+        run = _estimate_run_time(spent_s, likely * each_s, least * each_s, most * each_s)
+        per_s = _clamp_metric((played - played_before) / (spent_s - began_s))
         return ProgressMetrics(share=share, per_s=per_s, run=run, heuristic_share=won)
 
-    def _all_matchups(self, task: GauntletTask) -> Iterator[MatchupForecast]:
+    def _all_matchup_forecasts(self, task: GauntletTask) -> Iterator[MatchupLengthForecast]:
         """The qualification, the matchups that have begun, of which only the last continues, and those ahead."""
         begun = list(self._matchups.values())
-        yield MatchupForecast(OpponentRole.CHAMPION.value, self._qualified, 0, 0, 0)
-        yield from (MatchupForecast(it.role, it.played, 0, 0, 0) for it in begun[:-1])
+        yield MatchupLengthForecast(OpponentRole.CHAMPION.value, self._qualified, 0, 0, 0)
+        yield from (MatchupLengthForecast(it.role, it.played, 0, 0, 0) for it in begun[:-1])
         yield from begun[-1:]
         roles = gauntlet_opponent_roles(has_champion=task.champion is not None, anchors=len(task.anchors))
-        yield from map(MatchupForecast.not_started, roles[len(begun) :])
+        yield from map(MatchupLengthForecast.not_started, roles[len(begun) :])
 
     def _update_rate(self, spent_s: float, count: float) -> float | None:
         """How fast a count has risen recently; None until it has."""
@@ -156,27 +156,29 @@ class ProgressEstimator:
         while len(points) > 2 and spent_s - points[1][0] >= WINDOW_S:
             points.popleft()
         began_s, first = points[0]
-        return _clamp((count - first) / (spent_s - began_s)) if count > first and spent_s > began_s else None
+        return _clamp_metric((count - first) / (spent_s - began_s)) if count > first and spent_s > began_s else None
 
 
-def _forecast_matchup(role: str, games: float, report: Report) -> MatchupForecast:
+def _forecast_matchup_length(role: str, games: float, report: Report) -> MatchupLengthForecast:
     """A matchup that continues until its log-likelihood ratio, growing as it has so far, reaches a bound."""
     llr, cap = get_number(report, "llr") or 0.0, get_number(report, "cap") or GAME_CAPS[role]
     bound = get_number(report, "high" if llr > 0 else "low") or 0.0
     most, reached = max(0.0, cap - games), llr / bound if bound else 0.0
     if reached >= 1:
-        return MatchupForecast(role, games, 0, 0, 0)
+        return MatchupLengthForecast(role, games, 0, 0, 0)
     least = min(most, CHUNK_GAMES)
     likely = min(most, max(least, games / reached - games)) if reached > 0 else most
-    return MatchupForecast(role, games, least, likely, most)
+    return MatchupLengthForecast(role, games, least, likely, most)
 
 
-def _run_time(
+def _estimate_run_time(
     spent_s: float, left_s: float, least_s: float | None = None, most_s: float | None = None
 ) -> RunTimeEstimate:
     """The run time of a job with this many seconds left; the range allows for changes in the machine's load."""
     least_s, most_s = left_s if least_s is None else least_s, left_s if most_s is None else most_s
-    low_s, likely_s, high_s = (_clamp(spent_s + max(0.0, it)) for it in (FASTER * least_s, left_s, SLOWER * most_s))
+    low_s, likely_s, high_s = (
+        _clamp_metric(spent_s + max(0.0, it)) for it in (FASTER * least_s, left_s, SLOWER * most_s)
+    )
     return RunTimeEstimate(low_s=low_s, likely_s=likely_s, high_s=high_s)
 
 
@@ -184,5 +186,5 @@ def _fraction(part: float | None, whole: float | None) -> float | None:
     return None if part is None or not whole else min(1.0, max(0.0, part / whole))
 
 
-def _clamp(value: float) -> float:
+def _clamp_metric(value: float) -> float:
     return min(GAUGE_MAX, max(0.0, value))

@@ -113,7 +113,7 @@ class ActivityTracker:
             self._beats = report.get("beats")
         self._last = now
 
-    def set_waiting(self, *, waiting: bool, now: float) -> None:
+    def set_blocked_on_reader(self, *, waiting: bool, now: float) -> None:
         """Start or end a period in which the job waits for the reader of its reports, and so cannot show activity."""
         self._waiting, self._last = waiting, now
 

@@ -35,7 +35,7 @@ class NetSymlink:
     net: str  # its digest
 
 
-def initial_net_link(job: Job, folder: NodeFolder) -> NetSymlink | None:
+def initial_net_symlink(job: Job, folder: NodeFolder) -> NetSymlink | None:
     """The net that a job starts with, if it can switch nets while it runs: open-ended selfplay by a net."""
     task = job.task
     if not isinstance(task, SelfplayTask) or task.games or task.model in NET_FREE_EVALUATORS:

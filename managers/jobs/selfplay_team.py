@@ -1,4 +1,4 @@
-"""SelfplayTeam: the processes of a selfplay job with several cores, which the JobManager treats as one child.
+"""MultiprocessSelfplayJob: the processes of a selfplay job with several cores, which the JobManager treats as one child.
 
 They end together: when one ends, the others are stopped, and its exit reason becomes the job's.
 """
@@ -24,7 +24,7 @@ def split_into_processes(job: Job, cores: int) -> list[Job]:
     return [job.model_copy(update={"id": name, "cores": 1}) for name in names]
 
 
-class SelfplayTeam:
+class MultiprocessSelfplayJob:
     """One JobProcess that consists of several processes."""
 
     def __init__(self, children: Sequence[JobProcess], grace_s: float) -> None:
@@ -61,7 +61,7 @@ class SelfplayTeam:
                     child, report = reading.pop(read), read.result()
                     if report is not None:
                         reading[asyncio.ensure_future(anext(streams[child], None))] = child
-                        yield self._with_team_totals(child, report)
+                        yield self._with_summed_totals(child, report)
                     elif self._first_ended is None:
                         self._first_ended = child
                         stopping.append(asyncio.ensure_future(self.stop(self._grace_s)))
@@ -88,7 +88,7 @@ class SelfplayTeam:
         rss_bytes, cpu_s = sum(it.rss_bytes for it in usages), sum(it.cpu_s for it in usages)
         return JobUsage(rss_bytes, cpu_s, max(it.silent_s for it in usages))
 
-    def _with_team_totals(self, child: JobProcess, report: JobMessage) -> JobMessage:
+    def _with_summed_totals(self, child: JobProcess, report: JobMessage) -> JobMessage:
         sums: JobMessage = {}
         if report.get("event") in SUMMED_EVENTS:
             self._totals[child.name] = report

@@ -19,7 +19,7 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from managers.jobs.slurm_files import SlurmSharedFiles
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT, exit_with_parent
 
@@ -79,7 +79,7 @@ class SlurmJob:
         self._options = options
         digest = hashlib.sha256(str(self._folder).encode()).hexdigest()  # other clusters may have jobs of equal names
         self._name = f"ringrift-{digest[:8]}-{self._folder.name}"
-        environment = {name: value for name, value in process_environment().items() if should_forward_env(name)}
+        environment = {name: value for name, value in copy_environment().items() if should_forward_env(name)}
         self._cores = environment.get(f"OMP{THREADS_SUFFIX}", "1")
         self.files = SlurmSharedFiles(spec, environment)
         self.id = ""
@@ -123,7 +123,7 @@ def main() -> int:
     job = SlurmJob(Path(sys.argv[-1]).resolve(), sys.argv[1:-1])
     try:
         job.submit()
-        code = forward_until_done(job, stops)
+        code = relay_output_until_exit(job, stops)
         if code == 0:
             job.files.register_candidate()
     except (SlurmError, RingriftError) as error:
@@ -132,7 +132,7 @@ def main() -> int:
     return code
 
 
-def forward_until_done(job: SlurmJob, stops: list[int]) -> int:
+def relay_output_until_exit(job: SlurmJob, stops: list[int]) -> int:
     """Pass on the output of a job until it has ended; returns its exit code. Cancels it once `stops` is not empty."""
     queried_at, ended_at, is_cancelled, beats, state = -QUERY_S, None, False, 0, "PENDING"
     while (code := job.files.forward_output()) is None:

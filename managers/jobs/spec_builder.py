@@ -3,7 +3,7 @@
 from contextlib import suppress
 from typing import Literal
 
-from managers.deciders.sync_strategy import is_ephemeral
+from managers.deciders.sync_strategy import needs_urgent_game_copies
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.state.ports import LaunchError
@@ -23,7 +23,12 @@ EPHEMERAL_PACK_S = 2.0  # between two shards of a guest whose games must be copi
 
 Precision = Literal["auto", "fp32", "bf16"]
 ProcessSpec = (
-    spec.SelfplaySpec | spec.TrainingSpec | spec.GauntletSpec | spec.GauntletPartSpec | spec.CanarySpec | spec.TrialSpec
+    spec.SelfplaySpec
+    | spec.TrainingSpec
+    | spec.GauntletSpec
+    | spec.GauntletPartSpec
+    | spec.CanarySpec
+    | spec.ExperimentTrialSpec
 )
 
 
@@ -38,9 +43,9 @@ def build_job_spec(
         case tasks.TrainingTask():
             here = task.model_copy(update={"precision": resolve_precision(task, precision)})
             return _build_training_spec(here, folder, job.id, cores)
-        case tasks.ChildTask():
+        case tasks.TrainingChildTask():
             here = task.training.model_copy(update={"precision": resolve_precision(task.training, precision)})
-            is_helper = isinstance(task, tasks.HelperTask)
+            is_helper = isinstance(task, tasks.TrainingHelperTask)
             own = {"helps": folder.job(job.id)} if is_helper else {"parent": folder.rival(job.game)}
             training = _build_training_spec(here, folder, job.id, cores)
             return training.model_copy(update={"registry": None, "rounds": None, **own})
@@ -74,7 +79,9 @@ def build_job_spec(
 def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, *, is_guest: bool) -> dict[str, object]:
     """The fields of a selfplay spec that say how a node writes shards; rented machines are spot guests."""
     node, state, game = settings.local.node, settings.state, job.game
-    is_urgent = state is not None and job.node is not None and is_ephemeral(settings.current, state, job.node)
+    is_urgent = (
+        state is not None and job.node is not None and needs_urgent_game_copies(settings.current, state, job.node)
+    )
     if not is_guest:
         return {"shard_seconds": SPOT_SHARD_S} if node.spot or is_urgent else {}
     if is_urgent:
@@ -85,7 +92,7 @@ def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, 
 def ddp_group_options(job: Job, folder: NodeFolder, network: str | None, *, only_if_faster: bool) -> dict[str, object]:
     """The fields of a training spec that let it host or join a DDP group; blocks while it lists the interfaces."""
     task, home = job.task, folder.job(job.id)
-    if isinstance(task, tasks.HelperTask) and task.engine == "ddp":
+    if isinstance(task, tasks.TrainingHelperTask) and task.engine == "ddp":
         if network is None:
             raise LaunchError("this node is not in training.trusted_network")
         group = spec.DdpGroupSpec(network=network, folder=home, helper=job.id, machines=task.world_size)
@@ -132,7 +139,7 @@ def _build_training_spec(task: tasks.TrainingTask, folder: NodeFolder, name: str
         **same,
         net_version=task.net_version,
         recent_window=task.recent_window,
-        rival=spec.RivalSpec(size=task.rival_size, kept=folder.rival(task.game)) if task.rival_size else None,
+        rival=spec.LargerRivalNetSpec(size=task.rival_size, kept=folder.rival(task.game)) if task.rival_size else None,
         data=(folder.shards(task.game), folder.fetched_shards(task.game)),
         out=folder.run(name),
         rounds=folder.rounds(name),
@@ -144,7 +151,7 @@ def _build_training_spec(task: tasks.TrainingTask, folder: NodeFolder, name: str
 
 def _build_trial_spec(
     task: tasks.TrialTask, folder: NodeFolder, name: str, cores: int, precision: Precision
-) -> spec.TrialSpec:
+) -> spec.ExperimentTrialSpec:
     runs = []
     for arm, run in enumerate(task.runs):
         own = {"out": folder.run(name) / f"arm-{arm}", "precision": resolve_precision(run, precision)}
@@ -152,7 +159,7 @@ def _build_trial_spec(
         runs.append(training.model_copy(update={**own, "registry": None, "rounds": None}))
     nets = [str(run.out / CANDIDATE_FILE) for run in runs]
     named = nets or [str(folder.net(player.net)) if player.net else player.built_in for player in task.players]
-    return spec.TrialSpec(
+    return spec.ExperimentTrialSpec(
         **task.model_dump(include={"kind", "game", "seed", "number", "trials", "blocks"}),
         players=tuple(f"{net}{player.search}" for net, player in zip(named, task.players, strict=True)),
         runs=tuple(runs),

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise
 
-from managers.log.log_files import LogFile, LogFolder
+from managers.log.log_files import LogFileProtocol, LogFolderProtocol
 from managers.log.log_format import (
     HEADER_BYTES,
     LOG_BYTES_MAX,
@@ -53,7 +53,7 @@ class LogSegment:
     """The log file that records are appended to."""
 
     name: str
-    file: LogFile
+    file: LogFileProtocol
     salt: bytes
     end: int = HEADER_BYTES  # size of the valid part, in bytes
 
@@ -61,7 +61,7 @@ class LogSegment:
 class DurableLog:
     """A log in its own folder. The constructor does no I/O; `recover` opens the log, `close` closes it."""
 
-    def __init__(self, files: LogFolder, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
+    def __init__(self, files: LogFolderProtocol, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
         self._files = files
         self._new_salt = partial(random_bytes, SALT_BYTES)
         self._segment: LogSegment | None = None
@@ -74,7 +74,7 @@ class DurableLog:
         self._schema = VERSION
 
     @property
-    def schema(self) -> int:
+    def required_schema(self) -> int:
         """The state schema that a program must support to open this log; it never decreases."""
         return self._schema
 
@@ -123,7 +123,7 @@ class DurableLog:
         self._last += len(bodies)
         return self._last
 
-    def require_schema(self, schema: int) -> None:
+    def bump_required_schema(self, schema: int) -> None:
         """Durably lock out programs that do not support a schema; call it before writing anything that needs it.
 
         Every release reads the newest log file, and refuses one of an unknown version before it changes anything.
@@ -192,10 +192,10 @@ class DurableLog:
         self._bytes = sum(map(len, stored.records))
         self._damaged = bool(stored.damaged)
         self._schema = stored.tail.content.version
-        self._reopen_last_segment(stored)
+        self._resync_last_segment(stored)
         return RecoveredLog(stored.number, stored.snapshot, stored.records, stored.damaged)
 
-    def _reopen_last_segment(self, stored: LogFolderContent) -> None:
+    def _resync_last_segment(self, stored: LogFolderContent) -> None:
         """Make the records that were read durable: without a successful fsync they may only be in the kernel's memory.
 
         This can only concern the last frame. It is written again in place, because the kernel marks pages as clean even
@@ -227,12 +227,12 @@ class DurableLog:
         if first not in self._firsts:
             self._firsts.append(first)
 
-    def _create_temp_file(self, name: str) -> LogFile:
+    def _create_temp_file(self, name: str) -> LogFileProtocol:
         with suppress(FileNotFoundError):
             self._files.remove(TEMP_PREFIX + name)
         return self._files.create(TEMP_PREFIX + name)
 
-    def _write_atomically(self, file: LogFile, name: str, content: bytes) -> Iterator[None]:
+    def _write_atomically(self, file: LogFileProtocol, name: str, content: bytes) -> Iterator[None]:
         """Fill a temporary file slice by slice and rename it, so that it durably exists completely or not at all.
 
         The file stays open: once a new log file has its name, records may only be appended there, and opening it again
@@ -301,7 +301,7 @@ class DurableLog:
         self._unusable_reason = "is not open"
         self._files.unlock()
 
-    def _close_file(self, file: LogFile) -> None:
+    def _close_file(self, file: LogFileProtocol) -> None:
         with suppress(OSError):  # everything that must be durable was synced before
             file.close()
 

@@ -17,9 +17,9 @@ from typing import Generic, Self, TypeVar
 
 from managers.log.durable_log import DurableLog
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
-from managers.log.replica import Listener, Replica, ReplicatedMachine
+from managers.log.replica import ConsensusBase, Listener, StateMachineProtocol
 from managers.state.ports import BusyError, Consensus
-from managers.state.schema_detection import read_finalized_schema
+from managers.state.schema_detection import read_finalize_target
 from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 
 S = TypeVar("S")
@@ -31,7 +31,7 @@ LOGGER = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class LogSettings:
+class LogWriteLimits:
     """Limits for waiting commands and for one write, and how much log makes a snapshot due."""
 
     waiting_max: int = 4096
@@ -49,7 +49,7 @@ class PendingCommand(Generic[R]):
     result: asyncio.Future[R]
 
 
-class LocalConsensus(Replica[S, R], Consensus[S, R]):
+class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
     """The consensus of a cluster of one; `async with` reads the log back and then accepts commands.
 
     Without a log the state is kept in memory only. Once closed it cannot be opened again. The machine and the listeners
@@ -58,9 +58,9 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
 
     def __init__(
         self,
-        machine: ReplicatedMachine[S, R],
+        machine: StateMachineProtocol[S, R],
         log: DurableLog | None,
-        settings: LogSettings | None = None,
+        settings: LogWriteLimits | None = None,
         *,
         read_back: Listener[S, R] | None = None,
     ) -> None:
@@ -68,7 +68,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         super().__init__(machine)
         self._read_back = read_back
         self._log = log
-        self._settings = settings or LogSettings()
+        self._settings = settings or LogWriteLimits()
         self._waiting: deque[PendingCommand[R]] = deque()
         self._work = asyncio.Event()
         self._write_error = ""  # why the latest write failed
@@ -244,7 +244,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
 
 
 def _append_commands(log: DurableLog, commands: list[bytes]) -> None:
-    log.require_schema(max(map(read_finalized_schema, commands)))
+    log.bump_required_schema(max(map(read_finalize_target, commands)))
     log.append(commands)
 
 

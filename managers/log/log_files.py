@@ -21,7 +21,7 @@ class FolderInUseError(StorageError):
     """Another process uses the folder; nothing was changed."""
 
 
-class LogFile(Protocol):
+class LogFileProtocol(Protocol):
     """One open file."""
 
     def write(self, offset: int, content: bytes) -> None:
@@ -37,7 +37,7 @@ class LogFile(Protocol):
         """Close the file."""
 
 
-class LogFolder(Protocol):
+class LogFolderProtocol(Protocol):
     """The files of one folder, by name."""
 
     @property
@@ -56,10 +56,10 @@ class LogFolder(Protocol):
     def read(self, name: str, size_max: int) -> bytes:
         """The content of a file, at most one byte more than `size_max`."""
 
-    def create(self, name: str) -> LogFile:
+    def create(self, name: str) -> LogFileProtocol:
         """Create a file; OSError when the name exists."""
 
-    def open(self, name: str) -> LogFile:
+    def open(self, name: str) -> LogFileProtocol:
         """Open an existing file."""
 
     def rename(self, name: str, to: str) -> None:

@@ -48,7 +48,7 @@ class LogFrame:
 
 
 @dataclass(frozen=True, slots=True)
-class LogContent:
+class DecodedLogFile:
     """The valid part of a log file."""
 
     first: int
@@ -111,7 +111,7 @@ def decode_snapshot(content: bytes, number: int, name: str) -> bytes:
     return state
 
 
-def decode_log(content: bytes, first: int, name: str) -> LogContent:
+def decode_log(content: bytes, first: int, name: str) -> DecodedLogFile:
     """Decode a log file up to its first invalid frame; StorageError for a damaged header or a missing record."""
     salt, version = _decode_header(content, LOG_MAGIC, first, name)
     frames: list[LogFrame] = []
@@ -121,7 +121,7 @@ def decode_log(content: bytes, first: int, name: str) -> LogContent:
             raise StorageError(f"{name}: record {number} is missing, found record {frame.first} instead; {REPAIR_HINT}")
         frames.append(frame)
         number, at = frame.last_number + 1, frame.end
-    return LogContent(first, salt, tuple(frames), next(_find_frame_headers(content, salt, at + 1), None), version)
+    return DecodedLogFile(first, salt, tuple(frames), next(_find_frame_headers(content, salt, at + 1), None), version)
 
 
 def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tuple[bytes, int]:

@@ -9,12 +9,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
-from managers.log.log_files import LogFolder
+from managers.log.log_files import LogFolderProtocol
 from managers.log.log_format import (
     LOG_BYTES_MAX,
     REPAIR_HINT,
     SNAPSHOT_BYTES_MAX,
-    LogContent,
+    DecodedLogFile,
     decode_log,
     decode_snapshot,
 )
@@ -28,7 +28,7 @@ NAME = re.compile(r"(log|snapshot)-([0-9]{20})")
 class LastSegment:
     """The newest log file, which records are appended to."""
 
-    content: LogContent
+    content: DecodedLogFile
     last_frame: bytes
     size: int  # in bytes, including an incomplete end
 
@@ -55,19 +55,19 @@ def parse_file_numbers(names: Iterable[str], kind: str) -> list[int]:
     return sorted(int(match[2]) for name in names if (match := NAME.fullmatch(name)) and match[1] == kind)
 
 
-def read_snapshot(files: LogFolder, number: int) -> bytes:
+def read_snapshot(files: LogFolderProtocol, number: int) -> bytes:
     """Read the state in a snapshot; StorageError when anything in it is damaged."""
     name = file_name(SNAPSHOT, number)
     return decode_snapshot(_read_file(files, name, SNAPSHOT_BYTES_MAX + (1 << 10)), number, f"{files.where}/{name}")
 
 
-def read_log_folder(files: LogFolder) -> LogFolderContent | None:
+def read_log_folder(files: LogFolderProtocol) -> LogFolderContent | None:
     """Read all acknowledged records; None in a folder without a log, StorageError when some of them are damaged."""
     names = files.names()
     firsts, snapshots = parse_file_numbers(names, LOG), parse_file_numbers(names, SNAPSHOT)
     if not firsts and not snapshots:
         return None
-    number, snapshot, damaged = _newest_snapshot(files, snapshots)
+    number, snapshot, damaged = _read_newest_snapshot(files, snapshots)
     start = max((first for first in firsts if first <= number + 1), default=None)
     if start is None:
         missing = "; ".join([f"{files.where}: no log file contains record {number + 1}", *damaged, REPAIR_HINT])
@@ -85,7 +85,7 @@ def read_log_folder(files: LogFolder) -> LogFolderContent | None:
     return LogFolderContent(number, snapshot, tuple(records), tuple(damaged), tuple(firsts), tail)
 
 
-def _newest_snapshot(files: LogFolder, snapshots: list[int]) -> tuple[int, bytes | None, list[str]]:
+def _read_newest_snapshot(files: LogFolderProtocol, snapshots: list[int]) -> tuple[int, bytes | None, list[str]]:
     """Number and state of the newest readable snapshot, and the errors of newer ones."""
     damaged: list[str] = []
     for number in reversed(snapshots):
@@ -96,7 +96,7 @@ def _newest_snapshot(files: LogFolder, snapshots: list[int]) -> tuple[int, bytes
     return 0, None, damaged
 
 
-def _read_segment(files: LogFolder, first: int, successor: int | None) -> LastSegment:
+def _read_segment(files: LogFolderProtocol, first: int, successor: int | None) -> LastSegment:
     """Read a log file; StorageError unless its records reach up to those of the `successor` file."""
     name = file_name(LOG, first)
     content = _read_file(files, name, LOG_BYTES_MAX)
@@ -111,7 +111,7 @@ def _records_after(number: int, log: LastSegment) -> list[bytes]:
     return [record for frame in log.content.frames for record in frame.records[max(0, number + 1 - frame.first) :]]
 
 
-def _read_file(files: LogFolder, name: str, size_max: int) -> bytes:
+def _read_file(files: LogFolderProtocol, name: str, size_max: int) -> bytes:
     try:
         content = files.read(name, size_max)
     except OSError as error:

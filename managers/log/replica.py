@@ -21,7 +21,7 @@ SnapshotListener = Callable[[int, S, S], None]
 LISTENERS_MAX = 16  # of each kind; they run on the event loop's thread after every record
 
 
-class ReplicatedMachine(Protocol[S, R_co]):
+class StateMachineProtocol(Protocol[S, R_co]):
     """The state machine that gives records their meaning. States are immutable, so any thread may read them."""
 
     def initial(self) -> S:
@@ -37,10 +37,10 @@ class ReplicatedMachine(Protocol[S, R_co]):
         """Decode a snapshot; StorageError when it is invalid."""
 
 
-class Replica(Generic[S, R]):
+class ConsensusBase(Generic[S, R]):
     """The latest state of a state machine, its version and its listeners."""
 
-    def __init__(self, machine: ReplicatedMachine[S, R]) -> None:
+    def __init__(self, machine: StateMachineProtocol[S, R]) -> None:
         self._machine = machine
         self._state = machine.initial()
         self._version = 0

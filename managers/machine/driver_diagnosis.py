@@ -24,7 +24,7 @@ DISABLE_GPU_HINT = "If the node should not use a GPU, set CUDA_VISIBLE_DEVICES t
 
 def explain_version_mismatch(library: str, root: Path = FS_ROOT) -> str:
     """The text for a driver whose `library` has another version than its part in the kernel."""
-    running = running_version(root)
+    running = loaded_driver_version(root)
     versions = f" ({running} is running, {library} is installed)" if running and library else ""
     return (
         f"the NVIDIA driver was upgraded{versions}, and the new version works only after a restart; restart the "
@@ -42,7 +42,7 @@ def explain_unusable_gpus(root: Path = FS_ROOT) -> str:
     if not idle:
         return ""
     if _is_container(root):
-        return _container_access_text(idle)
+        return _no_container_gpu_text(idle)
     return (
         f"{_format_gpu_count(idle)} of this machine {'has' if idle == 1 else 'have'} no working NVIDIA driver; "
         f"install one, or find out why it does not load (sudo modprobe nvidia). {DISABLE_GPU_HINT}"
@@ -54,12 +54,12 @@ def explain_missing_devices(root: Path, known: Sequence[int]) -> str:
     present = any((root / f"dev/nvidia{minor}").exists() for minor in known)  # a container may have some of them only
     if present and (root / "dev" / CONTROL[0]).exists():
         return ""
-    return _container_access_text(len(known)) if _is_container(root) else _missing_devices_text(known)
+    return _no_container_gpu_text(len(known)) if _is_container(root) else _missing_devices_text(known)
 
 
 def explain_cuda_failure(root: Path = FS_ROOT) -> str:
     """Why new processes cannot compute on GPUs that NVML still shows; "" if no reason is known."""
-    running, library = running_version(root), installed_version(root)
+    running, library = loaded_driver_version(root), driver_library_version(root)
     if running and library and running != library:  # this process loaded the library before the upgrade
         return explain_version_mismatch(library, root)
     if (root / "dev" / MEMORY).exists() or RESTRICTED.search(_read_text(root / "proc/self/status")) is None:
@@ -68,13 +68,13 @@ def explain_cuda_failure(root: Path = FS_ROOT) -> str:
     return _missing_devices_text(known) if known else ""
 
 
-def running_version(root: Path = FS_ROOT) -> str:
+def loaded_driver_version(root: Path = FS_ROOT) -> str:
     """The version of the driver in the kernel; "" if none is loaded."""
     match = VERSION.search(_read_text(root / "proc/driver/nvidia/version"))
     return "" if match is None else match[1]
 
 
-def installed_version(root: Path = FS_ROOT) -> str:
+def driver_library_version(root: Path = FS_ROOT) -> str:
     """The version of the driver's installed libraries; "" if it is not known."""
     paths = [path for folder in LIBRARIES for path in root.glob(f"{folder}/libnvidia-ml.so.1")]
     versions = {path.resolve().name.partition(".so.")[2] for path in paths}
@@ -108,7 +108,7 @@ def _missing_devices_text(known: Sequence[int]) -> str:
     )
 
 
-def _container_access_text(count: int) -> str:
+def _no_container_gpu_text(count: int) -> str:
     return (
         f"this container has no access to the host's {'GPU' if count == 1 else f'{count} GPUs'}; start it with "
         f"--gpus all (docker) or --device nvidia.com/gpu=all (podman). {DISABLE_GPU_HINT}"

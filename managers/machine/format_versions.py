@@ -34,7 +34,7 @@ class FormatVersions(BaseModel):
     versions: Mapping[str, int]  # by path or pattern
 
 
-def check_format_versions(folder: NodeFolder) -> None:
+def check_and_record_versions(folder: NodeFolder) -> None:
     """Check the versions in a locked folder, and record those that are missing.
 
     StorageError if a newer release has changed a format, so that this one would misread or overwrite the file.

@@ -1,4 +1,4 @@
-"""GpuMonitor: notices GPUs that have disappeared, that cannot be used, or that are idle although they have jobs.
+"""GpuProblemDetector: notices GPUs that have disappeared, that cannot be used, or that are idle although they have jobs.
 
 A missing GPU is reported for FORGET_S; by then somebody has removed it on purpose. Each message gives the cause, its
 figure and the remedy.
@@ -45,7 +45,7 @@ class GpuInventoryFile(StateRecord):
 
 
 @dataclass(frozen=True, slots=True)
-class GpuUse:
+class GpuJobAllocation:
     """How the jobs of this node use its GPUs."""
 
     jobs: Mapping[int, int] = field(default_factory=dict)  # by index of the GPU: jobs whose nets have computed there
@@ -53,7 +53,7 @@ class GpuUse:
     cores: int = 1  # of the node
 
 
-NO_USE = GpuUse()
+NO_USE = GpuJobAllocation()
 
 
 @dataclass(slots=True)
@@ -75,7 +75,7 @@ class GpuInventory:
         if self._known.visible != visible:
             self._known = GpuInventoryFile(visible=visible)
 
-    def find_missing(self, devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
+    def update_and_find_missing(self, devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
         """Record the present GPUs, and return those that are missing. `now` is in unix seconds."""
         gpus = update_known_gpus(self._known.gpus, devices, now)
         if gpus != self._known.gpus:
@@ -89,7 +89,7 @@ class GpuInventory:
                 write_atomic(self._path, self._known.model_dump_json().encode())
 
 
-class GpuMonitor:
+class GpuProblemDetector:
     """Finds conditions in successive probes of this machine's GPUs."""
 
     def __init__(
@@ -104,7 +104,7 @@ class GpuMonitor:
         self._clock = clock
         self._periods: dict[int, _LoadWindow] = {}
 
-    def find_conditions(self, gpus: GpuSnapshot, use: GpuUse = NO_USE) -> Iterator[Condition]:
+    def find_conditions(self, gpus: GpuSnapshot, use: GpuJobAllocation = NO_USE) -> Iterator[Condition]:
         """What is wrong now."""
         if gpus.trouble:
             yield Condition(type=ConditionType.GPU_DEGRADED, message=gpus.trouble)
@@ -114,7 +114,7 @@ class GpuMonitor:
             text = f"GPU {gpu.index} cannot be used ({gpu.trouble}); check dmesg and restart the machine"
             yield Condition(type=ConditionType.GPU_DEGRADED, message=text, value=gpu.index)
         if self._known is not None and not broken:
-            gone = self._known.find_missing(gpus.devices, self._clock())
+            gone = self._known.update_and_find_missing(gpus.devices, self._clock())
             if gone:
                 yield Condition(type=ConditionType.GPU_DEGRADED, message=describe_missing_gpus(gone), value=len(gone))
         loads = {gpu.index: self._average_load(gpu, use.jobs.get(gpu.index, 0)) for gpu in gpus.devices}
@@ -170,7 +170,7 @@ def describe_missing_gpus(gone: Sequence[KnownGpu]) -> str:
     )
 
 
-def describe_idle_gpus(idle: Mapping[int, float], use: GpuUse, gpus: int) -> str:
+def describe_idle_gpus(idle: Mapping[int, float], use: GpuJobAllocation, gpus: int) -> str:
     """The text about GPUs that idle although they have jobs; `idle` has their load by index, `gpus` counts all."""
     jobs = max(use.jobs[index] for index in idle)
     low, high = f"{min(idle.values()):.0f}", f"{max(idle.values()):.0f}"

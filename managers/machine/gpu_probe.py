@@ -40,7 +40,7 @@ PROHIBITED = "its compute mode is Prohibited; `nvidia-smi -c DEFAULT` changes th
 DRIVER_MAJOR_MIN = 100  # a smaller first number in NVML's version is that of CUDA, which precedes the driver's
 
 
-class Nvml(Protocol):
+class NvmlProtocol(Protocol):
     """The functions of `pynvml` that are used; all raise NVMLError."""
 
     def nvmlInit(self) -> None: ...  # noqa: N802, D102 - the library's names
@@ -111,7 +111,7 @@ class GpuProbe:
         monotonic: Callable[[], float],
         *,
         visible: str | None = None,
-        nvml: Nvml = pynvml,
+        nvml: NvmlProtocol = pynvml,
         wait_s: float = WAIT_S,
         root: Path = FS_ROOT,
         programs: bool = False,

@@ -15,7 +15,7 @@ NOISE = re.compile(r"\((R|TM|r|tm)\)|\b(CPU|Processor|[0-9]+-Core)\b|@.*$")  # i
 
 
 @dataclass(frozen=True, slots=True)
-class HardwareInfo:
+class CpuAndBootInfo:
     """The processor and boot id of a machine."""
 
     processor: str = ""  # its model; "": not known
@@ -23,11 +23,11 @@ class HardwareInfo:
     boot_id: str = ""  # of the running system, so the same for all containers on a machine; "": it has none
 
 
-def detect_hardware(root: Path = FS_ROOT) -> HardwareInfo:
+def read_cpu_and_boot_id(root: Path = FS_ROOT) -> CpuAndBootInfo:
     """The machine of this process; reads files."""
     match = MODEL.search(_read_text(root / PROCESSORS))
     model = platform.machine() if match is None else NOISE.sub(" ", match[1])
-    return HardwareInfo(" ".join(model.split()), machine_cores(), read_boot_id(root))
+    return CpuAndBootInfo(" ".join(model.split()), machine_cores(), read_boot_id(root))
 
 
 def read_boot_id(root: Path = FS_ROOT) -> str:

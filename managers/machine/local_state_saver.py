@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from managers.machine.local_machine import LocalMachine
 from managers.machine.node_store import ResourceSample
 from managers.machine.state_manager import StateManager
-from managers.machine.trend_conditions import LOOK_BACK_S, find_trend_conditions
+from managers.machine.trend_conditions import LOOK_BACK_S, find_disk_and_refusal_trends
 from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every
@@ -57,7 +57,7 @@ class LocalStateSaver:
         """Save regularly until cancelled."""
         await every(SAVE_S, self.save_once, timeout_s=SAVE_TIMEOUT_S, beat=beat)
 
-    def conditions(self, node: str) -> Iterator[Condition]:
+    def save_failure_conditions(self, node: str) -> Iterator[Condition]:
         """Whether the latest save of this `node` failed."""
         if self._save_error:
             yield Condition(
@@ -90,7 +90,7 @@ class LocalStateSaver:
             if self._sampled % TREND_SAMPLES == 0:
                 samples = await self._state_manager.samples(now - LOOK_BACK_S)
                 refusals = await self._state_manager.refusals()
-                trends = find_trend_conditions(samples, refusals, resources.disk_floor_bytes, now)
+                trends = find_disk_and_refusal_trends(samples, refusals, resources.disk_floor_bytes, now)
                 self._machine.history_conditions = tuple(trends)
             self._sampled += 1
         circuits = self._breaker.rows(now)

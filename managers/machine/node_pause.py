@@ -32,7 +32,7 @@ class NodePause:
         return "" if (condition := self.condition) is None else condition.message
 
     @property
-    def is_for_owner(self) -> bool:
+    def is_paused_for_owner(self) -> bool:
         """Whether the node is paused because its owner needs the machine."""
         return not self._is_preempted and self._clock() < self._until
 

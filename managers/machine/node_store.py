@@ -85,7 +85,7 @@ class ResourceSample:
 
 
 @dataclass(frozen=True, slots=True)
-class RefusalCount:
+class RefusedRequestCount:
     """How many requests the node refused with one error code in one hour."""
 
     hour: int  # it begins at 3600 times this, in unix seconds
@@ -119,7 +119,7 @@ class NodeStore:
                 raise
         return ""
 
-    def write(self, actions: Sequence[StoreAction]) -> None:
+    def run_transaction(self, actions: Sequence[StoreAction]) -> None:
         """Run the actions in one transaction: all are on the disk when this returns, none when it raises.
 
         InvalidArgumentError or PreconditionError when one of the actions is not allowed.
@@ -147,19 +147,19 @@ class NodeStore:
                 f"{self.path}: damaged: a stored value is not valid JSON ({error}); {DAMAGED}"
             ) from error
 
-    def read_epoch(self) -> int:
+    def read_highest_epoch(self) -> int:
         """The highest epoch that was ever seen, 0 before the first."""
         rows = self._query("SELECT CAST(value AS INTEGER) FROM node_meta WHERE name = ?", EPOCH)
         return int(rows[0][0]) if rows else 0
 
-    def read_samples(self, since: float) -> tuple[ResourceSample, ...]:
+    def read_resource_samples(self, since: float) -> tuple[ResourceSample, ...]:
         """Samples since a time (unix seconds), the oldest first."""
         rows = self._query("SELECT * FROM resource_samples WHERE at >= ? ORDER BY minute", since)
         return tuple(ResourceSample(*columns) for _minute, *columns in rows)
 
-    def read_refusals(self) -> tuple[RefusalCount, ...]:
+    def read_refusals(self) -> tuple[RefusedRequestCount, ...]:
         """How many requests were refused, by hour and error code."""
-        return tuple(RefusalCount(*row) for row in self._query("SELECT hour, code, count FROM refusals"))
+        return tuple(RefusedRequestCount(*row) for row in self._query("SELECT hour, code, count FROM refusals"))
 
     def read_breakers(self) -> tuple[StoredCircuit, ...]:
         """The stored states of the circuit breakers."""
@@ -229,7 +229,7 @@ class NodeStore:
         return aside
 
 
-def put_metadata(facts: Mapping[str, Json]) -> StoreAction:
+def put_metadata_action(facts: Mapping[str, Json]) -> StoreAction:
     """Return an action that stores metadata by name; None deletes an entry. InvalidArgumentError for invalid ones."""
     texts = {name: _encode_value(name, value) for name, value in facts.items()}
 
@@ -250,7 +250,7 @@ def put_metadata(facts: Mapping[str, Json]) -> StoreAction:
     return act
 
 
-def put_resource_sample(sample: ResourceSample) -> StoreAction:
+def put_sample_action(sample: ResourceSample) -> StoreAction:
     """Return a database action that stores the machine's load and free memory; the last sample of a minute is kept."""
     if not 0 <= sample.at < TIME_MAX:
         raise InvalidArgumentError(f"a sample's time must be in unix seconds, not {sample.at}")
@@ -267,7 +267,7 @@ def put_resource_sample(sample: ResourceSample) -> StoreAction:
     return act
 
 
-def add_refusal_count(code: str, count: int, at: float) -> StoreAction:
+def count_refusals_action(code: str, count: int, at: float) -> StoreAction:
     """Return a database action that adds `count` to the requests refused with this error code in the hour of `at`."""
     hour, name = int(at // HOUR_S), code[:NAME_CHARS_MAX]
     if not 0 < count <= COUNT_MAX:
@@ -287,7 +287,7 @@ def add_refusal_count(code: str, count: int, at: float) -> StoreAction:
     return act
 
 
-def put_breakers(rows: Iterable[StoredCircuit]) -> StoreAction:
+def put_breakers_action(rows: Iterable[StoredCircuit]) -> StoreAction:
     """Return a database action that replaces the stored states of the circuit breakers."""
     values = [astuple(row) for row in rows]
 
@@ -298,7 +298,7 @@ def put_breakers(rows: Iterable[StoredCircuit]) -> StoreAction:
     return act
 
 
-def put_records(kind: str, records: Mapping[str, str | None]) -> StoreAction:
+def put_records_action(kind: str, records: Mapping[str, str | None]) -> StoreAction:
     """Return a database action that stores records by name; None deletes one. The caller bounds their number."""
 
     def act(connection: sqlite3.Connection) -> None:

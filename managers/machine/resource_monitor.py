@@ -6,22 +6,22 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from managers.machine.gpu_monitor import NO_USE, GpuInventory, GpuMonitor, GpuUse
+from managers.machine.gpu_monitor import NO_USE, GpuInventory, GpuJobAllocation, GpuProblemDetector
 from managers.machine.gpu_probe import GpuProbe, GpuSnapshot
-from managers.machine.hardware import HardwareInfo, detect_hardware
+from managers.machine.hardware import CpuAndBootInfo, read_cpu_and_boot_id
 from managers.machine.node_folder import NodeFolder
-from managers.machine.throttling import ConditionStartTimes, find_throttling, wall_time
+from managers.machine.throttling import ConditionStartTimes, find_hardware_slowdowns, wall_time
 from managers.runtime.condition import Condition
 from managers.runtime.unschedulable import DISK_PRESSURE, MEMORY_PRESSURE, unschedulable_condition
 from ringrift_core.config.schema import Settings
-from ringrift_core.system.capacity import CpuMeter, usable_memory
+from ringrift_core.system.capacity import CpuUtilizationMeter, usable_memory
 from ringrift_core.system.cpu_throttling import ThrottlingMeter
 
 GB = 1e9
 SLURM_CORE_BYTES = 4 * GB  # of memory for the jobs of a node that runs them elsewhere: Slurm keeps to its own limits
 MEMORY_FREE_SHARE_MIN = 0.03  # of the usable memory that must be free for another job
 NO_GPUS = GpuSnapshot()
-UNKNOWN = HardwareInfo()
+UNKNOWN = CpuAndBootInfo()
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class ResourceSnapshot:
     memory_floor_bytes: int
     unfit: str = ""  # why no job may be started here; "" when jobs may be started
     gpus: GpuSnapshot = NO_GPUS
-    hardware: HardwareInfo = UNKNOWN
+    hardware: CpuAndBootInfo = UNKNOWN
     conditions: tuple[Condition, ...] = ()  # what makes the machine play less than it could
     unfit_reason: str = ""  # `unfit` for programs
 
@@ -63,13 +63,13 @@ class ResourceMonitor:
         self._root = root
         self._gpus = gpus
         known = None if gpus is None else GpuInventory(NodeFolder(root).known_gpus, gpus.visible)
-        self._gpu_monitor = GpuMonitor(known, monotonic)
-        self._cpu = CpuMeter()
+        self._gpu_monitor = GpuProblemDetector(known, monotonic)
+        self._cpu = CpuUtilizationMeter()
         self._slowdown = ThrottlingMeter(monotonic)
         self._start_times = ConditionStartTimes()
-        self._hardware: HardwareInfo | None = None
+        self._hardware: CpuAndBootInfo | None = None
 
-    def measure(self, gpu_use: GpuUse = NO_USE) -> ResourceSnapshot:
+    def measure(self, gpu_use: GpuJobAllocation = NO_USE) -> ResourceSnapshot:
         """Return the resources now; `gpu_use` says how the node's jobs use the GPUs."""
         disk, memory = shutil.disk_usage(self._root), usable_memory()
         memory_floor = int(MEMORY_FREE_SHARE_MIN * memory.total_bytes)
@@ -82,10 +82,10 @@ class ResourceMonitor:
             text = f"{memory.free_bytes / GB:.1f} of {memory.total_bytes / GB:.1f} GB free"
             pressure = unschedulable_condition(MEMORY_PRESSURE, text, "stop other programs", memory.free_bytes)
         gpus = NO_GPUS if self._gpus is None else self._gpus.look()
-        self._hardware = self._hardware or detect_hardware()
+        self._hardware = self._hardware or read_cpu_and_boot_id()
         conditions = (
             *([] if pressure is None else [pressure]),
-            *find_throttling(self._slowdown.measure(), gpus.devices),
+            *find_hardware_slowdowns(self._slowdown.measure(), gpus.devices),
             *self._gpu_monitor.find_conditions(gpus, gpu_use),
         )
         return ResourceSnapshot(
@@ -104,7 +104,7 @@ class ResourceMonitor:
         )
 
 
-def check_min_memory(settings: Settings, memory_bytes: int | None = None) -> str | None:
+def explain_low_memory(settings: Settings, memory_bytes: int | None = None) -> str | None:
     """Why `safety.min_memory_gb` forbids this machine to compute at all; None when it may."""
     total = usable_memory().total_bytes if memory_bytes is None else memory_bytes
     wanted = settings.safety.min_memory_gb

@@ -84,7 +84,7 @@ class StateManager:
 
     async def save_state(self, facts: Mapping[str, node_store.Json]) -> None:
         """Store entries; None deletes one. InvalidArgumentError: not JSON or too large; PreconditionError: too many."""
-        await self._write(node_store.put_metadata(facts))
+        await self._write(node_store.put_metadata_action(facts))
 
     async def load_state(self) -> dict[str, node_store.Json]:
         """All stored entries."""
@@ -92,31 +92,31 @@ class StateManager:
 
     async def get_cluster_epoch(self) -> int:
         """The highest leadership epoch that this node has ever seen, across restarts; 0 before the first."""
-        return await self._read(node_store.NodeStore.read_epoch)
+        return await self._read(node_store.NodeStore.read_highest_epoch)
 
     async def see_epoch(self, epoch: int) -> None:
         """Store an epoch as the highest one seen; a lower one changes nothing."""
-        await self._write(node_store.put_metadata({node_store.EPOCH: epoch}))
+        await self._write(node_store.put_metadata_action({node_store.EPOCH: epoch}))
 
     async def add_sample(self, sample: node_store.ResourceSample) -> None:
         """Store a resource sample for 48 hours; only the last one of each minute is kept."""
-        await self._write(node_store.put_resource_sample(sample))
+        await self._write(node_store.put_sample_action(sample))
 
     async def samples(self, since: float = 0.0) -> tuple[node_store.ResourceSample, ...]:
         """Samples since a time (unix seconds), the oldest first."""
-        return await self._read(lambda store: store.read_samples(since))
+        return await self._read(lambda store: store.read_resource_samples(since))
 
     async def count_refusal(self, code: str, count: int = 1) -> None:
         """Count refusals, by code and hour; the counts are kept for 7 days."""
-        await self._write(node_store.add_refusal_count(code, count, self._clock()))
+        await self._write(node_store.count_refusals_action(code, count, self._clock()))
 
-    async def refusals(self) -> tuple[node_store.RefusalCount, ...]:
+    async def refusals(self) -> tuple[node_store.RefusedRequestCount, ...]:
         """The refusals of the last 7 days, by hour and code."""
         return await self._read(node_store.NodeStore.read_refusals)
 
     async def save_breakers(self, rows: Iterable[StoredCircuit]) -> None:
         """Store circuits, replacing all stored ones."""
-        await self._write(node_store.put_breakers(rows))
+        await self._write(node_store.put_breakers_action(rows))
 
     async def breakers(self) -> tuple[StoredCircuit, ...]:
         """The stored circuits."""
@@ -124,7 +124,7 @@ class StateManager:
 
     async def save_records(self, kind: str, records: Mapping[str, str | None]) -> None:
         """Store records of one kind by name; None deletes one."""
-        await self._write(node_store.put_records(kind, records))
+        await self._write(node_store.put_records_action(kind, records))
 
     async def load_records(self, kind: str) -> dict[str, str]:
         """The records of one kind by name, the oldest first."""
@@ -240,7 +240,7 @@ class StateManager:
     def _commit_writes(self, writes: list[_StoreCall]) -> None:
         """Write everything in one transaction; if one of the writes is not allowed, each in its own."""
         try:
-            self._store.write([call.action for call in writes if call.action is not None])
+            self._store.run_transaction([call.action for call in writes if call.action is not None])
         except RingriftError as error:
             if len(writes) == 1 or isinstance(error, StorageError):
                 for call in writes:

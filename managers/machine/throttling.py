@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 from managers.machine.gpu_probe import Gpu
 from managers.runtime.condition import Condition, ConditionKey, ConditionType, Severity
-from ringrift_core.system.cpu_throttling import CpuThrottling
+from ringrift_core.system.cpu_throttling import ThrottlingMeasurement
 
 STOPPED_SHARE = 0.1  # of the time in which a quota stops jobs: anything less may be just the node's own work
 HOT_SHARE = 0.1  # of the time in which heat slows the processor
@@ -31,7 +31,7 @@ class ConditionStartTimes:
         return tuple(condition.model_copy(update={"since": self._began[condition.key]}) for condition in conditions)
 
 
-def find_throttling(slowdown: CpuThrottling, gpus: Iterable[Gpu]) -> Iterator[Condition]:
+def find_hardware_slowdowns(slowdown: ThrottlingMeasurement, gpus: Iterable[Gpu]) -> Iterator[Condition]:
     """What slows the processor and the GPUs down; informational, since NodeSlow reports a real loss. Pure."""
     for gpu in gpus:
         if gpu.slowed_by_heat:

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from statistics import median
 
-from managers.machine.node_store import HOUR_S, RefusalCount, ResourceSample
+from managers.machine.node_store import HOUR_S, RefusedRequestCount, ResourceSample
 from managers.runtime.condition import Condition, ConditionType, Severity
 
 LOOK_BACK_S = 6 * 3600.0  # for samples
@@ -20,8 +20,8 @@ CALLS = {
 CALLS_MIN = 60  # in an hour: a call a minute, so that something calls again and again
 
 
-def find_trend_conditions(
-    samples: Sequence[ResourceSample], refusals: Iterable[RefusalCount], floor_bytes: int, now: float
+def find_disk_and_refusal_trends(
+    samples: Sequence[ResourceSample], refusals: Iterable[RefusedRequestCount], floor_bytes: int, now: float
 ) -> Iterator[Condition]:
     """The disk forecast and the frequent refusals; `samples` are the oldest first."""
     if (forecast := forecast_disk_full(samples, floor_bytes)) is not None:

@@ -10,11 +10,11 @@ import asyncio
 from collections.abc import Callable
 from itertools import islice
 
-from managers.deciders.learning.promotion_controller import PromotionController, build_policy_input, passed_nets
+from managers.deciders.learning.promotion_controller import PromotionController, build_promotion_context, passed_nets
 from managers.promotion.model_installer import ModelInstaller
 from managers.promotion.net_importer import NetImporter
 from managers.promotion.request_log import RequestLog
-from managers.promotion.result import PromotionResult, last_evaluation, manual_gate_options
+from managers.promotion.result import PromotionResult, last_evaluation, manual_gauntlet_options
 from managers.promotion.tickets import (
     PromotionRequest,
     PromotionTicket,
@@ -30,7 +30,7 @@ from managers.state.ports import BusyError, Consensus
 from managers.state.proposer import Proposer
 from managers.state.records.base import truncate
 from managers.state.records.learners import Learner, NetStatus
-from managers.state.records.tasks import GauntletTask, is_dry_run
+from managers.state.records.tasks import GauntletTask, is_dry_run_gauntlet
 from managers.state.reducers.apply import derive_seed
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 from ringrift_core.game.config_key import ConfigKey
@@ -86,14 +86,14 @@ class ManualPromotion:
         if gauntlet_games is not None and gauntlet_games < 1:
             raise InvalidArgumentError("a gauntlet must play at least one game against each opponent")
         key = ConfigKey(board_type, num_players)
-        return await self.promote(PromotionRequest.from_key(key, model_path, gauntlet_games=gauntlet_games))
+        return await self.submit_and_wait(PromotionRequest.from_key(key, model_path, gauntlet_games=gauntlet_games))
 
     async def force(self, model_path: str, board_type: str, num_players: int, reason: str) -> PromotionResult:
         """Promote a net without a gauntlet, even a blocked one; InvalidArgumentError without a reason."""
         key = ConfigKey(board_type, num_players)
-        return await self.promote(PromotionRequest.from_key(key, model_path, force=True, reason=reason))
+        return await self.submit_and_wait(PromotionRequest.from_key(key, model_path, force=True, reason=reason))
 
-    async def promote(self, request: PromotionRequest) -> PromotionResult:
+    async def submit_and_wait(self, request: PromotionRequest) -> PromotionResult:
         """Submit a request and wait for its result; RingriftError if there is none."""
         ticket = await self.submit(request)
         while ticket.progress is not TicketStatus.DONE:
@@ -128,10 +128,10 @@ class ManualPromotion:
     @property
     def _local_tickets(self) -> dict[int, PromotionTicket]:
         """The requests that the state does not have, by number."""
-        self._forget_earlier_epoch()
+        self._drop_pre_election_tickets()
         return self._tickets
 
-    def _forget_earlier_epoch(self) -> None:
+    def _drop_pre_election_tickets(self) -> None:
         """Drop the requests from before an election: another leader may have taken newer ones for their nets."""
         if self._epoch != self._proposer.epoch:
             self._tickets, self._epoch = {}, self._proposer.epoch
@@ -142,17 +142,17 @@ class ManualPromotion:
 
         None if this leader knows none: then it can be submitted again.
         """
-        self._forget_earlier_epoch()
+        self._drop_pre_election_tickets()
         logged = self.log.accepted.get(self.log.latest_positions(self._epoch_start).get(number, number))
         if logged is None:
             current = self._current_ticket(number)
-            return None if current is None else self.log.restore_path(current, number)
+            return None if current is None else self.log.with_original_model_path(current, number)
         current = logged if logged.progress is TicketStatus.DONE else self._current_ticket(logged.number)
         return None if current is None else current.model_copy(update={"number": number, "request": logged.request})
 
     def accepted_tickets(self, most: int) -> dict[int, PromotionTicket]:
         """This leader's latest request for each net, by `ticket_number`, newest first; waiting or refused ones too."""
-        self._forget_earlier_epoch()
+        self._drop_pre_election_tickets()
         return {
             number: self._with_public_number(ticket, position)
             for number, position in islice(self.log.latest_positions(self._epoch_start).items(), most)
@@ -178,10 +178,10 @@ class ManualPromotion:
         if net.status is NetStatus.UNJUDGED and net.aborted is None:
             return None  # the leader before this one was lost when it had only added the net
         if ticket.result is not None:
-            return self._check_install(ticket, ticket.result, learner)
+            return self._pending_until_installed(ticket, ticket.result, learner)
         if net.status is NetStatus.PASSED and (reason := self._controller.refused.get(net.gauntlet or "")) is not None:
             return _refused_ticket(ticket, net.sha256, reason)
-        return ticket if net.status is NetStatus.CANDIDATE or self._controller.is_requested(state, net) else None
+        return ticket if net.status is NetStatus.CANDIDATE or self._controller.is_user_submitted(state, net) else None
 
     async def run(self, beat: Beat) -> None:
         """Work on all requests at the same time, so that a forced one does not wait until another's net is read."""
@@ -197,7 +197,7 @@ class ManualPromotion:
         refused = None
         try:
             net = await self._importer.register(ticket.request.model_path, ticket.request.config_key)
-            if self._needs_recheck(ticket.request, net.sha256):
+            if self._needs_net_revalidation(ticket.request, net.sha256):
                 await self._importer.revalidate(net.sha256, ticket.request.config_key)
             async with self._lock:  # so that two requests for a net have one gauntlet
                 is_wanted = self._local_tickets.get(ticket.number) is ticket  # an election or a forced request drops it
@@ -215,7 +215,7 @@ class ManualPromotion:
             if not entered.done():
                 entered.set_result(None)
 
-    def _needs_recheck(self, request: PromotionRequest, sha256: str) -> bool:
+    def _needs_net_revalidation(self, request: PromotionRequest, sha256: str) -> bool:
         """Whether a net skips its gauntlet that has never played, and that 0.3.0 may have admitted unchecked."""
         learner = self._consensus.state.learner(str(request.config_key))
         skips_gauntlet = request.force or self._controller.settings.promotion.skip_gauntlet
@@ -228,7 +228,7 @@ class ManualPromotion:
         if isinstance(command, str):
             return command
         if net.sha256 not in self._consensus.state.learner(command.game).nets:
-            await self._importer.require_readable(net, self._consensus.state)
+            await self._importer.require_readable_by_members(net, self._consensus.state)
             await self._proposer.propose(AddNet(game=command.game, **net.model_dump(exclude={"rules_digest"})))
         response = await self._proposer.propose(command)
         return "" if response.accepted else response.reason
@@ -243,7 +243,7 @@ class ManualPromotion:
         if not request.force and net.sha256 in learner.blocked:
             return f"{short} is blocked ({learner.blocked[net.sha256]}); only a forced promotion can make it champion"
         if request.force or settings.promotion.skip_gauntlet:
-            reason, present = request.reason if request.force else SKIPPED, build_policy_input(learner)
+            reason, present = request.reason if request.force else SKIPPED, build_promotion_context(learner)
             forced = PromotionPolicy().force(request.config_key, net.sha256, net.rules_digest, present, reason)
             if not forced.promoted:
                 return forced.reason
@@ -255,11 +255,13 @@ class ManualPromotion:
         if passed is not None and request.gauntlet_games is None:
             self._controller.refused.pop(passed.gauntlet or "", None)  # perhaps it can be read now
             return ""
-        playing = (job.task for job in state.jobs.for_game(game, "gauntlet") if not is_dry_run(job.task))
+        playing = (
+            job.task for job in state.jobs.active_for_game(game, "gauntlet") if not is_dry_run_gauntlet(job.task)
+        )
         if any(isinstance(task, GauntletTask) and task.candidate == net.sha256 for task in playing):
             return ""
         seed = derive_seed(f"{settings.seed}/gauntlet/{net.sha256}", state.seq)
-        options = manual_gate_options(settings, request.gauntlet_games)
+        options = manual_gauntlet_options(settings, request.gauntlet_games)
         return QueueGauntlet(game=game, candidate=net.sha256, seed=seed, form=options)
 
     # ---- tickets ----
@@ -269,9 +271,11 @@ class ManualPromotion:
         playing = sum(isinstance(task, GauntletTask) and task.form.asked for task in tasks)
         return playing + sum(it.progress is not TicketStatus.DONE for it in self._local_tickets.values())
 
-    def _check_install(self, ticket: PromotionTicket, result: PromotionResult, learner: Learner) -> PromotionTicket:
+    def _pending_until_installed(
+        self, ticket: PromotionTicket, result: PromotionResult, learner: Learner
+    ) -> PromotionTicket:
         """A finished ticket; a promotion counts as done only once its file is installed here or is overdue."""
-        reign = learner.reign
+        reign = learner.current_reign
         if not result.promoted or reign is None or reign.sha256 != result.sha256:
             return ticket
         path = self._installer.path_if_installed(learner.game, reign.sha256)

@@ -13,15 +13,15 @@ from functools import partial
 
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.promotion.model_installer import ModelInstaller
-from managers.promotion.version_numbers import DIGEST_DIGITS, VersionNumbers
-from managers.runtime.cancellation import wait_while_possible
+from managers.promotion.version_numbers import DIGEST_DIGITS, NetVersionResolver
+from managers.runtime.cancellation import await_unless_impossible
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import RollBack, SetBaseline
 from managers.state.ports import LeaderAwareConsensus
 from managers.state.proposer import Proposer
 from managers.state.records.base import ELO_MAX, Count, Digest, Game, StateRecord, Text
-from managers.state.records.learners import Learner, UserBaseline
+from managers.state.records.learners import Learner, UserEloBaseline
 from managers.state.schema import FINALIZE_COMMAND
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -67,18 +67,18 @@ class ManualRollback:
         self._settings = settings
 
     @property
-    def _manager(self) -> RollbackManager:
-        return self._settings.derive(RollbackManager)
+    def _rollback_manager(self) -> RollbackManager:
+        return self._settings.derive_cached(RollbackManager)
 
     @property
     def thresholds(self) -> RollbackThresholds:
         """The thresholds of automatic rollbacks, from the settings."""
-        return self._manager.thresholds
+        return self._rollback_manager.thresholds
 
     def should_rollback(self, model_id: str, thresholds: RollbackThresholds | None = None) -> tuple[bool, str]:
         """Whether the games call for a rollback of the champion, and why or why not; blocks for some milliseconds."""
         learner, thresholds = self._learner(model_id), thresholds or self.thresholds
-        decision = self._manager.should_rollback(learner, self._clock(), thresholds)
+        decision = self._rollback_manager.should_rollback(learner, self._clock(), thresholds)
         if decision is None:
             return False, f"{model_id} has no champion"
         baseline, rating = self.baseline_elo(learner.game), learner.rating(learner.champion)
@@ -115,11 +115,11 @@ class ManualRollback:
         if not reason.strip():
             raise InvalidArgumentError("a manual rollback needs a reason")
         learner = self._learner(model_id)
-        numbers = await asyncio.to_thread(VersionNumbers, learner, self._installer.registry)
+        numbers = await asyncio.to_thread(NetVersionResolver, learner, self._installer.registry)
         to = numbers.resolve_digest(to_version, to_sha256)
         if refusal := _refusal_reason(learner, to):
             return RollbackResult(model_id=model_id, success=False, reason=reason, failure_reason=refusal)
-        payload = self._manager.rollback(learner, Trigger.MANUAL, reason, to)
+        payload = self._rollback_manager.rollback(learner, Trigger.MANUAL, reason, to)
         assert payload is not None, "the game has a champion and a target"
         response = await self._propose_with_timeout(payload)
         path = await self._installer.wait_installed(learner.game, payload.to) if response.accepted else None
@@ -163,8 +163,8 @@ class ManualRollback:
             )
             return
         learner = self._learner(model_id)
-        search = learner.rated_search if learner.ratings else self._consensus.state.search_version
-        baseline = UserBaseline(elo=_read_elo(metrics), search=search)
+        search = learner.rated_search if learner.ratings else self._consensus.state.common_search_version
+        baseline = UserEloBaseline(elo=_read_elo(metrics), search=search)
         result = await self._propose_with_timeout(SetBaseline(game=str(key), sha256=present.sha256, baseline=baseline))
         if not result.accepted:
             raise PreconditionError(f"the baseline of {key} was stored only on this node: {result.reason}")
@@ -172,7 +172,7 @@ class ManualRollback:
     async def _propose_with_timeout(self, payload: RollBack | SetBaseline) -> CommandResult:
         try:
             proposal = self._proposer.propose(payload)
-            return await wait_while_possible(proposal, lambda: self._consensus.write_problem, WRITE_S)
+            return await await_unless_impossible(proposal, lambda: self._consensus.write_problem, WRITE_S)
         except TimeoutError as error:
             if isinstance(payload, SetBaseline):
                 raise StorageError(f"the baseline of {payload.game} could not be shared ({error}); try again") from None

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Mapping
 from managers.deciders.learning.rollback_manager import get_rollback_history, utc_datetime
 from managers.deciders.learning.transfer_budgets import should_install_champions
 from managers.machine.node_folder import NodeFolder
-from managers.promotion.version_numbers import VersionNumbers, record_numbering
+from managers.promotion.version_numbers import NetVersionResolver, record_numbering_scheme
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
@@ -32,7 +32,7 @@ REMEDIES = {  # by reason; the others (Awaited, Installed, Repaired) are informa
 }
 
 
-def file_condition(reason: str, message: str, game: str, sha256: str | None = None) -> Condition:
+def champion_file_condition(reason: str, message: str, game: str, sha256: str | None = None) -> Condition:
     """A condition of the champion's canonical file; its subject is the digest, if one is known."""
     return Condition(
         type=ConditionType.CHAMPION_NOT_INSTALLED,
@@ -61,10 +61,10 @@ class ModelInstaller:
         """Repair the registry after an interrupted write and record its numbering; call it before jobs begin."""
         try:
             repairs = self.registry.repair(utc_datetime(now)) if self._folder.models.exists() else ()
-            record_numbering(self._folder, self.registry, self._read_rollback_history())
-            return tuple(file_condition("Repaired", text, "registry") for text in repairs)
+            record_numbering_scheme(self._folder, self.registry, self._read_rollback_history())
+            return tuple(champion_file_condition("Repaired", text, "registry") for text in repairs)
         except RingriftError as error:
-            return (file_condition("Failed", str(error), "registry"),)
+            return (champion_file_condition("Failed", str(error), "registry"),)
 
     def install_champions(self, state: ClusterState, now: float) -> tuple[Condition, ...]:
         """Install the champions that are not installed yet, and enter the state's blocked nets into the registry."""
@@ -74,11 +74,13 @@ class ModelInstaller:
             try:
                 found += self._install_champion(learner, now, is_alone=len(state.members) < 2)
             except RingriftError as error:
-                found.append(file_condition("Failed", str(error), learner.game, learner.champion))
+                found.append(champion_file_condition("Failed", str(error), learner.game, learner.champion))
         try:
             self._write_rollback_history(state)
         except StorageError as error:
-            found += [file_condition("Failed", str(error), it.game) for it in state.learners.values() if it.rollbacks]
+            found += [
+                champion_file_condition("Failed", str(error), it.game) for it in state.learners.values() if it.rollbacks
+            ]
         return tuple(found)
 
     def verify_installed(self, state: ClusterState, now: float) -> tuple[Condition, ...]:
@@ -91,7 +93,7 @@ class ModelInstaller:
         for sha256, reason in learner.blocked.items():
             if sha256 not in blocked:
                 self.registry.block(sha256, reason or "blocked", at)
-        reign, present = learner.reign, self.registry.production(key)
+        reign, present = learner.current_reign, self.registry.production(key)
         if reign is None:
             return
         if present is None or present.sha256 != reign.sha256:
@@ -102,21 +104,23 @@ class ModelInstaller:
                 return
             self.registry.install(key, version.version, at, reign.reason or reign.kind, force=True)
             self._record_digest(learner.game, reign.sha256)
-            yield file_condition("Installed", f"{reign.kind}: {reign.reason}", learner.game, reign.sha256)
+            yield champion_file_condition("Installed", f"{reign.kind}: {reign.reason}", learner.game, reign.sha256)
         self._missing_since.pop(learner.game, None)
         if self._settings.current.promotion.sync_staging:
-            self._sync_staging(key, reign.sha256)
+            self._copy_to_staging(key, reign.sha256)
 
     def _missing_net_condition(self, game: str, sha256: str, now: float, *, is_alone: bool) -> Condition:
         """A champion's net that is not here is Awaited from other nodes at first, then Missing."""
         text = "this node does not have the champion's net yet"
         if is_alone:
-            return file_condition("Missing", text, game, sha256)
+            return champion_file_condition("Missing", text, game, sha256)
         timeout_s = self._settings.current.promotion.distribution_timeout_seconds
         if now - self._missing_since.setdefault(game, now) < timeout_s:
-            return file_condition("Awaited", "the champion's net is being copied from another node", game, sha256)
+            return champion_file_condition(
+                "Awaited", "the champion's net is being copied from another node", game, sha256
+            )
         text = f"{text}, and no node is sending it: see MODEL_SYNC in logs/coordination.log"
-        return file_condition("Missing", text, game, sha256)
+        return champion_file_condition("Missing", text, game, sha256)
 
     def _verify_champion_file(self, learner: Learner, now: float) -> Iterator[Condition]:
         key = ConfigKey.parse(learner.game)
@@ -124,7 +128,7 @@ class ModelInstaller:
         try:
             present, digest = self.registry.production(key), file_sha256(path)
         except StorageError as error:
-            yield file_condition("Failed", str(error), learner.game)
+            yield champion_file_condition("Failed", str(error), learner.game)
             return
         self._record_digest(learner.game, digest)
         if present is None or digest == present.sha256 or present.sha256 != learner.champion:
@@ -135,17 +139,19 @@ class ModelInstaller:
         problem = "is missing" if digest is None else f"has the digest {digest[:16]}"
         text = f"{path.name} {problem}, the champion is {present.sha256[:16]}"
         if left_s > 0:
-            yield file_condition("Damaged", f"{text}; it will be reinstalled in {left_s:.0f} s", learner.game, digest)
+            yield champion_file_condition(
+                "Damaged", f"{text}; it will be reinstalled in {left_s:.0f} s", learner.game, digest
+            )
             return
         try:
             reason = "the champion's file was damaged"
             self.registry.install(key, present.version, utc_datetime(now), reason, force=True)
         except RingriftError as error:
-            yield file_condition("Failed", f"{text}; {error}", learner.game, digest)
+            yield champion_file_condition("Failed", f"{text}; {error}", learner.game, digest)
             return
         del self._unexpected_since[learner.game]
         self._record_digest(learner.game, present.sha256)
-        yield file_condition("Installed", f"{text}; reinstalled", learner.game, present.sha256)
+        yield champion_file_condition("Installed", f"{text}; reinstalled", learner.game, present.sha256)
 
     def _record_digest(self, game: str, sha256: str | None) -> None:
         """Record the digest of a canonical file; replaces the mapping, because another thread may be reading it."""
@@ -166,7 +172,7 @@ class ModelInstaller:
                 return path
             await asyncio.sleep(INSTALL_CHECK_S)
 
-    def _sync_staging(self, key: ConfigKey, sha256: str) -> None:
+    def _copy_to_staging(self, key: ConfigKey, sha256: str) -> None:
         """Copy a champion from the registry to the staging folder, once."""
         if self._staged.get(str(key)) == sha256:
             return
@@ -191,7 +197,7 @@ class ModelInstaller:
         versions: dict[str, int] = {}
         for learner in learners:
             if any(_event_key(event) not in stored for event in get_rollback_history([learner])):
-                versions |= VersionNumbers(learner, self.registry).listed
+                versions |= NetVersionResolver(learner, self.registry).listed
         return tuple(stored.get(_event_key(event), event) for event in get_rollback_history(learners, versions))
 
     def _read_rollback_history(self) -> tuple[RollbackEvent, ...]:

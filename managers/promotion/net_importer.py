@@ -24,7 +24,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.file_detection import needs_conversion, read_net_version
 from ringrift_core.players.names import EXPERT, expert_net_path
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
-from ringrift_core.registry.net_admission import ADAPT, RECHECK, AdmittedNet, admit_verified
+from ringrift_core.registry.net_admission import ADAPT, RECHECK, AdmittedNet, register_verified_net
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.registry")
 VERSION = re.compile("versions/([0-9a-f]{64})[.]pth")  # a net of the registry, below `models/`
@@ -60,7 +60,7 @@ class NetImporter:
         self._holders: dict[str, str] = {}
         self._conversions: dict[str, str] = {}  # digests of standard checkpoints, by that of the original file
 
-    def remember_holder(self, model_path: str, node: str | None) -> None:
+    def remember_source_node(self, model_path: str, node: str | None) -> None:
         """Remember to try a node first for the net that a path names by its digest."""
         named = VERSION.search(model_path)
         if named is None or node is None:
@@ -78,7 +78,7 @@ class NetImporter:
         path, sha256 = await self.locate(model_path, key)
         if await asyncio.to_thread(lambda: path.exists() and needs_conversion(path)):
             try:
-                sha256 = await self._run_serialized(self._convert_checkpoint, path, key)
+                sha256 = await self._run_in_thread_locked(self._convert_checkpoint, path, key)
             except StorageError as error:
                 raise InvalidArgumentError(str(error)) from error
             path = self._folder.net(sha256)
@@ -96,13 +96,13 @@ class NetImporter:
         reader continues when its caller is cancelled, and the next one waits: it may find that the net is registered.
         """
         await self._fetch_missing(model_path, key)
-        return await self._run_serialized(self._register_file, model_path, key)
+        return await self._run_in_thread_locked(self._register_file, model_path, key)
 
     async def register_upload(self, path: Path, key: ConfigKey | None) -> AdmittedNet:
         """Register an uploaded file, of any game if `key` is None; StorageError if it is not a usable net."""
-        return await self._run_serialized(self._read_in_subprocess, path, key)
+        return await self._run_in_thread_locked(self._read_in_subprocess, path, key)
 
-    async def require_readable(self, net: AdmittedNet, state: ClusterState) -> None:
+    async def require_readable_by_members(self, net: AdmittedNet, state: ClusterState) -> None:
         """NotFinalizedError if members may still run a release that cannot read this registered net."""
         require_known_size(state, net.arch)
         if state.schema_version < 2:
@@ -111,21 +111,21 @@ class NetImporter:
 
     async def revalidate(self, sha256: str, key: ConfigKey) -> None:
         """Read a registered net again; StorageError if it is unusable."""
-        await self._run_serialized(self._read_in_subprocess, self._folder.net(sha256), key, RECHECK)
+        await self._run_in_thread_locked(self._read_in_subprocess, self._folder.net(sha256), key, RECHECK)
 
     async def adapt_to_game(self, sha256: str, made_for: ConfigKey, key: ConfigKey) -> AdmittedNet:
         """Register a net for a configuration that is made from the one with this digest, of a related one."""
-        model_path = version_path(sha256)
+        model_path = model_path_for_digest(sha256)
         await self._fetch_missing(model_path, made_for)
         path = resolve_model_path(self._folder, model_path)
-        return await self._run_serialized(self._read_in_subprocess, path, key, ADAPT)
+        return await self._run_in_thread_locked(self._read_in_subprocess, path, key, ADAPT)
 
     async def _fetch_missing(self, model_path: str, key: ConfigKey) -> None:
         missing = await asyncio.to_thread(missing_net_digest, self._folder, model_path)
         if missing is not None:
             await self.inputs.fetch_net(str(key), missing, self._holders.get(missing))
 
-    async def _run_serialized(self, read: Callable[..., T], *arguments: object) -> T:
+    async def _run_in_thread_locked(self, read: Callable[..., T], *arguments: object) -> T:
         await self._lock.acquire()
         reading = asyncio.get_running_loop().run_in_executor(None, read, *arguments)
         reading.add_done_callback(self._release_lock)
@@ -152,7 +152,7 @@ class NetImporter:
             if is_download:
                 raise StorageError(f"{path}: nodes exchange only standard checkpoints")
             path = self._folder.net(self._convert_checkpoint(path, key))
-        if known := admit_verified(self._folder.models, path, key, now, self._is_read, moves=is_download):
+        if known := register_verified_net(self._folder.models, path, key, now, self._is_read, moves=is_download):
             return known
         return self._read_in_subprocess(path, key)
 
@@ -187,7 +187,7 @@ class NetImporter:
             raise StorageError(f"{path}: cannot be read: the reader process returned an invalid result") from None
 
 
-def version_path(sha256: str) -> str:
+def model_path_for_digest(sha256: str) -> str:
     """The `model_path` that names a net on every node."""
     return f"versions/{sha256}.pth"
 

@@ -86,7 +86,7 @@ class RequestLog:
         if len(self._paths) > ENTRIES_MAX:
             del self._paths[next(iter(self._paths))]
 
-    def restore_path(self, ticket: PromotionTicket, number: int) -> PromotionTicket:
+    def with_original_model_path(self, ticket: PromotionTicket, number: int) -> PromotionTicket:
         """The ticket with the path in this node's latest request for the net with this ticket number."""
         path = self._paths.get(number, ticket.request.model_path)
         return ticket.model_copy(update={"request": ticket.request.model_copy(update={"model_path": path})})

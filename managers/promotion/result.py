@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from managers.deciders.learning.training_coordinator import gate_options
+from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.state.cluster_state import ClusterState
 from managers.state.reason_text import net_status_reason
 from managers.state.records import tasks
@@ -14,7 +14,7 @@ from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.ratings import find_rating
 from managers.state.reducers.apply import derive_seed
-from managers.state.schema import added_in
+from managers.state.schema import field_added_in_schema
 from ringrift_core.config.schema import Settings
 
 REQUESTED_PRIORITY = 90  # of a gauntlet that a person waits for: above those of the loop
@@ -46,7 +46,7 @@ class PromotionResult(StateRecord):
         return self.promoted or (self.dry_run and self.passed)
 
 
-def gauntlet_fields(outcome: tasks.GauntletOutcome, candidate: str) -> dict[str, object]:
+def result_fields_from_gauntlet(outcome: tasks.GauntletOutcome, candidate: str) -> dict[str, object]:
     """The fields of a PromotionResult that come from a gauntlet's outcome."""
     rating = find_rating(outcome.ratings, candidate)
     return {
@@ -63,7 +63,11 @@ def dry_run_result(task: tasks.GauntletTask, outcome: tasks.GauntletOutcome) -> 
     """Whether a gauntlet would have promoted its candidate."""
     reason = None if outcome.verdict == "passed" else outcome.reason
     result = PromotionResult(game=task.game, promoted=False, dry_run=True, failure_reason=reason)
-    changes = {"sha256": task.candidate, "replaces": task.champion, **gauntlet_fields(outcome, task.candidate)}
+    changes = {
+        "sha256": task.candidate,
+        "replaces": task.champion,
+        **result_fields_from_gauntlet(outcome, task.candidate),
+    }
     return result.model_copy(update=changes)
 
 
@@ -94,10 +98,10 @@ def build_result(state: ClusterState, learner: Learner, net: NetRecord) -> Promo
     if (rating := find_rating(learner.ratings, net.sha256)) is not None:
         changes |= {"elo": rating.elo, "elo_margin": rating.margin}
     result = PromotionResult.model_validate({"game": learner.game, "sha256": net.sha256, **changes})
-    gauntlet = state.jobs.find_gauntlet(net.sha256, net.gauntlet)
+    gauntlet = state.jobs.find_finished_gauntlet(net.sha256, net.gauntlet)
     if gauntlet is None or not isinstance(gauntlet.outcome, tasks.GauntletOutcome):
         return result
-    return result.model_copy(update=gauntlet_fields(gauntlet.outcome, net.sha256))
+    return result.model_copy(update=result_fields_from_gauntlet(gauntlet.outcome, net.sha256))
 
 
 def last_evaluation(state: ClusterState) -> PromotionResult | None:
@@ -110,15 +114,15 @@ def last_evaluation(state: ClusterState) -> PromotionResult | None:
     return None
 
 
-class GauntletPlan(StateRecord):
+class DryRunGauntletPlan(StateRecord):
     """The gauntlet that a net which is not in the state yet would get now; used for dry runs."""
 
     game: Game
     champion: Digest | None
     anchors: tuple[Digest, ...]
     candidate_number: Annotated[int, Field(ge=1)]
-    form: tasks.GateOptions
-    search: SearchVersion = added_in(2, 1)
+    form: tasks.GauntletOptions
+    search: SearchVersion = field_added_in_schema(2, 1)
 
     def to_job(self, candidate: str, seed: int) -> Job:
         """A job that plays this gauntlet without being in the state."""
@@ -127,10 +131,10 @@ class GauntletPlan(StateRecord):
         return Job(id=name, task=task, priority=0, cores=1, attempts_max=1, queued_at=0)
 
 
-def plan_gauntlet(learner: Learner, settings: Settings, games: int | None, search: int) -> GauntletPlan:
+def plan_gauntlet(learner: Learner, settings: Settings, games: int | None, search: int) -> DryRunGauntletPlan:
     """The gauntlet that the command `QueueGauntlet` would queue now."""
-    options = manual_gate_options(settings, games)
-    return GauntletPlan(
+    options = manual_gauntlet_options(settings, games)
+    return DryRunGauntletPlan(
         game=learner.game,
         champion=learner.champion,
         anchors=learner.anchor_nets(options.anchors_max),
@@ -140,9 +144,9 @@ def plan_gauntlet(learner: Learner, settings: Settings, games: int | None, searc
     )
 
 
-def manual_gate_options(settings: Settings, games: int | None) -> tasks.GateOptions:
+def manual_gauntlet_options(settings: Settings, games: int | None) -> tasks.GauntletOptions:
     """The options of a gauntlet that a user requests; `games` is the minimum per opponent, by default the setting."""
-    options = gate_options(settings)
+    options = gauntlet_options(settings)
     most = options.games_max if games is None or options.games_max is None else max(options.games_max, games)
     changes = {"games": options.games if games is None else games, "games_max": most}
     return options.model_copy(update={**changes, "asked": True, "priority": REQUESTED_PRIORITY})

@@ -10,7 +10,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.promotion.net_importer import version_path
+from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.result import PromotionResult, build_result
 from managers.state.cluster_state import ClusterState
 from managers.state.records.base import Count, StateRecord, Text
@@ -91,12 +91,15 @@ def build_ticket(state: ClusterState, learner: Learner, net: NetRecord) -> Promo
 
 def _rebuild_request(state: ClusterState, learner: Learner, net: NetRecord) -> PromotionRequest:
     """The latest request for a net, as far as the state shows it."""
-    key, path = ConfigKey.parse(learner.game), version_path(net.sha256)
+    key, path = ConfigKey.parse(learner.game), model_path_for_digest(net.sha256)
     promotions = [reign for reign in learner.reigns if reign.sha256 == net.sha256 and reign.kind != "rollback"]
     if net.status is NetStatus.PROMOTED and promotions and promotions[-1].kind == "manual":
         reason = promotions[-1].reason.removeprefix(FORCED_PREFIX)
         return PromotionRequest.from_key(key, path, force=True, reason=reason)
-    for job in (*state.jobs.for_game(learner.game, "gauntlet"), state.jobs.find_gauntlet(net.sha256, net.gauntlet)):
+    for job in (
+        *state.jobs.active_for_game(learner.game, "gauntlet"),
+        state.jobs.find_finished_gauntlet(net.sha256, net.gauntlet),
+    ):
         if job is not None and isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256:
             return PromotionRequest.from_key(key, path).model_copy(update={"gauntlet_games": job.task.form.games})
     return PromotionRequest.from_key(key, path)

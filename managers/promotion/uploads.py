@@ -63,7 +63,7 @@ class UploadStore:
         self._uploads[upload.id] = upload
         return upload
 
-    def touch(self, upload_id: str) -> Upload | None:
+    def get_and_extend_expiry(self, upload_id: str) -> Upload | None:
         """Look up an upload and postpone its expiry."""
         if (upload := self._uploads.get(upload_id)) is not None:
             upload.touched_at = self._monotonic()
@@ -80,7 +80,7 @@ class UploadStore:
                 await asyncio.to_thread(_write_at, upload.path, upload.received_bytes, new)
                 upload.received_bytes += len(new)
 
-    async def validate(self, upload: Upload) -> None:
+    async def register_completed(self, upload: Upload) -> None:
         """Register a complete upload and delete its file; InvalidArgumentError if it is not a usable net."""
         try:
             if upload.checksum not in {None, await asyncio.to_thread(file_sha256, upload.path)}:

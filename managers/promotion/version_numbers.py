@@ -1,4 +1,4 @@
-"""VersionNumbers: the number that this node lists for a net, and the net that a number selects.
+"""NetVersionResolver: the number that this node lists for a net, and the net that a number selects.
 
 Releases 0.1 and 0.2 list a net's number in the node's registry, later ones its generation. Programs and notes hold
 both kinds, so a number that may mean two nets selects neither (docs/formats/numbering.md).
@@ -14,7 +14,7 @@ from ringrift_core.registry.version_numbering import VersionNumbering, read_numb
 DIGEST_DIGITS = 16  # digits of a digest in messages
 
 
-class VersionNumbers:
+class NetVersionResolver:
     """Both numbers of each net of a game, by digest."""
 
     def __init__(self, learner: Learner, registry: ModelRegistry) -> None:
@@ -92,7 +92,7 @@ class VersionNumbers:
         )
 
 
-def record_numbering(folder: NodeFolder, registry: ModelRegistry, history: tuple[RollbackEvent, ...]) -> None:
+def record_numbering_scheme(folder: NodeFolder, registry: ModelRegistry, history: tuple[RollbackEvent, ...]) -> None:
     """Record the numbering of a folder at start-up, if it has none and its files show which one its users know.
 
     No release before 0.4 names itself in its folder. But 0.3 deletes the list of announced shards and renumbers the

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from managers.deciders.learning.fallback_nets import find_related_champion
 from managers.promotion.manual_promotion import ManualPromotion
-from managers.promotion.net_importer import READ_S, NetImporter, version_path
+from managers.promotion.net_importer import READ_S, NetImporter, model_path_for_digest
 from managers.promotion.tickets import PromotionRequest
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
@@ -46,9 +46,9 @@ class WarmStarter:
     @property
     def service(self) -> Service:
         """The service that checks every POLL_S whether a configuration can begin with a net."""
-        return Service(name="FIRST_NETS", run=self._run, progress_s=READ_S + 2 * POLL_S)
+        return Service(name="FIRST_NETS", run=self._poll_loop, progress_s=READ_S + 2 * POLL_S)
 
-    async def _run(self, beat: Beat) -> None:
+    async def _poll_loop(self, beat: Beat) -> None:
         await every(POLL_S, self.submit_initial_nets, timeout_s=2 * READ_S, beat=beat)
 
     async def submit_initial_nets(self) -> None:
@@ -76,5 +76,5 @@ class WarmStarter:
         except RingriftError as error:
             logger.warning("%s cannot start from the champion of %s: %s", game, other, error)
             return
-        self._ready[game] = PromotionRequest.from_key(key, version_path(net.sha256))
+        self._ready[game] = PromotionRequest.from_key(key, model_path_for_digest(net.sha256))
         logger.info("%s will start from the champion of %s, provided that net passes its gauntlet", game, other)

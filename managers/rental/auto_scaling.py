@@ -18,7 +18,7 @@ from managers.rental.demand import PROBES
 from managers.rental.ledger import HOUR_S, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import FORGIVEN_S, host_key, machine_type
 from managers.rental.provider import MachineOffer
-from managers.rental.traffic_costs import TrafficMeter
+from managers.rental.traffic_costs import TrafficCostMeter
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 
@@ -48,21 +48,25 @@ class MatchedOffer:
         return max(self.offer.dollars_per_hour, 0.001)
 
     @property
-    def total_price(self) -> float:
+    def price_with_traffic(self) -> float:
         """Dollars per hour with the expected traffic."""
         traffic = self.offer.traffic_price
-        return self.price + traffic.expected_dollars_per_hour + traffic.install_dollars / RENTAL_H
+        return self.price + traffic.expected_dollars_per_hour + traffic.setup_download_dollars / RENTAL_H
 
 
-class _PlanTotals:
+class _PlanUsageTotals:
     """The sums that a plan limits, kept up to date so that checking an offer does not scan the ledger."""
 
     def __init__(self, ledger: Ledger) -> None:
-        self.dollars, self.rate, self.traffic_rate = ledger.spent_dollars, ledger.running_rate, ledger.traffic_rate
+        self.dollars, self.rate, self.traffic_rate = (
+            ledger.spent_dollars,
+            ledger.running_hourly_price,
+            ledger.hourly_traffic_cost,
+        )
         self.machines = Counter(rental.wish for rental in ledger.rentals.values())  # by entry of the plan
 
     def add(self, choice: MatchedOffer) -> None:
-        meter = TrafficMeter.start(choice.offer.traffic_price, 0.0)
+        meter = TrafficCostMeter.start(choice.offer.traffic_price, 0.0)
         self.dollars += meter.settled_dollars
         self.rate += choice.offer.dollars_per_hour
         self.traffic_rate += meter.dollars_per_hour
@@ -79,12 +83,12 @@ class AutoScaler:
     def decide_scale_up(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
         """How many machines to rent now at most, and why not more; call it once for each check."""
         had_work, self._had_work = self._had_work, bool(cluster.work)
-        count, message = self.headroom(ledger, cluster, now)
+        count, message = self.count_rentable_machines(ledger, cluster, now)
         if count and not had_work and ledger.rentals:
             return 0, "additional machines would have been idle at the last check"
         return min(self._settings.nodes_per_check, count), message
 
-    def headroom(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
+    def count_rentable_machines(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
         """How many more machines are allowed and useful; if none, why."""
         plan, count, useful = ledger.plan, len(ledger.rentals), count_useful_machines(ledger, cluster)
         if ledger.end_all_at:
@@ -133,7 +137,7 @@ class AutoScaler:
         self, ledger: Ledger, choices: Iterable[MatchedOffer], count: int, now: float
     ) -> tuple[list[MatchedOffer], str]:
         """The best `count` choices that the plan allows together; if there are fewer, why."""
-        selected, totals, reason = list[MatchedOffer](), _PlanTotals(ledger), ""
+        selected, totals, reason = list[MatchedOffer](), _PlanUsageTotals(ledger), ""
         for choice in rank_offers(ledger, choices):
             for _ in range(min(count - len(selected), count if choice.offer.is_pool else 1)):
                 message = _offer_rejection(ledger, choice, now) or self._plan_violation(ledger.plan, totals, choice)
@@ -151,12 +155,12 @@ class AutoScaler:
         can_resume = cluster.work and budget_runway_s(ledger) > self._min_runway_s(len(ledger.rentals))
         return list(draining) if can_resume else []
 
-    def rejection_reason(self, ledger: Ledger, request: MachineRequest, offer: MachineOffer, now: float) -> str:
+    def offer_rejection_reason(self, ledger: Ledger, request: MachineRequest, offer: MachineOffer, now: float) -> str:
         """Why an offer is not taken; "" if it may be."""
         return self.best_offer(ledger, [MatchedOffer(request, offer)], now)[1]
 
-    def _plan_violation(self, plan: RentalPlan, totals: _PlanTotals, choice: MatchedOffer) -> str:
-        request, meter = choice.request, TrafficMeter.start(choice.offer.traffic_price, 0.0)
+    def _plan_violation(self, plan: RentalPlan, totals: _PlanUsageTotals, choice: MatchedOffer) -> str:
+        request, meter = choice.request, TrafficCostMeter.start(choice.offer.traffic_price, 0.0)
         rate, same = totals.rate + choice.offer.dollars_per_hour, totals.machines[request.label]
         if exceeds_limit(rate, plan.max_dollars_per_hour):
             return (
@@ -186,16 +190,18 @@ def count_useful_machines(ledger: Ledger, cluster: ClusterView) -> int:
 
 def rank_offers(ledger: Ledger, choices: Iterable[MatchedOffer]) -> list[MatchedOffer]:
     """The choices, those with most games for their money first, then the cheapest."""
-    by_price = sorted(choices, key=lambda choice: choice.total_price)
+    by_price = sorted(choices, key=lambda choice: choice.price_with_traffic)
     speeds = {kind: it.games / it.hours for kind, it in ledger.stats_by_type.items() if it.hours >= MEASURED_H}
-    known = (speeds[machine_type(it.offer)] / it.total_price for it in by_price if machine_type(it.offer) in speeds)
+    known = (
+        speeds[machine_type(it.offer)] / it.price_with_traffic for it in by_price if machine_type(it.offer) in speeds
+    )
     best = max(known, default=0.0)
     machines = Counter(rental.kind for rental in ledger.rentals.values())
 
     def worth(choice: MatchedOffer) -> float:
         kind = machine_type(choice.offer)
         if kind in speeds:
-            return speeds[kind] / choice.total_price
+            return speeds[kind] / choice.price_with_traffic
         machines[kind] += 1
         return best if machines[kind] <= TRIED else 0.0
 
@@ -204,15 +210,15 @@ def rank_offers(ledger: Ledger, choices: Iterable[MatchedOffer]) -> list[Matched
 
 
 def _offer_rejection(ledger: Ledger, choice: MatchedOffer, now: float) -> str:
-    offer, account = choice.offer, ledger.account(choice.offer.provider)
+    offer, account = choice.offer, ledger.account_status(choice.offer.provider)
     bad = ledger.bad_hosts.get(host_key(offer.provider, offer.host))
-    if now - account.listed_at > LISTED_S + 2 * ledger.listing_time_s:
+    if now - account.listed_at > LISTED_S + 2 * ledger.listing_allowance_s:
         return f"cannot list the machines at {offer.provider}: {account.trouble or 'they were not listed yet'}"
     if account.closed_at and now - account.closed_at < CLOSED_S:
         return f"{offer.provider} is rejecting new rentals: {account.closed}"
     if offer.dollars_per_hour > choice.request.max_dollars_per_hour:
         return "it is too expensive"
-    if choice.total_price > 2 * choice.price:
+    if choice.price_with_traffic > 2 * choice.price:
         return "the traffic of the best remaining offer would cost more than the machine"
     if bad is not None and now - bad.at < HOST_BAN_S[min(bad.failures, len(HOST_BAN_S)) - 1]:
         return "machines from this host recently failed to start, were faulty, or cost more than advertised"

@@ -16,7 +16,7 @@ MINUTE_S = 60.0
 ALIVE = frozenset({RentalPhase.STARTING, RentalPhase.JOINED, RentalPhase.DRAINING})
 
 
-def enforce_limits(ledger: Ledger, settings: RentalSettings, now: float) -> Ledger:
+def release_over_limits(ledger: Ledger, settings: RentalSettings, now: float) -> Ledger:
     """Drain or destroy the machines that may not stay."""
     left_s, ending_s = budget_runway_s(ledger), shutdown_reserve_s(settings, len(ledger.rentals))
     if ledger.end_all_at:
@@ -42,7 +42,10 @@ def shutdown_reserve_s(settings: RentalSettings, machines: int) -> float:
 
 def budget_runway_s(ledger: Ledger, more: float = 0.0) -> float:
     """For how long all machines can run until the budget is used up, with others for `more` dollars per hour."""
-    rate, left = ledger.running_rate + ledger.traffic_rate + more, ledger.plan.budget_dollars - ledger.spent_dollars
+    rate, left = (
+        ledger.running_hourly_price + ledger.hourly_traffic_cost + more,
+        ledger.plan.budget_dollars - ledger.spent_dollars,
+    )
     return max(0.0, left) / rate * HOUR_S if rate else float("inf")
 
 
@@ -52,7 +55,7 @@ def surplus_machines(ledger: Ledger) -> list[Rental]:
     surplus = [it for it in staying if _is_too_expensive(it)]
     kept = [it for it in staying if not _is_too_expensive(it)]
     kept.sort(key=lambda it: (it.phase is not RentalPhase.JOINED, it.planned_at))
-    rates = accumulate(rental.running_rate for rental in kept[: plan.max_nodes])
+    rates = accumulate(rental.running_hourly_price for rental in kept[: plan.max_nodes])
     fitting = sum(not exceeds_limit(rate, plan.max_dollars_per_hour) for rate in rates)
     return [*surplus, *reversed(kept[fitting:])]
 
@@ -63,7 +66,7 @@ def exceeds_limit(dollars: float, limit: float) -> bool:
 
 
 def _is_too_expensive(rental: Rental) -> bool:
-    return 0 < rental.dollars_per_hour_max < rental.running_rate
+    return 0 < rental.dollars_per_hour_max < rental.running_hourly_price
 
 
 def _release_machines(ledger: Ledger, rentals: list[Rental], now: float, reason: str) -> Ledger:

@@ -7,7 +7,7 @@ from managers.rental.traffic_costs import TrafficReading
 
 
 @dataclass(frozen=True, slots=True)
-class RentedNode:
+class RentedNodeActivity:
     """The node of a rented machine, which is a member of the cluster."""
 
     is_heard: bool
@@ -22,7 +22,7 @@ class RentedNode:
 class ClusterView:
     """The cluster at one moment; cluster_view_builder.py builds it."""
 
-    nodes: Mapping[str, RentedNode] = field(default_factory=dict)  # by name
+    nodes: Mapping[str, RentedNodeActivity] = field(default_factory=dict)  # by name
     work: str = ""  # what more machines would do; "": nothing
     elo: float = 0.0  # by which the champions are above the heuristic, all together
     join_problem: str = ""  # why a new machine could not join; "": nothing is known to prevent it

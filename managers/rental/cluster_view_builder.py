@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.heartbeats import NodeReport
 from managers.deciders.scheduling.job_resources import uses_gpu
-from managers.rental.cluster_view import ClusterView, RentedNode
-from managers.rental.demand import count_delay_s, count_node_games, find_demand_limit
+from managers.rental.cluster_view import ClusterView, RentedNodeActivity
+from managers.rental.demand import count_node_games, find_demand_limit, game_counting_delay_s
 from managers.rental.traffic_costs import TrafficReading
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job, JobStatus
@@ -33,9 +33,9 @@ def build_cluster_view(
     state: ClusterState, settings: Settings, observed: RenterObservations, join_problem: str = ""
 ) -> ClusterView:
     """The view for renting decisions, in time linear in members and jobs; `join_problem`: why no machine could join."""
-    jobs, limit = state.jobs.by_node(), find_demand_limit(state, settings, observed.efficiency)
+    jobs, limit = state.jobs.assigned_by_node(), find_demand_limit(state, settings, observed.efficiency)
     nodes = {
-        node: RentedNode(
+        node: RentedNodeActivity(
             is_heard=node not in observed.silent,
             is_busy=any(job.kind != "selfplay" for job in jobs.get(node, ())),
             games=count_node_games(state, node),
@@ -53,7 +53,7 @@ def build_cluster_view(
         join_problem=join_problem,
         useful_machines=None if limit is None else limit.machines,
         limit_reason="" if limit is None else limit.reason,
-        count_delay_s=count_delay_s(state),
+        count_delay_s=game_counting_delay_s(state),
     )
 
 

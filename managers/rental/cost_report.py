@@ -59,7 +59,7 @@ class CostReport(StateRecord):
     useful_nodes: Count | None = None  # how many of the plan's machines the cluster can use now; null: not known
 
 
-class BudgetRequest(StateRecord):
+class BudgetChangeRequest(StateRecord):
     """How much may be spent, and on which machines; what is left out stays as it is."""
 
     budget_dollars: Dollars | None = None  # for everything that this cluster has ever rented
@@ -76,13 +76,13 @@ class BudgetRequest(StateRecord):
 
 def is_all_destroyed(ledger: Ledger, providers: Iterable[str], proof_s: float) -> bool:
     """Whether lists of all providers have proven that this cluster has no machine."""
-    accounts = [ledger.account(it) for it in providers]
+    accounts = [ledger.account_status(it) for it in providers]
     return not ledger.rentals and all(
         it.clean_since and it.listed_at - max(it.clean_since, ledger.trusted_from) >= proof_s for it in accounts
     )
 
 
-def apply_budget_request(ledger: Ledger, request: BudgetRequest, now: float) -> Ledger:
+def apply_budget_request(ledger: Ledger, request: BudgetChangeRequest, now: float) -> Ledger:
     """The ledger after a user's request."""
     changes = {name: value for name in RentalPlan.model_fields if (value := getattr(request, name)) is not None}
     plan = RentalPlan.model_validate({**dict(ledger.plan), **changes})
@@ -118,7 +118,7 @@ def build_cost_report(
         troubles=tuple(errors),
         nothing_left=nothing_left,
         traffic_dollars=ledger.traffic_dollars,
-        traffic_dollars_per_hour=sum(rental.traffic_rate for rental in ledger.rentals.values()),
+        traffic_dollars_per_hour=sum(rental.hourly_traffic_cost for rental in ledger.rentals.values()),
     )
 
 

@@ -12,10 +12,10 @@ from managers.cluster.gpu_efficiency import START_S, GpuEfficiency, WasteCause
 from managers.cluster.selfplay_backlogs import TRAINED_S
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import failure_streak
-from managers.deciders.learning.pace import LearningPace
+from managers.deciders.learning.pace import LearningLoopTuner
 from managers.jobs.game_counter import COUNTS_PER_S_MAX
 from managers.state.cluster_state import ClusterState
-from managers.state.records.members import Member, NodeOrigin
+from managers.state.records.members import Member, NodeTrustOrigin
 from ringrift_core.config.schema import Settings
 
 BOOTSTRAP_MAX = 100  # machines; ordering and starting this many takes about as long as making the first net
@@ -31,18 +31,20 @@ SHARED_BOTTLENECKS = {  # waste that another machine would add to; other causes 
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class DemandLimit:
+class UsefulMachineLimit:
     """The number of rented machines that is useful now."""
 
     machines: int
     reason: str
 
 
-def find_demand_limit(state: ClusterState, settings: Settings, efficiency: GpuEfficiency | None) -> DemandLimit | None:
+def find_demand_limit(
+    state: ClusterState, settings: Settings, efficiency: GpuEfficiency | None
+) -> UsefulMachineLimit | None:
     """The limit on useful machines; None if any number is useful. Only the leader has an `efficiency`."""
     members = state.members.values()
     rented = [member for member in members if member.is_rented and not member.draining]
-    limits = (*_pipeline_limits(state, settings), *_efficiency_limits(state, rented, efficiency))
+    limits = (*_limits_from_loop_state(state, settings), *_efficiency_limits(state, rented, efficiency))
     return min((*limits, *_search_depth_limits(state, settings, len(rented))), default=None)
 
 
@@ -51,42 +53,44 @@ def count_node_games(state: ClusterState, node: str) -> int:
     return sum(learner.data[node].games for learner in state.learners.values() if node in learner.data)
 
 
-def count_delay_s(state: ClusterState) -> float:
+def game_counting_delay_s(state: ClusterState) -> float:
     """How much later a node's games may be counted because many nodes take turns."""
     return 2 * len(state.members) / COUNTS_PER_S_MAX
 
 
-def _pipeline_limits(state: ClusterState, settings: Settings) -> Iterator[DemandLimit]:
+def _limits_from_loop_state(state: ClusterState, settings: Settings) -> Iterator[UsefulMachineLimit]:
     if state.halt is not None:
-        yield DemandLimit(0, "the cluster is halted")
+        yield UsefulMachineLimit(0, "the cluster is halted")
     if not settings.active_games:
-        yield DemandLimit(0, "all games are paused")
+        yield UsefulMachineLimit(0, "all games are paused")
     if all(state.learner(game).current is None for game in settings.active_games):
-        yield DemandLimit(BOOTSTRAP_MAX, "the first net has not been trained yet")
-    if TrustPolicy.from_settings(settings).trained_by is NodeOrigin.OWN:
+        yield UsefulMachineLimit(BOOTSTRAP_MAX, "the first net has not been trained yet")
+    if TrustPolicy.from_settings(settings).trained_by is NodeTrustOrigin.OWN:
         own = sum(not member.is_guest for member in state.members.values())
-        yield DemandLimit(max(PROBES, own), "your own nodes must verify every rented game (jobs.trained_by is own)")
-    problems = [_find_selfplay_blocker(state, settings, game) for game in settings.active_games]
+        yield UsefulMachineLimit(
+            max(PROBES, own), "your own nodes must verify every rented game (jobs.trained_by is own)"
+        )
+    problems = [_why_games_are_unneeded(state, settings, game) for game in settings.active_games]
     if problems and all(problems):
-        yield DemandLimit(PROBES, problems[0])
+        yield UsefulMachineLimit(PROBES, problems[0])
 
 
-def _search_depth_limits(state: ClusterState, settings: Settings, rented: int) -> Iterator[DemandLimit]:
+def _search_depth_limits(state: ClusterState, settings: Settings, rented: int) -> Iterator[UsefulMachineLimit]:
     if settings.selfplay.sims != "auto" or not settings.active_games:
         return
-    pace = LearningPace(settings)
+    pace = LearningLoopTuner(settings)
     if all(pace.choose_sims(state, game) >= SIMS_USEFUL for game in settings.active_games):
         reason = f"training has all the games it can use, even at {SIMS_USEFUL} simulations per move"
-        yield DemandLimit(max(BOOTSTRAP_MAX, rented), reason)
+        yield UsefulMachineLimit(max(BOOTSTRAP_MAX, rented), reason)
 
 
-def _find_selfplay_blocker(state: ClusterState, settings: Settings, game: str) -> str:
+def _why_games_are_unneeded(state: ClusterState, settings: Settings, game: str) -> str:
     """Why a configuration cannot use more games; "" if it can."""
     failures_max = settings.safety.max_consecutive_failures
     for kind in ("training", "selfplay"):
         if failure_streak(state, game, kind).count >= failures_max:
             return f"{game} {kind} jobs are failing"
-    is_late = any(state.now - job.queued_at > TRAINED_S for job in state.jobs.for_game(game, "training"))
+    is_late = any(state.now - job.queued_at > TRAINED_S for job in state.jobs.active_for_game(game, "training"))
     if is_late and state.learner(game).current is None:
         return f"selfplay is waiting for the first {game} training run"
     return ""
@@ -94,13 +98,13 @@ def _find_selfplay_blocker(state: ClusterState, settings: Settings, game: str) -
 
 def _efficiency_limits(
     state: ClusterState, rented: Sequence[Member], efficiency: GpuEfficiency | None
-) -> Iterator[DemandLimit]:
-    due = [member for member in rented if state.now - member.joined_at > START_S + count_delay_s(state)]
+) -> Iterator[UsefulMachineLimit]:
+    due = [member for member in rented if state.now - member.joined_at > START_S + game_counting_delay_s(state)]
     counted = sum(count_node_games(state, member.node) > 0 for member in due)
     if len(due) - counted > max(1, counted):  # one machine may do nothing but train
-        yield DemandLimit(max(PROBES, counted), SHARED_BOTTLENECKS[WasteCause.UNCOUNTED])
+        yield UsefulMachineLimit(max(PROBES, counted), SHARED_BOTTLENECKS[WasteCause.UNCOUNTED])
     if efficiency is None or not efficiency.needs_attention or efficiency.bottleneck is None:
         return
     if reason := SHARED_BOTTLENECKS.get(WasteCause(efficiency.bottleneck)):
         affected = efficiency.share + efficiency.wasted.get(efficiency.bottleneck, 0.0)
-        yield DemandLimit(max(PROBES, ceil(len(rented) * efficiency.share / (affected or 1.0))), reason)
+        yield UsefulMachineLimit(max(PROBES, ceil(len(rented) * efficiency.share / (affected or 1.0))), reason)

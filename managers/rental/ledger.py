@@ -13,7 +13,7 @@ from typing import Annotated
 from pydantic import Field, field_validator
 
 from managers.rental.provider import MachineStatus
-from managers.rental.traffic_costs import TrafficMeter
+from managers.rental.traffic_costs import TrafficCostMeter
 from managers.state.records.base import Count, Elo, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import RentalPlan
 
@@ -68,7 +68,7 @@ class Rental(StateRecord):
     why: Text = ""  # why it is being released
     gpus: Count = 0  # that are paid for; 0: none, or not known
     gpu_idle_since: Time = 0.0  # since when none of them computes although one should; 0: one does
-    traffic: TrafficMeter = TrafficMeter()
+    traffic: TrafficCostMeter = TrafficCostMeter()
     traffic_dollars: Dollars = 0.0  # the part of `dollars` that is for traffic
 
     @property
@@ -77,23 +77,23 @@ class Rental(StateRecord):
         return machine_node_name(self.name)
 
     @property
-    def is_billed(self) -> bool:
+    def is_still_billed(self) -> bool:
         """False once it is destroyed and unlisted; ledger_updates.py charges the gap if it is listed again."""
         return not (self.phase is RentalPhase.ENDING and self.absent_at)
 
     @property
-    def traffic_rate(self) -> float:
+    def hourly_traffic_cost(self) -> float:
         """The estimated dollars per hour for its traffic now."""
-        return self.traffic.dollars_per_hour if self.is_billed else 0.0
+        return self.traffic.dollars_per_hour if self.is_still_billed else 0.0
 
     def hourly_cost(self, now: float) -> float:
         """The dollars per hour that it costs now, at most, without traffic."""
-        if not self.is_billed:
+        if not self.is_still_billed:
             return 0.0
-        return self.listed if now - self.listed_at < FRESH_S else self.running_rate
+        return self.listed if now - self.listed_at < FRESH_S else self.running_hourly_price
 
     @property
-    def running_rate(self) -> float:
+    def running_hourly_price(self) -> float:
         """The dollars per hour that it costs while it runs."""
         return max(self.listed, self.offered)
 
@@ -168,7 +168,7 @@ class Ledger(StateRecord):
         return FORMAT if version == FORMAT_1 else version
 
     @property
-    def listing_time_s(self) -> float:
+    def listing_allowance_s(self) -> float:
         """How long it may take to list this many machines."""
         return LISTING_S * len(self.rentals)
 
@@ -178,7 +178,7 @@ class Ledger(StateRecord):
         return self.past_traffic_dollars + sum(rental.traffic_dollars for rental in self.rentals.values())
 
     @property
-    def traffic_rate(self) -> float:
+    def hourly_traffic_cost(self) -> float:
         """The estimated dollars per hour for the traffic of all machines."""
         return sum(rental.traffic.dollars_per_hour for rental in self.rentals.values())
 
@@ -193,9 +193,9 @@ class Ledger(StateRecord):
         return self.past_dollars + sum(it.dollars for it in self.rentals.values())
 
     @property
-    def running_rate(self) -> float:
+    def running_hourly_price(self) -> float:
         """The dollars per hour of all machines while they run, whatever they do now."""
-        return sum(it.running_rate for it in self.rentals.values())
+        return sum(it.running_hourly_price for it in self.rentals.values())
 
     @property
     def stats_by_type(self) -> dict[str, MachineTypeStats]:
@@ -209,7 +209,7 @@ class Ledger(StateRecord):
         """The name for the machine of a new node."""
         return self.name_prefix + node.rpartition(".")[2]
 
-    def account(self, provider: str) -> AccountStatus:
+    def account_status(self, provider: str) -> AccountStatus:
         """What is known of the account with a provider."""
         return self.accounts.get(provider) or AccountStatus()
 
@@ -217,7 +217,7 @@ class Ledger(StateRecord):
         """The ledger with new or changed rentals."""
         return self.model_copy(update={"rentals": {**self.rentals, **{it.name: it for it in rentals}}})
 
-    def without_rentals(self, rental: Rental, *others: Rental) -> "Ledger":
+    def with_rentals_closed(self, rental: Rental, *others: Rental) -> "Ledger":
         """The ledger after the end of rentals, whose costs and work are still counted."""
         ended, rentals, kinds = (rental, *others), dict(self.rentals), dict(self.past_kinds)
         for gone in ended:

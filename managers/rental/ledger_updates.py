@@ -1,8 +1,8 @@
 """How a ledger changes with orders, their responses and the machine lists of providers. Pure.
 
-    ledger = record_planned_order(ledger, offer, request, name, now)  # store it, then send the order
+    ledger = record_order_intent(ledger, offer, request, name, now)  # store it, then send the order
     ledger = record_order_accepted(ledger, name, machine_id, now)     # or ..._refused, or ..._unconfirmed
-    ledger = apply_machine_list(ledger, "vast", machines, requested_at, lag_s)
+    ledger = reconcile_with_listing(ledger, "vast", machines, requested_at, lag_s)
 
 An order without a response is never repeated: its machine is looked up by name until the lists would have to show it. A
 machine that has this cluster's name and is not in the ledger, because its order took effect late or another node sent
@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 from managers.rental.ledger import HOUR_S, AccountStatus, BadHost, Ledger, Rental, RentalPhase
 from managers.rental.provider import ListedMachine, MachineOffer
-from managers.rental.traffic_costs import FREE, TrafficMeter
+from managers.rental.traffic_costs import FREE, TrafficCostMeter
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 
 FORGIVEN_S = 86_400.0  # after which a host counts like any other
@@ -31,7 +31,7 @@ class RenterRoleGrant:
     before: int  # the same of the last grant, to whatever node; 0: there was none
 
 
-def record_planned_order(ledger: Ledger, offer: MachineOffer, request: MachineRequest, name: str, now: float) -> Ledger:
+def record_order_intent(ledger: Ledger, offer: MachineOffer, request: MachineRequest, name: str, now: float) -> Ledger:
     """The intent to rent a machine; it must be stored before the order is sent."""
     rental = Rental(
         name=name,
@@ -47,8 +47,8 @@ def record_planned_order(ledger: Ledger, offer: MachineOffer, request: MachineRe
         planned_at=now,
         gpus=offer.gpus,
     )
-    rental = apply_traffic_costs(rental, TrafficMeter.start(offer.traffic_price, now), now)
-    return (ledger if ledger.rentals else apply_charges(ledger, now)).with_rentals(rental)
+    rental = apply_traffic_costs(rental, TrafficCostMeter.start(offer.traffic_price, now), now)
+    return (ledger if ledger.rentals else accrue_running_costs(ledger, now)).with_rentals(rental)
 
 
 def record_order_accepted(ledger: Ledger, name: str, machine_id: str, now: float) -> Ledger:
@@ -66,9 +66,9 @@ def record_order_refused(ledger: Ledger, name: str, now: float, closed: str = ""
     if rental.phase is not RentalPhase.PLANNED:  # and yet one was listed
         return ledger
     if closed:
-        account = ledger.account(rental.provider).model_copy(update={"closed_at": now, "closed": closed})
+        account = ledger.account_status(rental.provider).model_copy(update={"closed_at": now, "closed": closed})
         ledger = ledger.model_copy(update={"accounts": {**ledger.accounts, rental.provider: account}})
-    return ledger.without_rentals(rental.model_copy(update={"dollars": 0.0, "traffic_dollars": 0.0}))
+    return ledger.with_rentals_closed(rental.model_copy(update={"dollars": 0.0, "traffic_dollars": 0.0}))
 
 
 def record_order_unconfirmed(ledger: Ledger, name: str, now: float) -> Ledger:
@@ -95,13 +95,13 @@ def take_over_ledger(ledger: Ledger, grant: RenterRoleGrant, plan: RentalPlan, n
     return ledger.model_copy(update={"node": grant.node, "grant": grant.seq, "trusted_from": trusted_from, **plans})
 
 
-def apply_machine_list(
+def reconcile_with_listing(
     ledger: Ledger, provider: str, machines: Sequence[ListedMachine], requested_at: float, lag_s: float
 ) -> Ledger:
     """Apply a provider's list of all machines; it may lack machines that are younger than `lag_s`."""
-    if requested_at < ledger.account(provider).listed_at:  # a later one was faster
+    if requested_at < ledger.account_status(provider).listed_at:  # a later one was faster
         return ledger
-    ledger = apply_charges(ledger, requested_at)  # at the prices until now
+    ledger = accrue_running_costs(ledger, requested_at)  # at the prices until now
     known = [it for it in ledger.rentals.values() if it.provider == provider]
     by_id, by_name = {it.machine_id: it for it in known}, {it.name: it for it in known if not it.machine_id}
     ours = [it for it in machines if it.name.startswith(ledger.name_prefix)]
@@ -114,7 +114,7 @@ def apply_machine_list(
     listed = {it.machine_id for it in ours}
     unlisted = [*by_name.values(), *(it for key, it in by_id.items() if key and key not in listed)]
     ledger = ledger.with_rentals(*(_mark_unlisted(it, requested_at, lag_s) for it in unlisted))
-    account = ledger.account(provider)
+    account = ledger.account_status(provider)
     clean_since = 0.0 if ours else account.clean_since or requested_at
     account = account.model_copy(update={"listed_at": requested_at, "clean_since": clean_since, "trouble": ""})
     return ledger.model_copy(update={"accounts": {**ledger.accounts, provider: account}})
@@ -122,11 +122,11 @@ def apply_machine_list(
 
 def record_listing_error(ledger: Ledger, provider: str, reason: str) -> Ledger:
     """The list could not be read, which says nothing about any machine."""
-    account = ledger.account(provider).model_copy(update={"trouble": reason})
+    account = ledger.account_status(provider).model_copy(update={"trouble": reason})
     return ledger.model_copy(update={"accounts": {**ledger.accounts, provider: account}})
 
 
-def apply_charges(ledger: Ledger, now: float) -> Ledger:
+def accrue_running_costs(ledger: Ledger, now: float) -> Ledger:
     """Add what all machines have cost since they were last charged."""
     since = ledger.charged_at or now
     if now < since:
@@ -134,11 +134,11 @@ def apply_charges(ledger: Ledger, now: float) -> Ledger:
     rentals = {}
     for name, rental in ledger.rentals.items():
         hours = max(0.0, now - max(since, rental.planned_at)) / HOUR_S
-        rentals[name] = _add_costs(rental, hours * rental.hourly_cost(now), hours * rental.traffic_rate)
+        rentals[name] = _add_costs(rental, hours * rental.hourly_cost(now), hours * rental.hourly_traffic_cost)
     return ledger.model_copy(update={"charged_at": now, "rentals": rentals})
 
 
-def apply_traffic_costs(rental: Rental, meter: TrafficMeter, now: float) -> Rental:
+def apply_traffic_costs(rental: Rental, meter: TrafficCostMeter, now: float) -> Rental:
     """The rental with an updated meter, and its charges up to `now` corrected to match."""
     if meter is rental.traffic:
         return rental
@@ -197,7 +197,7 @@ def _mark_listed(rental: Rental, machine: ListedMachine, at: float) -> Rental:
         rental = with_phase(rental, RentalPhase.STARTING, at)
     if machine.traffic_price not in (FREE, rental.traffic.price):
         is_new = rental.traffic.price == FREE  # adopted, or from a ledger of version 1
-        meter = TrafficMeter.start(machine.traffic_price, rental.planned_at) if is_new else rental.traffic
+        meter = TrafficCostMeter.start(machine.traffic_price, rental.planned_at) if is_new else rental.traffic
         rental = apply_traffic_costs(rental, meter.model_copy(update={"price": machine.traffic_price}), at)
     uncharged_h = (at - rental.absent_at) / HOUR_S if rental.absent_at and rental.phase is RentalPhase.ENDING else 0.0
     changes = {

@@ -8,7 +8,7 @@ limit.
 from collections.abc import Sequence
 
 from managers.rental.budget_limits import ALIVE
-from managers.rental.cluster_view import ClusterView, RentedNode
+from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import apply_traffic_costs, is_confirmed_gone, penalize_hosts, with_phase
 from managers.rental.provider import MachineStatus
@@ -29,23 +29,23 @@ def update_rental_phases(ledger: Ledger, cluster: ClusterView, settings: RentalS
     ended, faulty, starting, running = list[Rental](), list[Rental](), list[Rental](), list[Rental]()
     for rental in ledger.rentals.values():
         node = cluster.nodes.get(rental.node_name)
-        gone = is_confirmed_gone(rental, ledger.account(rental.provider), settings.proof_seconds)
+        gone = is_confirmed_gone(rental, ledger.account_status(rental.provider), settings.proof_seconds)
         if gone and rental.phase in {RentalPhase.REQUESTED, RentalPhase.ENDING}:
             ended.append(rental)
         elif rental.phase is RentalPhase.STARTING:
-            starting.append(_check_starting_machine(_apply_node_activity(rental, node, now), settings, now, gone=gone))
+            starting.append(_update_starting_phase(_apply_node_activity(rental, node, now), settings, now, gone=gone))
         elif rental.phase in {RentalPhase.JOINED, RentalPhase.DRAINING}:
             updated = _apply_node_activity(rental, node, now)
             if released := _release_if_faulty(updated, node, settings, now):
                 faulty.append(released)
             else:
-                running.append(_check_running_machine(updated, cluster, settings, now, gone=gone))
-    ledger = _count_unproductive(ledger, running, len(faulty), now).with_rentals(*starting, *running, *faulty)
-    ledger = penalize_hosts(_count_failed_starts(ledger, starting, now), faulty, now, FAULT_FAILURES)
-    return ledger.without_rentals(*ended) if ended else ledger
+                running.append(_update_running_phase(updated, cluster, settings, now, gone=gone))
+    ledger = _record_unproductive(ledger, running, len(faulty), now).with_rentals(*starting, *running, *faulty)
+    ledger = penalize_hosts(_record_failed_starts(ledger, starting, now), faulty, now, FAULT_FAILURES)
+    return ledger.with_rentals_closed(*ended) if ended else ledger
 
 
-def extend_deadlines(ledger: Ledger, pause_s: float, now: float) -> Ledger:
+def extend_deadlines_after_pause(ledger: Ledger, pause_s: float, now: float) -> Ledger:
     """Extend the machines' deadlines by a time in which they were not watched, as when the owner slept."""
 
     def postpone(rental: Rental) -> Rental:
@@ -57,7 +57,7 @@ def extend_deadlines(ledger: Ledger, pause_s: float, now: float) -> Ledger:
     return ledger.with_rentals(*(postpone(rental) for rental in ledger.rentals.values() if rental.phase in ALIVE))
 
 
-def _count_unproductive(ledger: Ledger, running: Sequence[Rental], faulty: int, now: float) -> Ledger:
+def _record_unproductive(ledger: Ledger, running: Sequence[Rental], faulty: int, now: float) -> Ledger:
     """Count machines that are released as faulty, or as idle although there was work, until one does something."""
     if any(rental.worked_at == now and not rental.gpu_idle_since for rental in running):
         return ledger.model_copy(update={"useless": 0})
@@ -66,7 +66,7 @@ def _count_unproductive(ledger: Ledger, running: Sequence[Rental], faulty: int, 
     return ledger.model_copy(update={"useless": ledger.useless + count, "failed_at": now}) if count else ledger
 
 
-def _count_failed_starts(ledger: Ledger, starting: Sequence[Rental], now: float) -> Ledger:
+def _record_failed_starts(ledger: Ledger, starting: Sequence[Rental], now: float) -> Ledger:
     """Count failed starts in a row, in the order of renting: the failures of a large batch all time out together."""
     failed = [rental for rental in starting if rental.phase is RentalPhase.ENDING]
     joined = (rental.planned_at for rental in ledger.rentals.values() if rental.phase is RentalPhase.JOINED)
@@ -77,7 +77,7 @@ def _count_failed_starts(ledger: Ledger, starting: Sequence[Rental], now: float)
     return penalize_hosts(ledger, failed, now).model_copy(update=changes)
 
 
-def _apply_node_activity(rental: Rental, node: RentedNode | None, now: float) -> Rental:
+def _apply_node_activity(rental: Rental, node: RentedNodeActivity | None, now: float) -> Rental:
     if node is None or not node.is_heard:
         return rental
     if node.traffic is not None:
@@ -91,13 +91,17 @@ def _apply_node_activity(rental: Rental, node: RentedNode | None, now: float) ->
     return rental.model_copy(update=changes)
 
 
-def _release_if_faulty(rental: Rental, node: RentedNode | None, settings: RentalSettings, now: float) -> Rental | None:
+def _release_if_faulty(
+    rental: Rental, node: RentedNodeActivity | None, settings: RentalSettings, now: float
+) -> Rental | None:
     """The rental on its way out if its host is at fault; None otherwise."""
     if node is not None and node.is_withdrawn:  # it has nothing worth handing over
         return with_phase(rental, RentalPhase.ENDING, now, "its games failed verification")
-    rate, price = rental.traffic_rate, rental.traffic.price
-    if rate > max(rental.running_rate, TRAFFIC_GB_PER_HOUR_MAX * max(price.download, price.upload)):
-        meter = rental.traffic.model_copy(update={"dollars_per_hour": rental.running_rate})  # or it ends the others too
+    rate, price = rental.hourly_traffic_cost, rental.traffic.price
+    if rate > max(rental.running_hourly_price, TRAFFIC_GB_PER_HOUR_MAX * max(price.download, price.upload)):
+        meter = rental.traffic.model_copy(
+            update={"dollars_per_hour": rental.running_hourly_price}
+        )  # or it ends the others too
         ending = with_phase(rental, RentalPhase.ENDING, now, f"its traffic costs {rate:.2f} dollars per hour")
         return ending.model_copy(update={"traffic": meter})
     gpu_idle_s = rental.heard_at - rental.gpu_idle_since if rental.gpu_idle_since else 0.0
@@ -107,7 +111,7 @@ def _release_if_faulty(rental: Rental, node: RentedNode | None, settings: Rental
     return None
 
 
-def _check_starting_machine(rental: Rental, settings: RentalSettings, now: float, *, gone: bool) -> Rental:
+def _update_starting_phase(rental: Rental, settings: RentalSettings, now: float, *, gone: bool) -> Rental:
     """A machine that starts: its node joins, or it is given up."""
     if rental.heard_at == now:
         return with_phase(rental, RentalPhase.JOINED, now)
@@ -122,7 +126,7 @@ def _check_starting_machine(rental: Rental, settings: RentalSettings, now: float
     return with_phase(rental, RentalPhase.ENDING, now, reason)
 
 
-def _check_running_machine(
+def _update_running_phase(
     rental: Rental, cluster: ClusterView, settings: RentalSettings, now: float, *, gone: bool
 ) -> Rental:
     """A machine whose node has joined: it continues, drains because it is idle, or is lost."""

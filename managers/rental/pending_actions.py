@@ -16,13 +16,15 @@ def machines_to_destroy(ledger: Ledger, now: float, again_s: float) -> list[Rent
     return sorted(due, key=lambda rental: (bool(rental.called_at and rental.absent_at), rental.called_at))
 
 
-def find_upkeep_error(ledger: Ledger, now: float) -> str:
+def explain_runaway_cost_risk(ledger: Ledger, now: float) -> str:
     """Why machines may be costing money unsupervised or in vain; "" if they are not."""
     for provider in sorted({rental.provider for rental in ledger.rentals.values()}):
-        if error := ledger.account(provider).trouble:
+        if error := ledger.account_status(provider).trouble:
             return f"cannot list the machines at {provider}: {error}"
-    ending = (rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.ENDING and rental.is_billed)
-    ended_before = now - DESTROY_S - 2 * ledger.listing_time_s
+    ending = (
+        rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.ENDING and rental.is_still_billed
+    )
+    ended_before = now - DESTROY_S - 2 * ledger.listing_allowance_s
     late = sorted(rental.name for rental in ending if rental.machine_id and rental.since < ended_before)
     others = f" and {len(late) - 1} more" if len(late) > 1 else ""
     return f"could not destroy {late[0]}{others}" if late else ""
@@ -33,7 +35,7 @@ def machines_to_drain(ledger: Ledger) -> list[Rental]:
     return [it for it in ledger.rentals.values() if it.phase is RentalPhase.DRAINING]
 
 
-def machines_to_extend(ledger: Ledger, now: float) -> tuple[list[Rental], float]:
+def shutdowns_to_postpone(ledger: Ledger, now: float) -> tuple[list[Rental], float]:
     """Machines whose scheduled termination should be moved, and the new time (unix seconds).
 
     So they end without us, when the money does or an hour after the last node that rents.
@@ -49,7 +51,7 @@ def record_destroy_call(ledger: Ledger, rental: Rental, now: float) -> Ledger:
     return _update_rental(ledger, rental.name, {"called_at": now})
 
 
-def record_expiry(ledger: Ledger, rental: Rental, until: float) -> Ledger:
+def record_scheduled_shutdown(ledger: Ledger, rental: Rental, until: float) -> Ledger:
     """Record when the provider will terminate a machine."""
     return _update_rental(ledger, rental.name, {"kept_until": until})
 

@@ -30,7 +30,7 @@ class MachineStatus(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class OfferSearch:
+class OfferSearchCriteria:
     """Which machines are wanted from a provider."""
 
     gpu: str = ""  # name as people write it, such as "RTX 4090"; "": any
@@ -71,7 +71,7 @@ class MachineOffer:
 
 
 @dataclass(frozen=True, slots=True)
-class MachineOrder:
+class MachineLaunchSpec:
     """What is to run on a rented machine."""
 
     name: str  # unique; the machine is found again by it
@@ -122,13 +122,13 @@ class Provider(Protocol):
     def name(self) -> str:
         """Name of the provider, as in the settings."""
 
-    async def search_offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
+    async def search_offers(self, search: OfferSearchCriteria) -> Sequence[MachineOffer]:
         """Suitable machines (`meets_requirements`) that could be rented now, the cheapest first."""
 
     async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account, in every state, whoever created them; an unreadable list raises."""
 
-    async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
+    async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         """Rent a machine; returns its id.
 
         OrderRefusedError: no machine was made. Any other ProviderError: there may be one, to be found by its name.
@@ -155,18 +155,18 @@ class BulkDestroyer(Protocol):
         """Like `Provider.destroy`; after a ProviderError any of the machines may still exist."""
 
 
-def required_memory_gb(gpus: int) -> int:
+def required_host_ram_gb(gpus: int) -> int:
     """The host memory for a machine with this many GPUs."""
     return max(MEMORY_GB_MIN, MEMORY_GB_PER_GPU * gpus)
 
 
-def meets_requirements(offer: MachineOffer, search: OfferSearch) -> bool:
+def meets_requirements(offer: MachineOffer, search: OfferSearchCriteria) -> bool:
     """Whether an offer meets the requirements, as far as its provider describes it."""
     hardware = offer.hardware
     minimums = (
         (hardware.compute_capability, COMPUTE_CAPABILITY_MIN if search.gpus else 0),
         (hardware.gpu_memory_gb, GPU_MEMORY_GB_MIN if search.gpus else 0),
-        (hardware.memory_gb, required_memory_gb(search.gpus)),
+        (hardware.memory_gb, required_host_ram_gb(search.gpus)),
         (hardware.disk_gb, search.disk_gb),
         (hardware.download_mbit, LINK_MBIT_MIN),
         (hardware.upload_mbit, LINK_MBIT_MIN),

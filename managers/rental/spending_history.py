@@ -30,7 +30,7 @@ class SpendingHistory(StateRecord):
     points: Annotated[tuple[Point, ...], Field(max_length=POINTS_MAX)] = ()  # unix seconds, and the sum until then
 
     @property
-    def dollars(self) -> float:
+    def total_dollars(self) -> float:
         """The latest total. It never falls, so of two copies the one with more is newer."""
         return sum(self.ledgers.values())
 
@@ -47,7 +47,7 @@ class SpendingHistory(StateRecord):
     def dollars_at(self, at: float) -> float | None:
         """The total at a time; None if nothing was ever spent, or the record begins too late."""
         index = bisect_right(self.points, at, key=lambda point: point[0])
-        if not (self.dollars and self.points) or (index == 0 and self.points[0][1]):
+        if not (self.total_dollars and self.points) or (index == 0 and self.points[0][1]):
             return None
         return round(_interpolate(self.points[max(0, index - 1)], self.points[min(index, len(self.points) - 1)], at), 4)
 
@@ -68,9 +68,9 @@ def write_spending(folder: NodeFolder, spending: SpendingHistory) -> None:
     write_atomic(folder.spending, spending.model_dump_json().encode())
 
 
-def copy_spending(source: NodeFolder, target: NodeFolder) -> None:
+def copy_spending_if_newer(source: NodeFolder, target: NodeFolder) -> None:
     """Copy the file unless the target's is at least as new."""
-    if (spending := read_spending(source)).dollars > read_spending(target).dollars:
+    if (spending := read_spending(source)).total_dollars > read_spending(target).total_dollars:
         write_spending(target, spending)
 
 

@@ -32,7 +32,7 @@ class TrafficPrice(StateRecord):
     upload: Dollars = 0.0
 
     @property
-    def install_dollars(self) -> float:
+    def setup_download_dollars(self) -> float:
         """The cost of setting up a machine."""
         return INSTALL_GB * self.download
 
@@ -58,7 +58,7 @@ class TrafficReading(TrafficCounters):
     at: Time
 
 
-class TrafficMeter(StateRecord):
+class TrafficCostMeter(StateRecord):
     """The traffic cost of one machine: settled up to a time, and estimated from then on."""
 
     price: TrafficPrice = FREE
@@ -71,7 +71,7 @@ class TrafficMeter(StateRecord):
     def start(cls, price: TrafficPrice, at: float) -> Self:
         """The meter of a machine that was ordered at a time."""
         rate = UNMEASURED_GB_PER_HOUR * (price.download + price.upload)
-        return cls(price=price, settled_dollars=price.install_dollars, settled_at=at, dollars_per_hour=rate)
+        return cls(price=price, settled_dollars=price.setup_download_dollars, settled_at=at, dollars_per_hour=rate)
 
     def dollars_until(self, at: float) -> float:
         """The total cost up to a time."""

@@ -71,12 +71,12 @@ class FindingRow(StateRecord):
     node: str = ""
 
     @property
-    def sentence(self) -> str:
+    def text_with_advice(self) -> str:
         """The text and the advice."""
         return join_clauses(self.text, self.advice)
 
 
-class WaitRow(StateRecord):
+class WaitReasonRow(StateRecord):
     """An entry of `waits`."""
 
     game: str
@@ -107,7 +107,7 @@ def render_findings(conditions: Iterable[Condition]) -> Iterator[FindingRow]:
             yield FindingRow(what=kind, text=text, game=game, advice=advice, node=condition.node)
 
 
-def parse_findings(rows: Iterable[FindingRow], node: str) -> Iterator[Condition]:
+def findings_to_conditions(rows: Iterable[FindingRow], node: str) -> Iterator[Condition]:
     """The conditions in the status of a `node` of an earlier release, which has only `findings`."""
     types = {kind: condition_type for condition_type, kind in FINDING_KINDS.items()}
     for index, row in enumerate(rows):
@@ -123,9 +123,9 @@ def parse_findings(rows: Iterable[FindingRow], node: str) -> Iterator[Condition]
         )
 
 
-def render_wait_row(condition: Condition) -> WaitRow:
+def render_wait_row(condition: Condition) -> WaitReasonRow:
     """The row for a condition of a controller."""
-    return WaitRow(
+    return WaitReasonRow(
         game=condition.game,
         what=condition.subject,
         why=condition.message,

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from managers.deciders.decision import describe_retry
 from managers.deciders.scheduling.capacity import ReportedCapacity
-from managers.deciders.scheduling.dispatcher import Dispatcher, describe_node_wait
+from managers.deciders.scheduling.dispatcher import Dispatcher, describe_unschedulable_job
 from managers.deciders.scheduling.gauntlet_parts import count_chunks_by_node
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_groups import ENGINE_NAMES, describe_group
@@ -16,7 +16,7 @@ from managers.report.status import JobActivity, build_eta_estimator, build_job_r
 from managers.report.status_records import JobStatusRow
 from managers.state.cluster_state import ClusterState
 from managers.state.printable_line import Line
-from managers.state.reason_text import job_reason
+from managers.state.reason_text import describe_job_end_reason
 from managers.state.records import tasks
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
 from ringrift_core.config.schema import Settings
@@ -104,14 +104,14 @@ def explain_job_status(job: Job, around: DispatchContext) -> str:
             return f"assigned to {job.node}, not confirmed yet"
         case JobStatus.RUNNING:
             group = describe_group(around.state, around.settings, job)
-            parts = _describe_parts_played(job, around.state)
+            parts = _describe_gauntlet_helpers(job, around.state)
             return f"running on {job.node}: {_describe_task(job)}{parts}{group and f'; {group}'}"
         case JobStatus.SUCCEEDED:
             if isinstance(job.outcome, tasks.GauntletOutcome):
-                return f"{describe_verdict(job.outcome)}{_describe_parts_played(job, around.state)}"
+                return f"{describe_verdict(job.outcome)}{_describe_gauntlet_helpers(job, around.state)}"
             return "finished successfully"
         case _:
-            return f"{job.status}: {job_reason(job) or 'no reason given'}"
+            return f"{job.status}: {describe_job_end_reason(job) or 'no reason given'}"
 
 
 def find_job_node(job: Job, entries: Iterable[JournalEntry]) -> str | None:
@@ -133,9 +133,9 @@ def describe_cancel_effect(job: Job) -> str:
             return "its progress is lost; the cluster may start another training run right away"
         case tasks.GauntletTask():
             return "the cluster may start another gauntlet for the newest candidate right away"
-        case tasks.HelperTask():
+        case tasks.TrainingHelperTask():
             return "the training run continues with one machine fewer"
-        case tasks.RivalTask():
+        case tasks.RivalTrainingTask():
             return "its progress is lost; the larger net will be trained again beside the next training run"
         case tasks.TrialTask(experiment=number):
             return f"the trial will start again; `ringrift experiment cancel {number}` ends its experiment"
@@ -151,8 +151,11 @@ def _explain_queued(job: Job, context: DispatchContext) -> str:
     if later := describe_retry(job, now):
         return later
     dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: context.doubted)
-    back = f"; returned to the queue: {job_reason(job)}" if job_reason(job) else ""
-    return describe_node_wait(dispatcher.unschedulable_reasons(job, state, now, context.unfit, context.machines)) + back
+    back = f"; returned to the queue: {describe_job_end_reason(job)}" if describe_job_end_reason(job) else ""
+    return (
+        describe_unschedulable_job(dispatcher.unschedulable_reasons(job, state, now, context.unfit, context.machines))
+        + back
+    )
 
 
 def _describe_task(job: Job) -> str:
@@ -166,9 +169,9 @@ def _describe_task(job: Job) -> str:
             return f"candidate {task.candidate_number} ({task.candidate[:16]}) against the champion"
         case tasks.GauntletPartTask() as task:
             return f"part of {task.gauntlet}, played here so that the gauntlet finishes sooner"
-        case tasks.HelperTask() as task:
+        case tasks.TrainingHelperTask() as task:
             return f"helper {task.rank} of {task.world_size - 1} for {task.run}, through {ENGINE_NAMES[task.engine]}"
-        case tasks.RivalTask() as task:
+        case tasks.RivalTrainingTask() as task:
             return f"{task.training.steps} steps for the {task.training.size} net that will compete in the next contest"
         case tasks.TrialTask() as task:
             return f"trial {task.number + 1} of {task.trials} in experiment {task.experiment}"
@@ -176,7 +179,7 @@ def _describe_task(job: Job) -> str:
             return f"canary {task.number} of the champion {task.model[:16]}"
 
 
-def _describe_parts_played(job: Job, state: ClusterState) -> str:
+def _describe_gauntlet_helpers(job: Job, state: ClusterState) -> str:
     """How many chunks of a gauntlet each other node has played; "" for other jobs, and when there are none."""
     helpers = count_chunks_by_node(state, job) if isinstance(job.task, tasks.GauntletTask) else {}
     named = ", ".join(f"{count} by {node}" for node, count in list(helpers.items())[:NAMES_MAX])

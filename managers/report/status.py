@@ -12,9 +12,9 @@ from itertools import islice
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.heartbeats import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.cluster.machine_reports import OWN_VERSIONS, NodeVersions
-from managers.cluster.net_reports import NO_REPORTS, NetReports
+from managers.cluster.net_reports import NO_REPORTS, ChampionInstallReports
 from managers.cluster.self_report import build_gpu_reports
-from managers.deciders.learning.pace import LearningPace
+from managers.deciders.learning.pace import LearningLoopTuner
 from managers.deciders.learning.signal_computer import UnifiedSignalComputer
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import JournalEntry
@@ -30,28 +30,28 @@ from managers.report.condition_rows import NOTE_TYPES, render_findings, render_w
 from managers.report.diagnostics.gpu_conditions import find_gpu_conditions
 from managers.report.diagnostics.status_conditions import derive_conditions, escalate_severity
 from managers.report.learning.milestones import EtaEstimator, SelfplayRate, candidate_stage, predict_milestones
-from managers.report.learning.time_estimates import UNKNOWN, DefaultTimeModel
-from managers.report.status_explanations import describe_gpu_efficiency, describe_learning_pace
+from managers.report.learning.time_estimates import UNKNOWN, FallbackDurationModel
+from managers.report.status_explanations import describe_gpu_efficiency, describe_learning_settings
 from managers.report.status_sections import (
     build_champion_rows,
     build_elo_status,
     build_node_rows,
     build_promotion_status,
-    champion_distributions,
+    champion_install_statuses,
 )
-from managers.runtime.condition import Condition, ConditionKey, ConditionType, merge_conditions, select_conditions
+from managers.runtime.condition import Condition, ConditionKey, ConditionType, dedupe_conditions, pick_top_conditions
 from managers.runtime.duty import DutyStatus
 from managers.runtime.health import Health
 from managers.runtime.service import ServiceStatus
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import JobMessage, JobUsage
 from managers.state.printable_line import one_line
-from managers.state.reason_text import job_reason, net_status_reason
+from managers.state.reason_text import describe_job_end_reason, net_status_reason
 from managers.state.records import tasks
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, Reign
 from managers.state.records.members import LEADER, RoleLease
-from managers.state.records.ratings import promotion_elo
+from managers.state.records.ratings import elo_at_promotion
 from managers.state.reducers.lifetime_counts import count_promotions
 from ringrift_core.config.schema import Settings
 
@@ -100,7 +100,7 @@ class StatusInputs:
     recent: tuple[ActivityLine, ...] = ()
     events: tuple[JournalEntry, ...] = ()
     promotions: Mapping[int, PromotionTicket] = field(default_factory=dict)  # requests that this node has accepted
-    nets: NetReports = NO_REPORTS
+    nets: ChampionInstallReports = NO_REPORTS
     silent: Mapping[str, str] = field(default_factory=dict)  # other nodes without heartbeats, and for how long
     known_nodes: NodesSnapshot = EMPTY_SNAPSHOT  # as far as this node knows them; the leader has their heartbeats
     voters: tuple[str, ...] = ()  # nodes that vote in the consensus now
@@ -134,7 +134,7 @@ def build_eta_estimator(
 ) -> EtaEstimator:
     """What the forecasts of a node are made from."""
     gauges = {name: it.job_progress.gauge for name, it in work.items() if it.job_progress.gauge is not None}
-    return EtaEstimator(state, now, gauges, DefaultTimeModel(state, settings))
+    return EtaEstimator(state, now, gauges, FallbackDurationModel(state, settings))
 
 
 def build_node_status(sight: StatusInputs) -> status_records.NodeStatus:
@@ -151,10 +151,10 @@ def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.No
         for condition in (*derive_conditions(status), *gpu_conditions)
     )
     derived = tuple(escalate_severity(condition, status) for condition in dated)
-    conditions = merge_conditions((*derived, *inputs.conditions))
+    conditions = dedupe_conditions((*derived, *inputs.conditions))
     own = [condition for condition in conditions if not condition.forwarded]
     update: dict[str, object] = {
-        "conditions": select_conditions(conditions, status_records.CONDITIONS_MAX),
+        "conditions": pick_top_conditions(conditions, status_records.CONDITIONS_MAX),
         "findings": tuple(islice(render_findings(own), status_records.FINDINGS_MAX)),
         "notes": (*(one_line(condition.summary) for condition in own if condition.type in NOTE_TYPES), *status.notes),
     }
@@ -207,7 +207,7 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
         gpu_efficiency=None if inputs.gpu_efficiency is None else describe_gpu_efficiency(inputs.gpu_efficiency),
         duties=inputs.duties,
         promotion_status=build_promotion_status(state, inputs.settings, inputs.games, inputs.promotions),
-        model_distribution=champion_distributions(state, inputs.nets, inputs.settings),
+        model_distribution=champion_install_statuses(state, inputs.nets, inputs.settings),
         sync_strategy=inputs.settings.exchange.strategy,
         daemons={it.name: build_daemon_row(it) for it in inputs.services[: status_records.DAEMONS_MAX]},
         loops=dict(_build_loop_rows(inputs)),
@@ -234,7 +234,7 @@ class _GameStatusBuilder:
         self._inputs = inputs
         self._signals = UnifiedSignalComputer(inputs.settings)
         self._scheduler = SelfplayScheduler(inputs.settings)
-        self._pace = LearningPace(inputs.settings)
+        self._pace = LearningLoopTuner(inputs.settings)
         self._progress = {name: it.job_progress.progress for name, it in inputs.work.items()}
         self._shares = self._scheduler.target_shares(inputs.state, inputs.now)
         self._ended: dict[str, dict[str, Job]] = {game: {} for game in inputs.games}
@@ -242,7 +242,7 @@ class _GameStatusBuilder:
             if job.kind != "selfplay" and job.game in self._ended:
                 self._ended[job.game][name] = job
         self._estimators = {
-            game: build_eta_estimator(self._state_for_game(game), inputs.settings, inputs.now, inputs.work)
+            game: build_eta_estimator(self._prune_state_for_game(game), inputs.settings, inputs.now, inputs.work)
             for game in inputs.games
         }
 
@@ -253,10 +253,10 @@ class _GameStatusBuilder:
     def build_game_status(self, game: str) -> status_records.GameStatus:
         inputs, eta = self._inputs, self._estimators[game]
         state, learner = eta.state, eta.state.learner(game)
-        playing = [eta.job_gauge(job) for job in state.jobs.for_game(game, "selfplay")]
+        playing = [eta.job_progress_metrics(job) for job in state.jobs.active_for_game(game, "selfplay")]
         signals = self._signals.compute_signals(state, game, inputs.now)
-        per_h, total = inputs.games_per_h.get(game), learner.total_data_without(inputs.withdrawn)
-        if not (per_h and learner.has_started):  # the first counts include the wait for the compiler
+        per_h, total = inputs.games_per_h.get(game), learner.total_data_without_nodes(inputs.withdrawn)
+        if not (per_h and learner.has_learning_started):  # the first counts include the wait for the compiler
             per_h = _reported_games_per_h(playing) or per_h
         unsaved = self._uncounted_games(game, total.games, playing)
         missing = signals.games_wanted - signals.new_games
@@ -266,7 +266,7 @@ class _GameStatusBuilder:
         active, played = inputs.running and not paused, signals.new_games + unsaved
         return status_records.GameStatus(
             game=game,
-            phase="learning" if learner.has_started else "bootstrap",
+            phase="learning" if learner.has_learning_started else "bootstrap",
             champion=_build_champion_status(state, learner),
             current=learner.current,
             selfplay_with=self._scheduler.choose_model(state, game),
@@ -290,7 +290,7 @@ class _GameStatusBuilder:
             training=signals.reason,
             selfplay_share=0.0 if paused else self._shares.get(game),
             share_parts=dict(self._scheduler.score_components(inputs.state, game, inputs.now)) if known else {},
-            pace=describe_learning_pace(inputs.state, self._pace, game) if known else "",
+            pace=describe_learning_settings(inputs.state, self._pace, game) if known else "",
             held=learner.held,
             blocked=len(learner.blocked),
             milestones=predict_milestones(eta, game, missing, rate, held=not signals.should_train) if active else (),
@@ -309,7 +309,7 @@ class _GameStatusBuilder:
         shown = before.games + before.unsaved_games if before is not None and playing and before.games <= counted else 0
         return max(sum(it.unsaved_games for it in playing), shown - counted)
 
-    def _state_for_game(self, game: str) -> ClusterState:
+    def _prune_state_for_game(self, game: str) -> ClusterState:
         """The state without ended jobs of selfplay and of other configurations, which are most of up to 10,000."""
         state = self._inputs.state
         return state.model_copy(update={"jobs": state.jobs.model_copy(update={"finished": self._ended[game]})})
@@ -321,7 +321,7 @@ def _reported_games_per_h(playing: list[ProgressMetrics]) -> float | None:
 
 
 def _build_champion_status(state: ClusterState, learner: Learner) -> status_records.ChampionStatus | None:
-    reign = learner.reign
+    reign = learner.current_reign
     if reign is None:
         return None
     rating, net = learner.rating(reign.sha256), learner.nets.get(reign.sha256)
@@ -331,15 +331,15 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> status_reco
         kind=reign.kind,
         since=reign.at,
         reason=reign.reason,
-        elo=promotion_elo(learner, reign.sha256) if rating is None else rating.elo,
+        elo=elo_at_promotion(learner, reign.sha256) if rating is None else rating.elo,
         elo_margin=None if rating is None else rating.margin,
         elo_at_start=reign.elo if learner.is_elo_comparable(reign.search) else None,
-        win_rates=_promotion_win_rates(state, learner.game, reign),
+        win_rates=_champion_gauntlet_results(state, learner.game, reign),
         previous=learner.rollback_target,
     )
 
 
-def _promotion_win_rates(state: ClusterState, game: str, reign: Reign) -> tuple[tasks.OpponentResult, ...]:
+def _champion_gauntlet_results(state: ClusterState, game: str, reign: Reign) -> tuple[tasks.OpponentResult, ...]:
     """The results of the gauntlet by which the champion was promoted, while the state keeps that job."""
     for job in reversed(state.jobs.finished.values()):
         outcome = job.outcome
@@ -379,7 +379,7 @@ def sort_active_jobs(state: ClusterState) -> list[Job]:
 
 def build_job_row(job: Job, work: JobActivity | None, eta: EtaEstimator) -> status_records.JobStatusRow:
     """The row of a job in a list."""
-    usage, gauge = None if work is None else work.usage, eta.job_gauge(job)
+    usage, gauge = None if work is None else work.usage, eta.job_progress_metrics(job)
     left = eta.time_left(job) if job.status is JobStatus.RUNNING else UNKNOWN
     return status_records.JobStatusRow(
         id=job.id,
@@ -391,7 +391,7 @@ def build_job_row(job: Job, work: JobActivity | None, eta: EtaEstimator) -> stat
         started_at=job.started_at,
         attempts=job.attempts,
         progress="" if work is None else work.job_progress.progress,
-        reason=job_reason(job),
+        reason=describe_job_end_reason(job),
         cpu_s=None if usage is None else usage.cpu_s,
         rss_bytes=None if usage is None else usage.rss_bytes,
         silent_s=None if work is None else work.job_progress.silent_s,
@@ -442,10 +442,10 @@ def _consensus_role(inputs: StatusInputs, leader: RoleLease | None) -> str:
     return "leader" if is_self else "follower"
 
 
-def _summarize_work_queue(state: ClusterState) -> status_records.WorkQueue:
+def _summarize_work_queue(state: ClusterState) -> status_records.WorkQueueCounts:
     jobs = state.jobs.active.values()
     counts = Counter(job.status for job in jobs)
-    return status_records.WorkQueue(
+    return status_records.WorkQueueCounts(
         queued=counts[JobStatus.QUEUED],
         assigned=counts[JobStatus.LEASED],
         running=counts[JobStatus.RUNNING],
@@ -453,7 +453,7 @@ def _summarize_work_queue(state: ClusterState) -> status_records.WorkQueue:
     )
 
 
-def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, status_records.LoopRow]]:
+def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, status_records.PeriodicLoopRow]]:
     """The rows of the documented loops whose service runs on this node."""
     services = {service.name: service for service in inputs.services}
     for name, daemon in LOOPS.items():
@@ -461,14 +461,17 @@ def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, status_records
             age_s, state = service.progress_age_s, service.state.value
             last = None if age_s is None else inputs.now - age_s
             interval_s = inputs.settings.rental.check_seconds if daemon == "AUTO_SCALING" else PASS_S
-            yield name, status_records.LoopRow(daemon=daemon, interval_s=interval_s, last_run_at=last, state=state)
+            yield (
+                name,
+                status_records.PeriodicLoopRow(daemon=daemon, interval_s=interval_s, last_run_at=last, state=state),
+            )
 
 
-def _build_self_status(inputs: StatusInputs) -> status_records.SelfStatus:
+def _build_self_status(inputs: StatusInputs) -> status_records.OwnMachineStatus:
     member, resources = inputs.state.members.get(inputs.settings.node.node_id), inputs.resources
     cores, addresses = 0 if member is None else member.cores, inputs.addresses
     if resources is None:
-        return status_records.SelfStatus(
+        return status_records.OwnMachineStatus(
             cores=cores,
             addresses=addresses,
             disk_free_bytes=None,
@@ -477,7 +480,7 @@ def _build_self_status(inputs: StatusInputs) -> status_records.SelfStatus:
             memory_bytes=None,
             cpu_percent=None,
         )
-    return status_records.SelfStatus(
+    return status_records.OwnMachineStatus(
         cores=cores,
         addresses=addresses,
         disk_free_bytes=resources.disk_free_bytes,

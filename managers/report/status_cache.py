@@ -13,8 +13,8 @@ from dataclasses import replace
 from typing import Protocol
 
 from managers.cluster.forwarded_conditions import LEADER_TYPES
-from managers.cluster.game_rates import GameRate, ThroughputMeter
-from managers.cluster.gpu_efficiency import EfficiencyMeter, GpuEfficiency
+from managers.cluster.game_rates import GamesPerHourMeter, NodeThroughputMeter
+from managers.cluster.gpu_efficiency import GpuEfficiency, RentedGpuEfficiencyMeter
 from managers.cluster.heartbeats import NodesSnapshot
 from managers.events.transition_text import ActivityLine, describe_transitions
 from managers.pipeline import Pipeline
@@ -28,7 +28,7 @@ from managers.report.status_records import (
     NodeStatus,
     encode_status,
 )
-from managers.runtime.condition import Condition, merge_conditions, select_conditions
+from managers.runtime.condition import Condition, dedupe_conditions, pick_top_conditions
 from managers.runtime.health import Health, compute_health, degrades_health
 from managers.runtime.service import ServiceStatus
 from managers.runtime.steady_clock import SteadyClock
@@ -50,15 +50,15 @@ class VoterSource(Protocol):
     """The voters as this node sees them (p2p/membership/voters/monitor.py)."""
 
     @property
-    def voting(self) -> tuple[str, ...]:
+    def current_voters(self) -> tuple[str, ...]:
         """The nodes that vote in the consensus."""
 
     @property
-    def missing(self) -> tuple[str, ...]:
+    def unresponsive_voters(self) -> tuple[str, ...]:
         """Those of them that do not respond to this node."""
 
 
-class NetworkSource(Protocol):
+class NetworkObservations(Protocol):
     """What the parts of a node that talk to other nodes have observed (p2p/node/orchestrator.py)."""
 
     @property
@@ -93,7 +93,7 @@ class StatusCache:
     def __init__(
         self,
         pipeline: Pipeline,
-        network: NetworkSource,
+        network: NetworkObservations,
         on_outcome: Callable[[ActivityLine], None],
         monotonic: Monotonic,
     ) -> None:
@@ -103,10 +103,10 @@ class StatusCache:
         self._on_outcome = on_outcome
         self._monotonic = monotonic
         self._began = monotonic()
-        self._rates = defaultdict[str, GameRate](GameRate)
+        self._rates = defaultdict[str, GamesPerHourMeter](GamesPerHourMeter)
         self._samplers = defaultdict[str, CurveSampler](CurveSampler)
-        self._meter = ThroughputMeter()
-        self._efficiency = EfficiencyMeter()
+        self._meter = NodeThroughputMeter()
+        self._efficiency = RentedGpuEfficiencyMeter()
         self._recent: deque[ActivityLine] = deque(maxlen=OUTCOMES_MAX)
         self._notes: tuple[str, ...] = ()
         self.addresses: tuple[str, ...] = ()  # where the node listens
@@ -149,35 +149,35 @@ class StatusCache:
 
     def health(self) -> Health:
         """The health of the node now."""
-        return self._health(self._node.services.values())
+        return self._health(self._node.service_statuses.values())
 
     def _health(self, services: Iterable[ServiceStatus]) -> Health:
         problem = self._pipeline.consensus.write_problem
         own = filter(degrades_health, self._component_conditions())
-        warnings = (condition.summary for condition in select_conditions(own, HEALTH_CONDITIONS_MAX))
+        warnings = (condition.summary for condition in pick_top_conditions(own, HEALTH_CONDITIONS_MAX))
         return compute_health(services, problem, warnings, halted=self.state.halt is not None, nodes=self._unhealthy)
 
     def health_conditions(self) -> tuple[Condition, ...]:
         """The most important conditions of this node and, on the leader, of the other members."""
-        conditions = merge_conditions((*self._node.conditions.active, *self._forwarded))
-        return select_conditions(conditions, HEALTH_CONDITIONS_MAX)
+        conditions = dedupe_conditions((*self._node.conditions.active, *self._forwarded))
+        return pick_top_conditions(conditions, HEALTH_CONDITIONS_MAX)
 
     def _component_conditions(self) -> Iterator[Condition]:
         """The registry's conditions, except those that the latest status added: they must not feed the next one."""
         derived = {(condition.key, condition.severity) for condition in self._derived}
         return (active for active in self._node.conditions.active if (active.key, active.severity) not in derived)
 
-    def _sample_conditions(self) -> Iterator[Condition]:
+    def _collect_own_conditions(self) -> Iterator[Condition]:
         node = self._node
         yield from self._pipeline.conditions
         yield from node.status.state_risks if self.uptime_s >= SETTLED_S else ()
         yield from node.status.settings_conflicts
-        yield from node.membership.schemas.conditions(self.state, self._monotonic())
+        yield from node.membership.schemas.outdated_node_conditions(self.state, self._monotonic())
         for condition in node.machine.conditions:
             if condition.type not in LEADER_TYPES:  # the status derives those for all nodes
                 yield condition.model_copy(update={"node": node.name})
 
-    def add_note(self, text: str) -> None:
+    def add_permanent_note(self, text: str) -> None:
         """Add a note that stays in the status until the node stops."""
         self._notes = (*self._notes, text)
 
@@ -224,11 +224,11 @@ class StatusCache:
 
     def _collect_inputs(self) -> StatusInputs:
         pipeline, now = self._pipeline, self._node.clock()
-        self._record_game_rates(now)
-        self._sampled = tuple(self._sample_conditions())
-        self._forwarded = select_conditions(self._node.member_conditions, CONDITIONS_MAX)
+        self._record_selfplay_rates(now)
+        self._sampled = tuple(self._collect_own_conditions())
+        self._forwarded = pick_top_conditions(self._node.member_conditions, CONDITIONS_MAX)
         active = self._node.conditions.refresh()
-        services = tuple(self._node.services.values())
+        services = tuple(self._node.service_statuses.values())
         silent, known_nodes = self._node.silent_nodes, self._known_nodes(self._health(services))
         self._unhealthy = describe_unhealthy_nodes(silent, known_nodes.unfit)
         schemas, at = self._node.membership.schemas, self._monotonic()
@@ -258,29 +258,29 @@ class StatusCache:
             promotions=pipeline.promotion.accepted_tickets(REQUESTS_MAX),
             nets=pipeline.net_reports,
             silent=silent,
-            withdrawn=frozenset(pipeline.files.withdrawn_since()),
+            withdrawn=frozenset(pipeline.files.guest_withdrawal_times()),
             known_nodes=known_nodes,
-            voters=self._network.voters.voting,
-            missing_voters=self._network.voters.missing,
+            voters=self._network.voters.current_voters,
+            missing_voters=self._network.voters.unresponsive_voters,
             addresses=self.addresses,
             can_finalize=self._node.is_leader and schemas.can_finalize(self.state, self._node.name, lease_start),
             notes=self._notes,
-            missing=pipeline.files.counter.shards.missing,
-            gpu_efficiency=self._measure_efficiency(known_nodes, silent),
+            missing=pipeline.files.game_counter.shards.missing,
+            gpu_efficiency=self._measure_gpu_efficiency(known_nodes, silent),
             duties=self._node.duties.statuses,
         )
 
-    def _measure_efficiency(self, known_nodes: NodesSnapshot, silent: Mapping[str, str]) -> GpuEfficiency | None:
+    def _measure_gpu_efficiency(self, known_nodes: NodesSnapshot, silent: Mapping[str, str]) -> GpuEfficiency | None:
         """Only the leader has the heartbeats for this; a node that leads again starts afresh."""
         if self._node.is_leader:
-            withdrawn = self._pipeline.files.withdrawn_since()
+            withdrawn = self._pipeline.files.guest_withdrawal_times()
             self._efficiency.record(self._monotonic(), self.state, known_nodes.reports, silent, withdrawn)
         else:
-            self._efficiency = EfficiencyMeter()
+            self._efficiency = RentedGpuEfficiencyMeter()
         self._node.status.gpu_efficiency = self._efficiency.efficiency
         return self._efficiency.efficiency
 
-    def _record_game_rates(self, now: float) -> None:
+    def _record_selfplay_rates(self, now: float) -> None:
         """Measure how fast the games of each configuration and of each node increase."""
         state = self.state
         games = {it.game for it in state.jobs.active.values() if it.kind == "selfplay" and it.node is not None}
@@ -290,9 +290,9 @@ class StatusCache:
 
     def _on_applied(self, _before: ClusterState, after: ClusterState, result: CommandResult) -> None:
         for outcome in describe_transitions(after, result):
-            self.add_activity(outcome)
+            self.log_activity_line(outcome)
 
-    def add_activity(self, outcome: ActivityLine) -> None:
+    def log_activity_line(self, outcome: ActivityLine) -> None:
         """Show a line in the terminal, the log and the status."""
         if outcome.weight != "step":
             self._recent.append(outcome)

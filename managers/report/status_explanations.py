@@ -3,15 +3,15 @@
 import math
 
 from managers.cluster.gpu_efficiency import GpuEfficiency, WasteCause
-from managers.deciders.learning.net_growth import find_rival
-from managers.deciders.learning.pace import GROUP_BATCH_MAX, SIMS_MIN, LearningPace
-from managers.deciders.scheduling.ddp_network import DdpNetwork
+from managers.deciders.learning.net_growth import find_rival_net_to_train
+from managers.deciders.learning.pace import GROUP_BATCH_MAX, SIMS_MIN, LearningLoopTuner
+from managers.deciders.scheduling.ddp_network import DdpGroupPlanner
 from managers.deciders.scheduling.training_groups import ENGINE_NAMES
 from managers.deciders.scheduling.training_machines import diloco_machines_max
 from managers.report.status_records import GpuEfficiencyStatus
-from managers.report.text_format import pluralize
+from managers.report.text_format import count_with_noun
 from managers.state.cluster_state import ClusterState
-from managers.state.records.tasks import ChildTask
+from managers.state.records.tasks import TrainingChildTask
 from ringrift_core.config.schema import Settings
 
 BOTTLENECKS = {  # what the time was lost to, and the remedy
@@ -62,7 +62,7 @@ BOTTLENECKS = {  # what the time was lost to, and the remedy
 def describe_gpu_efficiency(efficiency: GpuEfficiency) -> GpuEfficiencyStatus:
     """The measurement with its sentences."""
     minutes = round(efficiency.period_s / 60)
-    period = pluralize(minutes, "minute") if minutes > 1 else "minute"
+    period = count_with_noun(minutes, "minute") if minutes > 1 else "minute"
     percent = math.floor(round(100 * efficiency.share, 6))  # so that a share below the target never reads as 80 %
     text, detail, remedy = f"{percent} % of the paid GPU time reached training in the last {period}.", "", ""
     if efficiency.bottleneck is not None:
@@ -72,7 +72,7 @@ def describe_gpu_efficiency(efficiency: GpuEfficiency) -> GpuEfficiencyStatus:
     return GpuEfficiencyStatus(**dict(efficiency), text=text, why=detail, remedy=remedy)
 
 
-def describe_learning_pace(state: ClusterState, pace: LearningPace, game: str) -> str:
+def describe_learning_settings(state: ClusterState, pace: LearningLoopTuner, game: str) -> str:
     """What the loop has chosen for selfplay and training; "" before there is a net."""
     learner = state.learner(game)
     net = learner.nets.get(learner.player or "")
@@ -83,23 +83,23 @@ def describe_learning_pace(state: ClusterState, pace: LearningPace, game: str) -
     searches = f"A {size} net is playing with {sims} simulations per decision"
     if settings.selfplay.sims == "auto" and sims > SIMS_MIN:
         searches += ", because training could not keep up if games were played faster"
-    shared = _describe_shared_training(state, settings, game)
+    shared = _describe_multi_node_training(state, settings, game)
     if settings.training.steps == "auto":
         return f"{searches}. Training uses each new position about twice.{shared}"
     steps = f"{run.steps} steps" if run.steps else "as many steps as the games allow"
     return f"{searches}. Training runs have {steps}, as set in training.steps.{shared}"
 
 
-def _describe_shared_training(state: ClusterState, settings: Settings, game: str) -> str:
+def _describe_multi_node_training(state: ClusterState, settings: Settings, game: str) -> str:
     """Further sentences where more than one machine trains."""
-    if state.schema_version < ChildTask.SINCE:
+    if state.schema_version < TrainingChildTask.SINCE:
         return ""
     batch = GROUP_BATCH_MAX if settings.training.batch_size == "auto" else settings.training.batch_size
-    most, engine = DdpNetwork(state, settings).machines_max(batch), "ddp"
+    most, engine = DdpGroupPlanner(state, settings).machines_max(batch), "ddp"
     if most == 1:
         most, engine = diloco_machines_max(state, settings), "diloco"
     when = " when it would take one machine too long" if settings.training.machines == "auto" else ""
     shared = "" if most == 1 else f" Up to {most} machines share a run through {ENGINE_NAMES[engine]}{when}."
-    rival = find_rival(state, game, settings)
+    rival = find_rival_net_to_train(state, game, settings)
     larger = "" if rival is None else f" A {rival.size} net on {rival.node} will take over if it becomes stronger."
     return shared + larger

@@ -15,7 +15,7 @@ from managers.events.transition_text import ActivityLine
 from managers.files.shard_table import MissingShards
 from managers.promotion.result import PromotionResult
 from managers.promotion.tickets import PromotionTicket
-from managers.report.condition_rows import FindingRow, SlowdownCause, WaitRow
+from managers.report.condition_rows import FindingRow, SlowdownCause, WaitReasonRow
 from managers.runtime.condition import Condition
 from managers.runtime.duty import DutyStatus
 from managers.runtime.health import Health
@@ -64,7 +64,7 @@ class CandidateStatus(StateRecord):
     reason: Line
 
 
-class Milestone(StateRecord):
+class PredictedMilestone(StateRecord):
     """Something that is expected next."""
 
     what: Literal["training", "candidate", "verdict"]  # a training starts, a candidate is trained, a verdict is reached
@@ -115,7 +115,7 @@ class GameStatus(StateRecord):
     pace: Line = ""  # what the loop has chosen for selfplay and training, and why; "": it has no net yet
     held: Line  # why automatic rollbacks are suspended; "" when they are not
     blocked: int
-    milestones: tuple[Milestone, ...]
+    milestones: tuple[PredictedMilestone, ...]
     step: CandidateStage | None = None
     paused: bool = False
     resumed_at: float | None = None  # when it was last added or resumed, as far as this node knows
@@ -161,7 +161,7 @@ class DaemonRow(StateRecord):
     last_error: Line
 
 
-class LoopRow(StateRecord):
+class PeriodicLoopRow(StateRecord):
     """A periodic loop under its documented name, and the service that does its work."""
 
     daemon: str
@@ -170,7 +170,7 @@ class LoopRow(StateRecord):
     state: str
 
 
-class WorkQueue(StateRecord):
+class WorkQueueCounts(StateRecord):
     """Jobs that have not ended, counted."""
 
     queued: int
@@ -194,7 +194,7 @@ class PromotionStatus(StateRecord):
     games: dict[str, PendingPromotion]
 
 
-class NetDistribution(StateRecord):
+class NetInstallStatus(StateRecord):
     """Which nodes have installed a champion's net."""
 
     nodes: tuple[str, ...]  # whose canonical file has its digest
@@ -253,7 +253,7 @@ class NodeRow(StateRecord):
     causes: tuple[SlowdownCause, ...] = ()  # why it makes fewer
 
 
-class SelfStatus(StateRecord):
+class OwnMachineStatus(StateRecord):
     """The node's machine, and where the node is reached."""
 
     cores: int  # for jobs
@@ -297,7 +297,7 @@ class NodeStatus(StateRecord):
     alive_hosts: tuple[str, ...]  # HOST:PORT of those that have one
     alive_peer_count: int
     peers: tuple[NodeRow, ...]  # the other nodes
-    self: SelfStatus
+    self: OwnMachineStatus
     versions: NodeVersions
     session: int
     pid: int | None
@@ -314,16 +314,16 @@ class NodeStatus(StateRecord):
     elo: dict[str, EloStatus]
     jobs: tuple[JobStatusRow, ...]
     jobs_total: int
-    work_queue: WorkQueue
+    work_queue: WorkQueueCounts
     gpu_efficiency: GpuEfficiencyStatus | None = None  # only on the leader, and if machines were rented recently
     duties: tuple[DutyStatus, ...] = ()  # the recurring work that this node monitors
     promotion_status: PromotionStatus
-    model_distribution: dict[str, NetDistribution]  # by digest of a champion
+    model_distribution: dict[str, NetInstallStatus]  # by digest of a champion
     sync_strategy: str = "hybrid"  # `exchange.strategy`
     daemons: dict[str, DaemonRow]
-    loops: dict[str, LoopRow]
+    loops: dict[str, PeriodicLoopRow]
     conditions: tuple[Condition, ...] = ()  # all that is wrong; on the leader also what the members report
-    waits: tuple[WaitRow, ...]
+    waits: tuple[WaitReasonRow, ...]
     findings: tuple[FindingRow, ...]
     missing: tuple[MissingShards, ...] = ()
     recent: tuple[ActivityLine, ...]  # what happened recently, for people; the latest last

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from managers.cluster.game_rates import NodeThroughput
 from managers.cluster.heartbeats import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.cluster.machine_reports import NodeVersions
-from managers.cluster.net_reports import NetReports, PendingNetDownload
-from managers.deciders.learning.training_coordinator import gate_options
+from managers.cluster.net_reports import ChampionInstallReports, PendingNetDownload
+from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.deciders.learning.transfer_budgets import should_install_champions
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.sync_strategy import get_selected_strategy
@@ -17,16 +17,16 @@ from managers.report.status_records import (
     ChampionRow,
     EloStatus,
     GameStatus,
-    NetDistribution,
+    NetInstallStatus,
     NodeRow,
     PendingPromotion,
     PromotionStatus,
 )
 from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState
 from managers.state.records.learners import Learner, NetStatus
-from managers.state.records.ratings import promotion_elo
+from managers.state.records.ratings import elo_at_promotion
 from ringrift_core.config.schema import Settings
-from ringrift_core.evaluation.elo_conversion import scale_win_rate
+from ringrift_core.evaluation.elo_conversion import to_multiplayer_win_rate
 from ringrift_core.game.config_key import ConfigKey
 
 WAITING = (NetStatus.PASSED, NetStatus.CANDIDATE)  # nearest to promotion first
@@ -85,24 +85,26 @@ def build_champion_rows(games: Iterable[GameStatus]) -> dict[str, ChampionRow]:
 def build_elo_status(learner: Learner) -> EloStatus:
     """The champion's Elo, and the best of all nets, each with the gate's search."""
     rating = learner.rating(learner.champion)
-    champion = promotion_elo(learner, learner.champion) if rating is None else rating.elo
+    champion = elo_at_promotion(learner, learner.champion) if rating is None else rating.elo
     ratings = (learner.rating(sha256) for sha256 in {it.sha256 for it in learner.ratings} & learner.nets.keys())
     known = [it.elo for it in ratings if it is not None] + ([] if champion is None else [champion])
     return EloStatus(champion=champion, best=max(known, default=None))
 
 
-def champion_distributions(state: ClusterState, nets: NetReports, settings: Settings) -> dict[str, NetDistribution]:
+def champion_install_statuses(
+    state: ClusterState, nets: ChampionInstallReports, settings: Settings
+) -> dict[str, NetInstallStatus]:
     """Which nodes have the champions, by digest."""
     return {
-        learner.champion: champion_distribution(state, learner, learner.champion, nets, settings)
+        learner.champion: champion_install_status(state, learner, learner.champion, nets, settings)
         for learner in state.learners.values()
         if learner.champion is not None
     }
 
 
-def champion_distribution(
-    state: ClusterState, learner: Learner, champion: str, nets: NetReports, settings: Settings
-) -> NetDistribution:
+def champion_install_status(
+    state: ClusterState, learner: Learner, champion: str, nets: ChampionInstallReports, settings: Settings
+) -> NetInstallStatus:
     """Which nodes have installed a champion; it is missing on all others that should."""
     members = state.members.keys() | nets.installed.keys()
     has = {node for node in members if nets.installed.get(node, {}).get(learner.game) == champion}
@@ -110,7 +112,7 @@ def champion_distribution(
     awaited = {node: pending for node in missing if (pending := nets.awaited.get(node, {}).get(champion)) is not None}
     awaited |= {node: PendingNetDownload(problem=nets.silent[node]) for node in missing if node in nets.silent}
     receipts = [(node, it[champion]) for node, it in nets.receipts.items() if node in has and champion in it]
-    return NetDistribution(
+    return NetInstallStatus(
         nodes=tuple(sorted(has)),
         missing=missing,
         awaited=awaited,
@@ -147,6 +149,6 @@ def next_promotable_net(learner: Learner) -> str | None:
 
 def gate_thresholds(settings: Settings, game: str) -> dict[str, float]:
     """Shares of first places that a candidate must exceed, for the number of players of this configuration."""
-    gate, players = gate_options(settings), ConfigKey.parse(game).players
+    gate, players = gauntlet_options(settings), ConfigKey.parse(game).players
     shares = {"random": gate.random, "heuristic": gate.heuristic, "previous": gate.champion}
-    return {name: scale_win_rate(share, players) if 0 < share < 1 else share for name, share in shares.items()}
+    return {name: to_multiplayer_win_rate(share, players) if 0 < share < 1 else share for name, share in shares.items()}

@@ -13,12 +13,12 @@ def spell_number(count: int) -> str:
     return NUMBERS[count] if 0 <= count < len(NUMBERS) else f"{count:,}"
 
 
-def pluralize(count: int, noun: str) -> str:
+def count_with_noun(count: int, noun: str) -> str:
     """A count in digits with its noun: `1 machine`, `7 machines`."""
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
-def spell_count(count: int, noun: str) -> str:
+def spell_count_with_noun(count: int, noun: str) -> str:
     """The same with the count as a word: `one machine`, `seven machines`."""
     return f"{spell_number(count)} {noun}{'' if count == 1 else 's'}"
 
@@ -40,7 +40,7 @@ def format_duration(seconds: float) -> str:
     """A duration in its largest unit: `20 minutes`, `9 hours`, `3 days`."""
     for unit, length_s in (("day", DAY_S), ("hour", HOUR_S), ("minute", MINUTE_S)):
         if seconds >= length_s:
-            return pluralize(int(seconds // length_s), unit)
+            return count_with_noun(int(seconds // length_s), unit)
     return "less than a minute"
 
 

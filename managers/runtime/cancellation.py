@@ -10,7 +10,9 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 
-async def wait_while_possible(work: Coroutine[None, None, T], why_impossible: Callable[[], str], limit_s: float) -> T:
+async def await_unless_impossible(
+    work: Coroutine[None, None, T], why_impossible: Callable[[], str], limit_s: float
+) -> T:
     """Return the result of `work`, or cancel it and raise a TimeoutError that says why.
 
     It is cancelled after `limit_s`, or, once PATIENCE_S have passed, as soon as `why_impossible` returns a reason.

@@ -65,7 +65,7 @@ class _FailureRecord:
     tried: int = 0  # test calls that went through since retry_at
     tried_at: float = 0.0  # the last of them
 
-    def circuit(self, now: float) -> CircuitState:
+    def circuit_state(self, now: float) -> CircuitState:
         if self.retry_at is None:
             return CircuitState.CLOSED
         return CircuitState.OPEN if now < self.retry_at else CircuitState.HALF_OPEN
@@ -114,7 +114,7 @@ class CircuitBreaker:
     def record_success(self, target: str) -> None:
         """Report that a call to a target succeeded: its earlier failures are forgotten, unless its circuit is open."""
         record = self._records.get(target)
-        if record is not None and record.circuit(self._clock()) is not CircuitState.OPEN:
+        if record is not None and record.circuit_state(self._clock()) is not CircuitState.OPEN:
             del self._records[target]
 
     def record_failure(self, target: str, reason: str = "") -> None:
@@ -127,7 +127,7 @@ class CircuitBreaker:
         if record is None:
             self._evict_if_full()
             record = self._records[target] = _FailureRecord(0, "", now)
-        circuit = record.circuit(now)
+        circuit = record.circuit_state(now)
         if circuit is CircuitState.OPEN:
             return
         record.failures, record.reason, record.failed_at = record.failures + 1, one_line(reason), now
@@ -141,7 +141,7 @@ class CircuitBreaker:
     def circuit(self, target: str) -> CircuitState:
         """The present state of a target's circuit."""
         record = self._records.get(target)
-        return CircuitState.CLOSED if record is None else record.circuit(self._clock())
+        return CircuitState.CLOSED if record is None else record.circuit_state(self._clock())
 
     def reason(self, target: str) -> str:
         """Why the last failed call to a target failed; "" if none has failed since its last success."""
@@ -152,7 +152,7 @@ class CircuitBreaker:
         """The circuits of all targets that have failed since their last success, sorted by name."""
         now = self._clock()
         return tuple(
-            BreakerStatus(target, it.circuit(now), it.failures, it.reason, max(0.0, (it.retry_at or now) - now))
+            BreakerStatus(target, it.circuit_state(now), it.failures, it.reason, max(0.0, (it.retry_at or now) - now))
             for target, it in sorted(self._records.items())
         )
 
@@ -175,7 +175,7 @@ class CircuitBreaker:
             )
 
     def _allows_call(self, record: _FailureRecord, now: float) -> bool:
-        match record.circuit(now):
+        match record.circuit_state(now):
             case CircuitState.CLOSED:
                 return True
             case CircuitState.OPEN:

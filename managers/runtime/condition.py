@@ -227,7 +227,7 @@ class ConditionRegistry:
         """Poll the sources, call the listeners with what changed, and return the active conditions."""
         now, previous = self._clock(), self._active
         current: dict[ConditionKey, Condition] = {}
-        for condition in merge_conditions(condition for source in self._sources for condition in source()):
+        for condition in dedupe_conditions(condition for source in self._sources for condition in source()):
             since = previous.get(condition.key, condition).since
             current[condition.key] = condition.model_copy(update={"since": now if since is None else since})
         self._active = current
@@ -251,7 +251,7 @@ def join_clauses(*clauses: str) -> str:
     return line
 
 
-def merge_conditions(conditions: Iterable[Condition]) -> list[Condition]:
+def dedupe_conditions(conditions: Iterable[Condition]) -> list[Condition]:
     """The most severe first; of those with the same key, only the first."""
     unique: dict[ConditionKey, Condition] = {}
     for condition in sort_by_severity(conditions):
@@ -259,7 +259,7 @@ def merge_conditions(conditions: Iterable[Condition]) -> list[Condition]:
     return list(unique.values())
 
 
-def select_conditions(conditions: Iterable[Condition], count: int) -> tuple[Condition, ...]:
+def pick_top_conditions(conditions: Iterable[Condition], count: int) -> tuple[Condition, ...]:
     """At most `count` conditions, the most severe first. Types take turns, so a frequent one hides no other."""
     ordered, seen, turns = sort_by_severity(conditions), Counter[ConditionType](), []
     for index, condition in enumerate(ordered):

@@ -88,7 +88,7 @@ class Duty:
         self._error, self._remedy = error, remedy
 
     @contextmanager
-    def attempt(self) -> Iterator[None]:
+    def track_attempt(self) -> Iterator[None]:
         """Record the block as a success, unless it raises or records a failure."""
         failures = self._failures
         try:
@@ -191,7 +191,7 @@ class DutyRegistry:
         """Stop monitoring a duty."""
         del self._duties[duty.spec.name, duty.game]
 
-    def add_observer(self, observer: Callable[[], None]) -> None:
+    def add_pre_poll_hook(self, observer: Callable[[], None]) -> None:
         """Call a function before each poll, to record outcomes that no single piece of work sees; it must be quick."""
         self._observers.append(observer)
 

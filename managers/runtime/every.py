@@ -51,7 +51,7 @@ async def every(
         due = next_tick_time(origin, get_interval_s(), time())
         if rng is not None:
             due += jitter * get_interval_s() * float(rng.random())
-        await _sleep_until(wake, due)
+        await _sleep_until_due_or_woken(wake, due)
         if (early := began + min_interval_s - time()) > 0:
             await asyncio.sleep(early)
 
@@ -94,7 +94,7 @@ def _tick_origin() -> float:
     return _ORIGINS.setdefault(loop, loop.time())
 
 
-async def _sleep_until(wake: asyncio.Event | None, due: float) -> None:
+async def _sleep_until_due_or_woken(wake: asyncio.Event | None, due: float) -> None:
     """Wait until `due`, or until woken; other tasks can run in any case."""
     wake = wake or asyncio.Event()
     timer = asyncio.get_running_loop().call_at(due, wake.set)

@@ -40,13 +40,13 @@ def compute_health(
     `nodes` says what is wrong with nodes of the cluster; this one may still be working.
     """
     down = [it for it in services if it.state not in HEALTHY_STATES or it.stalled]
-    reasons = [f"{it.name} {_describe_service(it)}" for it in down if it.critical]
+    reasons = [f"{it.name} {_describe_service_problem(it)}" for it in down if it.critical]
     if write_problem:
         reasons.append(f"the cluster's state cannot be saved: {write_problem}")
     return Health(
         status="failing" if reasons else "halted" if halted else "ok",
         reasons=tuple(reasons),
-        degraded=(*(f"{it.name} {_describe_service(it)}" for it in down if not it.critical), *warnings),
+        degraded=(*(f"{it.name} {_describe_service_problem(it)}" for it in down if not it.critical), *warnings),
         nodes=nodes,
     )
 
@@ -56,6 +56,6 @@ def degrades_health(condition: Condition) -> bool:
     return condition.needs_attention and condition.type not in {ConditionType.NODE_DOWN, ConditionType.NO_COMPUTE}
 
 
-def _describe_service(service: ServiceStatus) -> str:
+def _describe_service_problem(service: ServiceStatus) -> str:
     how = "is stalled" if service.stalled else f"is {service.state.value}"
     return f"{how}: {service.last_error}" if service.last_error else how

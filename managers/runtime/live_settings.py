@@ -1,7 +1,7 @@
 """LiveSettings: the settings in force on a node, which are its own combined with those in the replicated state.
 
 They are derived from the state when they are read, so there is no notification to miss. A long-lived object keeps the
-LiveSettings, never a `Settings` or a cluster-wide value; `derive` rebuilds objects that do keep them.
+LiveSettings, never a `Settings` or a cluster-wide value; `derive_cached` rebuilds objects that do keep them.
 """
 
 from collections.abc import Callable, Mapping
@@ -71,7 +71,7 @@ class LiveSettings:
         remedy = f"upgrade {node}, or run `ringrift-p2p config unset {key}`. Defaults apply until then ({reason})"
         return (Condition(type=ConditionType.SETTINGS_UNUSABLE, message=text, remedy=remedy, node=node),)
 
-    def derive(self, factory: Callable[[Settings], T]) -> T:
+    def derive_cached(self, factory: Callable[[Settings], T]) -> T:
         """`factory(current)`, cached until the settings change; pass a class or a method, not a new lambda."""
         snapshot = self._refresh()
         if factory not in snapshot.derived:

@@ -21,21 +21,21 @@ CREDENTIAL_PATTERNS = (
 COLOUR = re.compile(r"\x1b\[[0-9;]{0,32}m")
 
 
-def compile_secrets(secrets: Iterable[str]) -> re.Pattern[str] | None:
+def compile_secrets_pattern(secrets: Iterable[str]) -> re.Pattern[str] | None:
     """A pattern that finds the secrets, also as Python's repr and URLs write them; None if there are none."""
     variants = {it for secret in secrets if secret for it in (secret, repr(secret)[1:-1], quote(secret, safe=""))}
     return re.compile("|".join(map(re.escape, sorted(variants, key=len, reverse=True)))) if variants else None
 
 
-def find_secrets(settings: object) -> Iterator[str]:
+def list_secret_settings(settings: object) -> Iterator[str]:
     """The values of all secret fields in a tree of settings."""
     if isinstance(settings, SecretStr):
         yield settings.get_secret_value()
     elif isinstance(settings, BaseModel | Mapping):
-        yield from find_secrets(tuple(dict(settings).values()))
+        yield from list_secret_settings(tuple(dict(settings).values()))
     elif isinstance(settings, tuple | list):
         for value in settings:
-            yield from find_secrets(value)
+            yield from list_secret_settings(value)
 
 
 def make_printable(line: str) -> str:
@@ -47,7 +47,7 @@ def make_printable(line: str) -> str:
 
 def redact_lines(lines: Iterable[str], secrets: Iterable[str]) -> tuple[str, ...]:
     """Printable lines in which the given secrets, and whatever looks like a credential, are masked."""
-    known = compile_secrets(secrets)
+    known = compile_secrets_pattern(secrets)
 
     def redact(line: str) -> str:
         line = make_printable(line)

@@ -76,7 +76,7 @@ class ServiceStatus:
     waits_for: tuple[str, ...]
 
 
-def sort_by_dependency(services: Sequence[Service]) -> list[list[str]]:
+def group_into_start_layers(services: Sequence[Service]) -> list[list[str]]:
     """Sort services into layers, in starting order: each layer depends only on earlier ones.
 
     InvalidArgumentError for duplicate or unknown names and for cycles.

@@ -44,7 +44,7 @@ class SteadyClock:
         """How many seconds the machine's clock is ahead of this one."""
         return self._wall() - self()
 
-    def catch_up(self, peer_time: float) -> float:
+    def catch_up_with_peer(self, peer_time: float) -> float:
         """Step forward if another node's SteadyClock and this machine agree that it is later; returns the seconds."""
         wall = self._wall()
         step_s = min(wall, peer_time) - self()

@@ -16,7 +16,7 @@ import numpy as np
 
 from managers.runtime.cancellation import exit_task_group
 from managers.runtime.every import every
-from managers.runtime.service import STALLED_AFTER, Service, ServiceState, ServiceStatus, sort_by_dependency
+from managers.runtime.service import STALLED_AFTER, Service, ServiceState, ServiceStatus, group_into_start_layers
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError
 
 ERROR_CHARS_MAX = 500  # of an error's text in a status
@@ -47,7 +47,7 @@ class _ServiceRecord:
     restarted_at: list[float] = field(default_factory=list)
     retry: asyncio.Event = field(default_factory=asyncio.Event)
     task: asyncio.Task[None] | None = None  # the present or last run
-    restart_task: asyncio.Task[None] | None = None  # runs `_keep_running`, which restarts the service
+    restart_task: asyncio.Task[None] | None = None  # runs `_run_with_restarts`, which restarts the service
 
 
 class Supervisor:
@@ -66,7 +66,7 @@ class Supervisor:
         on_escalation: StatusListener | None = None,
     ) -> None:
         """InvalidArgumentError for duplicate names, unknown dependencies and dependency cycles."""
-        self._layers = sort_by_dependency(services)
+        self._layers = group_into_start_layers(services)
         self._units = {service.name: _ServiceRecord(service) for service in services}
         self._rng = rng
         self._on_change = on_change
@@ -145,9 +145,11 @@ class Supervisor:
     def _launch(self, unit: _ServiceRecord) -> None:
         unit.restarted_at.clear()
         self._set_state(unit, ServiceState.WAITING)
-        unit.restart_task = self._group.create_task(self._keep_running(unit), name=f"keeper of {unit.service.name}")
+        unit.restart_task = self._group.create_task(
+            self._run_with_restarts(unit), name=f"keeper of {unit.service.name}"
+        )
 
-    async def _keep_running(self, unit: _ServiceRecord) -> None:
+    async def _run_with_restarts(self, unit: _ServiceRecord) -> None:
         """Run one service until it is stopped, done or given up: wait for its dependencies, run it, pause, repeat."""
         try:
             while True:
@@ -228,7 +230,7 @@ class Supervisor:
         if status.critical and not self._ending.is_set():
             self._fatal = status
             self._ending.set()
-        self._notify(self._on_escalation, status)
+        self._call_observer(self._on_escalation, status)
 
     async def _stop_all_on_request(self) -> None:
         await self._ending.wait()
@@ -254,15 +256,15 @@ class Supervisor:
             if status.stalled is not unit.stalled:
                 unit.stalled = status.stalled
                 logger.warning("service %s %s", status.name, "is stalled" if status.stalled else "is running again")
-                self._notify(self._on_change, status)
+                self._call_observer(self._on_change, status)
 
     def _set_state(self, unit: _ServiceRecord, state: ServiceState) -> None:
         unit.state, unit.since, unit.stalled = state, self._now(), False
         self._changed.set()
         self._changed = asyncio.Event()
-        self._notify(self._on_change, self._status(unit))
+        self._call_observer(self._on_change, self._status(unit))
 
-    def _notify(self, observer: StatusListener | None, status: ServiceStatus) -> None:
+    def _call_observer(self, observer: StatusListener | None, status: ServiceStatus) -> None:
         if observer is None:
             return
         try:

@@ -9,7 +9,7 @@ class TokenBucket:
         self._burst = self._tokens = burst
         self._at = 0.0
 
-    def fill_level(self, now: float) -> float:
+    def fill_fraction(self, now: float) -> float:
         """How full it is, from 0 to 1."""
         self.spend(0.0, now)
         return max(0.0, self._tokens / self._burst)

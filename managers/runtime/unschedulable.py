@@ -32,6 +32,6 @@ def unschedulable_condition(reason: str, suffix: str = "", remedy: str = "", val
     return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message, remedy=remedy, value=value)
 
 
-def resolve_reason(reason: str, message: str) -> str:
+def infer_reason_code(reason: str, message: str) -> str:
     """The reason that a node sent or, for an earlier release, the one in its message; "" if there is none."""
     return reason or next((name for name, prefix in PREFIXES.items() if message.startswith(prefix)), "")

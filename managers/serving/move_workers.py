@@ -17,7 +17,7 @@ from pathlib import Path
 
 from managers.jobs.local.environment import DEVICES_VAR
 from managers.runtime.service import Beat, Service
-from managers.serving.play_process import END_S, IDLE_S, PlayResponse
+from managers.serving.play_process import END_S, IDLE_S, WorkerHttpResponse
 from managers.serving.socket_process import SocketProcess, open_socket_process
 from managers.state.ports import BusyError
 from ringrift_core.errors import StorageError
@@ -37,7 +37,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class ChampionFile:
+class ChampionCheckpoint:
     """The content of a champion's checkpoint."""
 
     game: str
@@ -47,7 +47,7 @@ class ChampionFile:
 
 @dataclass(frozen=True, slots=True)
 class _PendingRequest:
-    response: asyncio.Future[PlayResponse]
+    response: asyncio.Future[WorkerHttpResponse]
     watchdog: asyncio.TimerHandle  # outlives a caller that leaves, so that a hung worker is still replaced
 
 
@@ -86,7 +86,7 @@ class MoveWorkerPool:
     @property
     def service(self) -> Service:
         """The service that runs the workers."""
-        return Service(name="MOVES", run=self._run, stop_timeout_s=3 * END_S)
+        return Service(name="MOVES", run=self._supervise_all_workers, stop_timeout_s=3 * END_S)
 
     @property
     def pids(self) -> list[int]:
@@ -100,8 +100,8 @@ class MoveWorkerPool:
             await self._any_ready.wait()
 
     async def request(
-        self, task: WorkerTask, content: bytes, champion: ChampionFile | None = None, game: int = 0
-    ) -> PlayResponse:
+        self, task: WorkerTask, content: bytes, champion: ChampionCheckpoint | None = None, game: int = 0
+    ) -> WorkerHttpResponse:
         """The response of a worker; `game` is any number that the requests of one game have in common.
 
         BusyError when too many requests are open, StorageError when no worker responds. Cancelling the call stops the
@@ -118,7 +118,7 @@ class MoveWorkerPool:
                     worker.process.writer.write(b"%d %s 0\n" % (number, CANCEL.encode()))
                 raise
 
-    async def load_champion(self, champion: ChampionFile) -> PlayResponse:
+    async def load_champion(self, champion: ChampionCheckpoint) -> WorkerHttpResponse:
         """Have a worker load a net: the response is a `ServedPlayer`, or why it is unusable. Errors as `request`."""
         async with self._acquire_worker(0) as worker:
             return await self._await_response(worker, self._send_net(worker, champion))
@@ -140,7 +140,7 @@ class MoveWorkerPool:
         finally:
             self.open_requests -= 1
 
-    def _send_net(self, worker: _Worker, champion: ChampionFile) -> int:
+    def _send_net(self, worker: _Worker, champion: ChampionCheckpoint) -> int:
         worker.champions[champion.game] = champion.sha256
         return self._send_request(worker, "net", f"{champion.game}\n".encode() + champion.content)
 
@@ -149,7 +149,7 @@ class MoveWorkerPool:
         worker.process.writer.write(b"%d %s %d\n%s" % (number, task.encode(), len(content), content))
         return number
 
-    async def _await_response(self, worker: _Worker, number: int) -> PlayResponse:
+    async def _await_response(self, worker: _Worker, number: int) -> WorkerHttpResponse:
         loop = asyncio.get_running_loop()
         response, watchdog = loop.create_future(), loop.call_later(HANG_S, self._abort_hung_worker, worker)
         request = worker.pending[number] = _PendingRequest(response, watchdog)
@@ -161,7 +161,7 @@ class MoveWorkerPool:
 
     # ---- the service ----
 
-    async def _run(self, _beat: Beat) -> None:
+    async def _supervise_all_workers(self, _beat: Beat) -> None:
         async with asyncio.TaskGroup() as group:
             for index in range(self.count):
                 group.create_task(self._supervise_worker(index))
@@ -222,6 +222,6 @@ class MoveWorkerPool:
         worker.pending.clear()
 
 
-async def _read_response(reader: asyncio.StreamReader, header: bytes) -> tuple[int, PlayResponse]:
+async def _read_response(reader: asyncio.StreamReader, header: bytes) -> tuple[int, WorkerHttpResponse]:
     number, status, size = map(int, header.split())
-    return number, PlayResponse(status, await reader.readexactly(size))
+    return number, WorkerHttpResponse(status, await reader.readexactly(size))

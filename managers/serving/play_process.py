@@ -49,7 +49,7 @@ def create_play_client(settings: Settings, folder: NodeFolder) -> "PlayProcessCl
     return PlayProcessClient(options, folder.logs)
 
 
-class PlayResponse(NamedTuple):
+class WorkerHttpResponse(NamedTuple):
     """An HTTP status and the JSON that belongs to it."""
 
     status: int
@@ -58,7 +58,7 @@ class PlayResponse(NamedTuple):
 
 class _PendingRequest(NamedTuple):
     line: bytes
-    response: asyncio.Future[PlayResponse]
+    response: asyncio.Future[WorkerHttpResponse]
 
 
 class PlayProcessClient:
@@ -78,9 +78,9 @@ class PlayProcessClient:
     @property
     def service(self) -> Service:
         """The service that runs the process."""
-        return Service(name="PLAY", run=self._run, stop_timeout_s=3 * END_S)
+        return Service(name="PLAY", run=self._run_process_on_demand, stop_timeout_s=3 * END_S)
 
-    async def request(self, what: str, **arguments: object) -> PlayResponse:
+    async def request(self, what: str, **arguments: object) -> WorkerHttpResponse:
         """Send a request, starting the process if necessary; StorageError if it fails, TimeoutError if it hangs."""
         if len(self._pending) >= WAITING_MAX:
             raise StorageError("too many game requests; try again")
@@ -97,7 +97,7 @@ class PlayProcessClient:
         async with asyncio.timeout(HANG_S + 2 * CHECK_S):
             return await request.response
 
-    async def _run(self, _beat: Beat) -> None:
+    async def _run_process_on_demand(self, _beat: Beat) -> None:
         try:
             while True:
                 while not self._pending:
@@ -146,7 +146,7 @@ class PlayProcessClient:
             self._responded_at = time.monotonic()
             response = self._pending.popleft().response
             if not response.done():  # the caller may have gone
-                response.set_result(PlayResponse(status, content))
+                response.set_result(WorkerHttpResponse(status, content))
 
     def _fail_pending_requests(self, reason: str) -> None:
         logger.warning("PLAY: %s", reason)

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from managers.jobs.local.environment import THREAD_VARS
 from managers.jobs.local.process_group import OOM_SCORE
 from managers.runtime.cancellation import run_shielded
-from ringrift_core.config.environment import SECRETS, process_environment
+from ringrift_core.config.environment import SECRETS, copy_environment
 from ringrift_core.errors import StorageError
 
 
@@ -62,7 +62,7 @@ async def _spawn_and_connect(
 def _spawn(
     command: Sequence[str], variables: Mapping[str, str], log: Path | None, connection: socket.socket
 ) -> subprocess.Popen[bytes]:
-    inherited = {name: value for name, value in process_environment().items() if name not in SECRETS}
+    inherited = {name: value for name, value in copy_environment().items() if name not in SECRETS}
     with connection, ExitStack() as stack:
         if log is not None:
             log.parent.mkdir(parents=True, exist_ok=True)

@@ -1,6 +1,6 @@
 """Upper bounds for fields that members write: plausible values for real machines and jobs, with a wide margin.
 
-`find_violation` checks every record from another member before it is proposed or used. Reducers never call it, because
+`describe_out_of_bounds` checks every record from another member before it is proposed or used. Reducers never call it, because
 voters of all versions must compute the same results from one log. So readers of the state also cope with larger values.
 """
 
@@ -71,7 +71,7 @@ BOUNDS: Mapping[str, float] = {
 BOUNDED_BY = {"wins": "games"}  # fields that another number of their record bounds
 
 
-def find_violation(record: BaseModel) -> str:
+def describe_out_of_bounds(record: BaseModel) -> str:
     """The first field of a record that is beyond its bound, and the bound, as a sentence; "" if there is none."""
     for name, key in _bounded_fields(type(record)):
         value = getattr(record, name)
@@ -87,7 +87,7 @@ def within_bounds(record: BaseModel, names: Iterable[str]) -> bool:
     return all(getattr(record, name) <= BOUNDS.get(name, math.inf) for name in names)
 
 
-def bounded_sum(values: Iterable[int], name: str) -> int:
+def sum_plausible_counts(values: Iterable[int], name: str) -> int:
     """The sum of counts of one name, at most COUNT_MAX; a count beyond its bound is left out."""
     bound = BOUNDS.get(name, math.inf)
     return min(COUNT_MAX, sum([it for it in values if it <= bound]))  # a list is faster, and every decider calls this
@@ -112,12 +112,12 @@ def _nested_record_types(annotation: object) -> Iterator[type[BaseModel]]:
 
 
 def _describe_violation(value: object, key: str) -> str:
-    """The text that follows a field's name in `find_violation`; `key` is the field's name in BOUNDS."""
+    """The text that follows a field's name in `describe_out_of_bounds`; `key` is the field's name in BOUNDS."""
     bound = BOUNDS.get(key, math.inf)
     if isinstance(value, int | float):
         return "" if -bound <= value <= bound else f" is beyond {bound:,.0f}"
     if isinstance(value, BaseModel):
-        found = find_violation(value)
+        found = describe_out_of_bounds(value)
         return f".{found}" if found else ""
     if not isinstance(value, str | tuple | Mapping):
         return ""

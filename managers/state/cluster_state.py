@@ -9,21 +9,21 @@ from managers.state.records.base import ClusterId, Count, Name, StateRecord, Tex
 from managers.state.records.experiments import Experiment
 from managers.state.records.jobs import JobTable
 from managers.state.records.learners import Learner
-from managers.state.records.members import LEADER, Halt, Member, NodeOrigin, RoleLease
+from managers.state.records.members import LEADER, Halt, Member, NodeTrustOrigin, RoleLease
 from managers.state.records.settings import ClusterSettings
-from managers.state.records.tokens import AdminTokenRecord, PendingGuest, ViewToken
+from managers.state.records.tokens import AdminTokenRecord, GuestInvitation, ViewToken
 from managers.state.refusal import CommandRefusal
-from managers.state.schema import SCHEMA_NEWEST, added_in
+from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
 
 SMALL_CLUSTER_MAX = 12  # nodes that all read each other's lists of files
 
 
-def snapshot_format(schema_version: int) -> str:
+def snapshot_format_name(schema_version: int) -> str:
     """The format name of a snapshot, which is where the state stores its schema version."""
     return f"ringrift.state/{schema_version}"
 
 
-STATE_FORMATS = {snapshot_format(version): version for version in range(1, SCHEMA_NEWEST + 1)}
+STATE_FORMATS = {snapshot_format_name(version): version for version in range(1, SCHEMA_NEWEST + 1)}
 
 
 class TransitionKind(StrEnum):
@@ -71,12 +71,14 @@ class CommandResult(StateRecord):
     accepted: bool
     seq: Count  # of the state after the command
     reason: Text = ""  # why it was refused, for people; the state stores only `refusal`
-    refusal: CommandRefusal | None = added_in(2, None)  # None also if a voter rejected it before it reached the log
+    refusal: CommandRefusal | None = field_added_in_schema(
+        2, None
+    )  # None also if a voter rejected it before it reached the log
     job: Name | None = None  # the job that it queued
     transitions: tuple[StateTransition, ...] = ()
 
 
-class LatestResponse(StateRecord):
+class ClientLastResult(StateRecord):
     """The latest command of a client and its result."""
 
     sequence: Count
@@ -86,7 +88,7 @@ class LatestResponse(StateRecord):
 class ClusterState(StateRecord):
     """The replicated state: the same on every node that has applied the same commands."""
 
-    form: str = snapshot_format(SCHEMA_NEWEST)
+    form: str = snapshot_format_name(SCHEMA_NEWEST)
     seq: Count = 0  # accepted commands: fences, epochs and reigns are seqs
     cluster_id: ClusterId | Literal[""] = ""  # "": not assigned yet
     now: Time = 0.0  # the latest time that an accepted command carried
@@ -96,19 +98,23 @@ class ClusterState(StateRecord):
     roles: dict[str, RoleLease] = Field(default_factory=dict)
     voters: tuple[Name, ...] = ()  # members that should vote in the consensus; none in a cluster of one
     halt: Halt | None = None
-    settings: ClusterSettings | None = added_in(2, None)  # None: not seeded, so each node uses its own
-    answered: dict[str, LatestResponse] = Field(default_factory=dict)  # by client
-    invitations: dict[str, PendingGuest] = added_in(2, {})
-    view_tokens: dict[str, ViewToken] = added_in(2, {})
-    admin_token: AdminTokenRecord | None = added_in(2, None)
-    former_members: dict[str, NodeOrigin] = added_in(2, {})  # those whose games are counted
-    unconfirmed_rentals: tuple[Name, ...] = added_in(2, ())  # guests from schema 1 that may in fact have been invited
-    experiments: dict[int, Experiment] = added_in(2, {})  # oldest first
-    schema1_members: dict[str, tuple[int, Member]] = added_in(2, {})  # private to schema1/members.py, and never written
-    schema1_roles: dict[str, tuple[int, RoleLease]] = added_in(2, {})  # likewise
+    settings: ClusterSettings | None = field_added_in_schema(2, None)  # None: not seeded, so each node uses its own
+    answered: dict[str, ClientLastResult] = Field(default_factory=dict)  # by client
+    invitations: dict[str, GuestInvitation] = field_added_in_schema(2, {})
+    view_tokens: dict[str, ViewToken] = field_added_in_schema(2, {})
+    admin_token: AdminTokenRecord | None = field_added_in_schema(2, None)
+    former_members: dict[str, NodeTrustOrigin] = field_added_in_schema(2, {})  # those whose games are counted
+    unconfirmed_rentals: tuple[Name, ...] = field_added_in_schema(
+        2, ()
+    )  # guests from schema 1 that may in fact have been invited
+    experiments: dict[int, Experiment] = field_added_in_schema(2, {})  # oldest first
+    schema1_members: dict[str, tuple[int, Member]] = field_added_in_schema(
+        2, {}
+    )  # private to schema1/members.py, and never written
+    schema1_roles: dict[str, tuple[int, RoleLease]] = field_added_in_schema(2, {})  # likewise
 
     @property
-    def search_version(self) -> int:
+    def common_search_version(self) -> int:
         """The newest version of the search that every member has."""
         return 1 if self.schema_version == 1 else 2
 
@@ -116,34 +122,34 @@ class ClusterState(StateRecord):
         """The learning state of a configuration; an empty one if there is none yet."""
         return self.learners.get(game) or Learner(game=game)
 
-    def find_node(self, node: str) -> Member | PendingGuest | None:
+    def find_node(self, node: str) -> Member | GuestInvitation | None:
         """The record of a node that may sign calls: a member, or a guest that has yet to join."""
         return self.members.get(node) or self.invitations.get(node)
 
-    def origin(self, node: str, default: NodeOrigin = NodeOrigin.INVITED) -> NodeOrigin:
+    def origin(self, node: str, default: NodeTrustOrigin = NodeTrustOrigin.INVITED) -> NodeTrustOrigin:
         """The origin of a present, future or former member; by default an unknown node is trusted least."""
         record = self.find_node(node)
         return self.former_members.get(node, default) if record is None else record.origin
 
     def is_guest(self, node: str) -> bool:
         """Whether a node must be treated as a guest, as an unknown one must."""
-        return self.origin(node) is not NodeOrigin.OWN
+        return self.origin(node) is not NodeTrustOrigin.OWN
 
     def is_known_guest(self, node: str) -> bool:
         """Whether a node is recorded as a guest; not for deciding whether to trust it."""
-        return self.origin(node, default=NodeOrigin.OWN) is not NodeOrigin.OWN
+        return self.origin(node, default=NodeTrustOrigin.OWN) is not NodeTrustOrigin.OWN
 
     def is_rented(self, node: str) -> bool:
         """Whether the cluster pays, or paid, for a node."""
-        return self.origin(node) is NodeOrigin.RENTED
+        return self.origin(node) is NodeTrustOrigin.RENTED
 
-    def guest_origins(self, game: str) -> set[NodeOrigin]:
+    def guest_origins(self, game: str) -> set[NodeTrustOrigin]:
         """The origins of all present guests, and of former ones that have played a configuration."""
-        former = (self.former_members.get(node, NodeOrigin.OWN) for node in self.learner(game).data)
-        return {*(member.origin for member in self.members.values()), *former} - {NodeOrigin.OWN}
+        former = (self.former_members.get(node, NodeTrustOrigin.OWN) for node in self.learner(game).data)
+        return {*(member.origin for member in self.members.values()), *former} - {NodeTrustOrigin.OWN}
 
     @property
-    def used_name_count(self) -> int:
+    def member_and_token_count(self) -> int:
         """The number of members, invitations and view tokens, which share one limit."""
         return len(self.members) + len(self.invitations) + len(self.view_tokens)
 

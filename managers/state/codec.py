@@ -5,8 +5,8 @@ import secrets
 from pydantic import ValidationError
 
 from managers.state.cluster_state import STATE_FORMATS, ClusterState, CommandResult
-from managers.state.commands import Command, FinalizeUpgrade, decode, encode
-from managers.state.reason_text import explain_result
+from managers.state.commands import CommandEnvelope, FinalizeUpgrade, decode, encode
+from managers.state.reason_text import with_refusal_text
 from managers.state.records.tokens import GuestOrigin
 from managers.state.reducers.apply import apply
 from managers.state.schema import SCHEMA_NEWEST, require_schema, required_schema
@@ -19,7 +19,7 @@ class InvalidCommandError(ValueError):
     """Bytes that are not a command of the version that they name."""
 
 
-def encode_command(command: Command, state: ClusterState) -> bytes:
+def encode_command(command: CommandEnvelope, state: ClusterState) -> bytes:
     """Encode a command in the schema of a state; NotFinalizedError if that schema cannot express it."""
     if isinstance(command.body, FinalizeUpgrade):
         return encode(command.model_copy(update={"version": command.body.schema_version}))
@@ -32,7 +32,7 @@ def encode_command(command: Command, state: ClusterState) -> bytes:
     return content
 
 
-def decode_command(content: bytes, state: ClusterState) -> Command:
+def decode_command(content: bytes, state: ClusterState) -> CommandEnvelope:
     """Decode a command that is to be applied to a state; InvalidCommandError if it is invalid."""
     try:
         command = decode(content)
@@ -46,7 +46,7 @@ def decode_command(content: bytes, state: ClusterState) -> Command:
     return command
 
 
-def apply_command(state: ClusterState, command: Command) -> tuple[ClusterState, CommandResult]:
+def apply_command(state: ClusterState, command: CommandEnvelope) -> tuple[ClusterState, CommandResult]:
     """Apply a decoded command, with the result that every release that has the state's schema computes."""
     return members.apply_command(state, command) if state.schema_version == 1 else apply(state, command)
 
@@ -56,19 +56,19 @@ def new_guest_name(state: ClusterState, origin: GuestOrigin) -> str:
     return members.new_guest_name(origin) if state.schema_version == 1 else f"guest.{secrets.token_hex(4)}"
 
 
-def is_listed_as_guest(node: str) -> bool:
+def is_old_style_guest_name(node: str) -> bool:
     """Whether a name means a guest in a list of members from an earlier release, which sends no origins."""
     return members.is_guest_name(node)
 
 
-def encode_result(result: CommandResult, command: Command) -> CommandResult:
+def encode_result(result: CommandResult, command: CommandEnvelope) -> CommandResult:
     """A result as the node that sent the command can read it."""
     return convert.downgrade_result(result) if command.version == 1 else result
 
 
 def decode_result(result: CommandResult) -> CommandResult:
     """A result that a voter has sent in any version, with typed fields."""
-    return explain_result(convert.upgrade_result(result))
+    return with_refusal_text(convert.upgrade_result(result))
 
 
 def encode_state(state: ClusterState) -> bytes:
@@ -90,7 +90,7 @@ def decode_state(content: bytes) -> ClusterState:
     return convert.upgrade_state(state) if state.schema_version == 1 else state
 
 
-def finish_migration(state: ClusterState, previous_schema: int) -> ClusterState:
+def finish_schema_migration(state: ClusterState, previous_schema: int) -> ClusterState:
     """Finish the change of schema in a state that has just been finalized.
 
     A replica that has replayed the log knows details that a snapshot of schema 1 drops. All replicas drop them here,

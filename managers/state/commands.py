@@ -23,15 +23,15 @@ from managers.state.records.base import (
     Time,
 )
 from managers.state.records.experiments import ExperimentPlan, ExperimentStatus
-from managers.state.records.jobs import ReportedCause, TrainingPace
-from managers.state.records.learners import DataCount, UserBaseline
-from managers.state.records.members import MEMBERS_MAX, NodeOrigin
+from managers.state.records.jobs import ReportedCause, SoloTrainingTime
+from managers.state.records.learners import SelfplayCount, UserEloBaseline
+from managers.state.records.members import MEMBERS_MAX, NodeTrustOrigin
 from managers.state.records.net_labels import NetName, NetNote
 from managers.state.records.run_history import LossCurve
-from managers.state.records.settings import KEYS_MAX, ChangeSource, SettingKey, SettingValues
-from managers.state.records.tasks import GateOptions, JobOutcome, Task
+from managers.state.records.settings import KEYS_MAX, SettingKey, SettingsChangeSource, SettingValues
+from managers.state.records.tasks import GauntletOptions, JobOutcome, Task
 from managers.state.records.tokens import Expiry, GuestName, GuestOrigin, TokenDigest
-from managers.state.schema import SCHEMA_NEWEST, added_in
+from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.sections import SyncStrategyName
 
@@ -47,7 +47,7 @@ class Enqueue(StateRecord):
     priority: Annotated[int, Field(ge=0, le=1000)]
     cores: Annotated[int, Field(ge=1, le=1024)] = 1
     attempts_max: Annotated[int, Field(ge=1, le=100)] = 3
-    pinned_node: Name | None = added_in(2, None)
+    pinned_node: Name | None = field_added_in_schema(2, None)
 
 
 class Assign(StateRecord):
@@ -59,7 +59,7 @@ class Assign(StateRecord):
     session: Count
 
 
-class Start(StateRecord):
+class MarkJobStarted(StateRecord):
     """Report that the node has started the job."""
 
     kind: Literal["start"] = "start"
@@ -67,7 +67,7 @@ class Start(StateRecord):
     fence: Count
 
 
-class ReportTrainingPace(StateRecord):
+class ReportSoloTrainingTime(StateRecord):
     """Report how long a training run would take without helpers."""
 
     SINCE = 2
@@ -75,7 +75,7 @@ class ReportTrainingPace(StateRecord):
     kind: Literal["report_pace"] = "report_pace"
     job: Name
     fence: Count
-    pace: TrainingPace
+    pace: SoloTrainingTime
 
 
 class Complete(StateRecord):
@@ -85,7 +85,9 @@ class Complete(StateRecord):
     job: Name
     fence: Count
     outcome: JobOutcome
-    curve: LossCurve = added_in(2, ())  # of a training run; not part of the outcome, which stays with thousands of jobs
+    curve: LossCurve = field_added_in_schema(
+        2, ()
+    )  # of a training run; not part of the outcome, which stays with thousands of jobs
 
 
 class Fail(StateRecord):
@@ -96,18 +98,20 @@ class Fail(StateRecord):
     fence: Count
     reason: Text
     retry_after_s: Annotated[float, Field(ge=0, le=1e6)] | None = 5.0
-    cause: ReportedCause | None = added_in(2, None)
-    available: DataCount | None = added_in(2, None)  # of a run that lacks counted games: all that it can read
+    cause: ReportedCause | None = field_added_in_schema(2, None)
+    available: SelfplayCount | None = field_added_in_schema(
+        2, None
+    )  # of a run that lacks counted games: all that it can read
 
 
-class Release(StateRecord):
+class RequeueJob(StateRecord):
     """Return the job to the queue without counting a failed attempt."""
 
     kind: Literal["release"] = "release"
     job: Name
     fence: Count
     reason: Text
-    cause: ReportedCause | None = added_in(2, None)
+    cause: ReportedCause | None = field_added_in_schema(2, None)
 
 
 class Cancel(StateRecord):
@@ -118,7 +122,7 @@ class Cancel(StateRecord):
     reason: Text
 
 
-class FoundCluster(StateRecord):
+class InitClusterId(StateRecord):
     """Give the cluster its id, which never changes afterwards."""
 
     kind: Literal["found"] = "found"
@@ -149,10 +153,12 @@ class Join(StateRecord):
     spot: bool = False
     protocol: Count = 0
     rules: Name | Literal[""] = ""
-    origin: NodeOrigin = added_in(2, NodeOrigin.OWN)  # applies only to a node that is neither a member nor invited
+    origin: NodeTrustOrigin = field_added_in_schema(
+        2, NodeTrustOrigin.OWN
+    )  # applies only to a node that is neither a member nor invited
 
 
-class ReportNetwork(StateRecord):
+class ReportTrustedAddress(StateRecord):
     """Report a member's address in `training.trusted_network`, and the GPUs that it would train with there."""
 
     SINCE = 2
@@ -234,7 +240,7 @@ class Drain(StateRecord):
     draining: bool = True
 
 
-class Leave(StateRecord):
+class RemoveMember(StateRecord):
     """Remove a member, an invitation or a view token."""
 
     kind: Literal["leave"] = "leave"
@@ -268,13 +274,13 @@ class SetVoters(StateRecord):
     voters: Annotated[tuple[Name, ...], Field(max_length=7)]
 
 
-class ReportDataCount(StateRecord):
+class ReportSelfplayCount(StateRecord):
     """Report how much selfplay data of a configuration a node has ever had."""
 
     kind: Literal["count_data"] = "count_data"
     game: Game
     node: Name
-    count: DataCount
+    count: SelfplayCount
 
 
 class QualifyCandidate(StateRecord):
@@ -294,7 +300,7 @@ class QueueGauntlet(StateRecord):
     game: Game
     candidate: Digest
     seed: Annotated[int, Field(ge=0, lt=1 << 62)]
-    form: GateOptions
+    form: GauntletOptions
 
 
 class AddNet(StateRecord):
@@ -308,7 +314,7 @@ class AddNet(StateRecord):
     parent: Digest | None
     evaluations: Count = 0
     samples_total: Count = 0
-    arch: NetSize = added_in(2, "nano")  # as its checkpoint names it
+    arch: NetSize = field_added_in_schema(2, "nano")  # as its checkpoint names it
 
 
 class LabelNet(StateRecord):
@@ -347,7 +353,7 @@ class RollBack(StateRecord):
     metrics: dict[Name, float | None] = Field(default_factory=dict)
 
 
-class HoldRollbacks(StateRecord):
+class SuspendAutoRollbacks(StateRecord):
     """Suspend automatic rollbacks until a person has reviewed them; an empty reason resumes them."""
 
     kind: Literal["hold_rollbacks"] = "hold_rollbacks"
@@ -374,7 +380,7 @@ class SetBaseline(StateRecord):
     kind: Literal["set_baseline"] = "set_baseline"
     game: Game
     sha256: Digest
-    baseline: UserBaseline
+    baseline: UserEloBaseline
 
 
 class HaltAll(StateRecord):
@@ -402,7 +408,7 @@ class ChangeSettings(StateRecord):
     values: SettingValues
     unset: Annotated[tuple[SettingKey, ...], Field(max_length=KEYS_MAX)] = ()
     by: Name
-    source: ChangeSource
+    source: SettingsChangeSource
     reason: Text = ""
 
 
@@ -415,7 +421,7 @@ class StartExperiment(StateRecord):
     plan: ExperimentPlan
 
 
-class ReportExperimentUsage(StateRecord):
+class ReportExperimentSlots(StateRecord):
     """Report how many slots an experiment is using now, and how many the cluster has."""
 
     SINCE = 2
@@ -426,7 +432,7 @@ class ReportExperimentUsage(StateRecord):
     slots: Count
 
 
-class DiscardTrials(StateRecord):
+class DiscardNodeTrials(StateRecord):
     """Forget the results that a node has reported for an experiment, so that those trials run again."""
 
     SINCE = 2
@@ -459,16 +465,16 @@ class AdoptVariant(StateRecord):
 
 
 CommandPayload = Annotated[
-    Enqueue | Assign | Start | Complete | Fail | Release | Cancel | FoundCluster | Join | ExpireLeases | Drain | Leave
-    | ReportTrainingPace | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportNetwork
-    | SetSyncStrategy | StartExperiment | ReportExperimentUsage | DiscardTrials | EndExperiment | AdoptVariant
-    | TakeRole | YieldRole | SetVoters | ReportDataCount | QualifyCandidate | QueueGauntlet | AddNet | Promote
-    | RollBack | HoldRollbacks | HaltAll | ResumeAll | ChangeSettings | SetBaseline | LabelNet | FinalizeUpgrade,
+    Enqueue | Assign | MarkJobStarted | Complete | Fail | RequeueJob | Cancel | InitClusterId | Join | ExpireLeases | Drain | RemoveMember
+    | ReportSoloTrainingTime | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportTrustedAddress
+    | SetSyncStrategy | StartExperiment | ReportExperimentSlots | DiscardNodeTrials | EndExperiment | AdoptVariant
+    | TakeRole | YieldRole | SetVoters | ReportSelfplayCount | QualifyCandidate | QueueGauntlet | AddNet | Promote
+    | RollBack | SuspendAutoRollbacks | HaltAll | ResumeAll | ChangeSettings | SetBaseline | LabelNet | FinalizeUpgrade,
     Field(discriminator="kind"),
 ]  # fmt: skip
 
 
-class Command(StateRecord):
+class CommandEnvelope(StateRecord):
     """A command with its client, sequence number and time."""
 
     version: int = VERSION
@@ -479,14 +485,14 @@ class Command(StateRecord):
     body: CommandPayload
 
 
-_COMMAND = TypeAdapter(Command)
+_COMMAND = TypeAdapter(CommandEnvelope)
 
 
-def encode(command: Command) -> bytes:
+def encode(command: CommandEnvelope) -> bytes:
     """Encode a command as JSON, as it is; codec.py converts between versions."""
     return command.model_dump_json().encode()
 
 
-def decode(content: bytes) -> Command:
+def decode(content: bytes) -> CommandEnvelope:
     """Decode a command; pydantic's ValidationError, a ValueError, when the bytes hold no valid one."""
     return _COMMAND.validate_json(content)

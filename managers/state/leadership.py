@@ -34,7 +34,7 @@ class Leadership:
             return None
         return role.seq
 
-    def next_claim(self, now: float) -> TakeRole | None:
+    def claim_or_renew_command(self, now: float) -> TakeRole | None:
         """The command to propose, if any: it claims the leadership after a won election, or renews the lease."""
         term, role = self._consensus.leader_term, self._consensus.state.roles.get(LEADER)
         if term is None:

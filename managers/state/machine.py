@@ -4,16 +4,16 @@ machine = StateMachine()
 state, result = machine.apply(machine.initial(), encode(Command(client="a", sequence=1, at=now, body=...)))
 """
 
-from managers.state.cluster_state import ClusterState, CommandResult, snapshot_format
+from managers.state.cluster_state import ClusterState, CommandResult, snapshot_format_name
 from managers.state.codec import (
     InvalidCommandError,
     apply_command,
     decode_command,
     decode_state,
     encode_state,
-    finish_migration,
+    finish_schema_migration,
 )
-from managers.state.reason_text import explain_result
+from managers.state.reason_text import with_refusal_text
 from managers.state.reducers.apply import refusal_result
 from managers.state.refusal import RefusalCode
 
@@ -23,18 +23,18 @@ class StateMachine:
 
     def initial(self) -> ClusterState:
         """The empty state before the first command; every log begins in schema 1."""
-        return ClusterState(form=snapshot_format(1))
+        return ClusterState(form=snapshot_format_name(1))
 
     def apply(self, state: ClusterState, body: bytes) -> tuple[ClusterState, CommandResult]:
         """Apply an encoded command; bytes that hold no valid command are refused and change nothing."""
         try:
             command = decode_command(body, state)
         except InvalidCommandError as error:
-            return state, explain_result(refusal_result(state, RefusalCode.INVALID_COMMAND, problem=str(error)))
+            return state, with_refusal_text(refusal_result(state, RefusalCode.INVALID_COMMAND, problem=str(error)))
         after, result = apply_command(state, command)
         if after.schema_version != state.schema_version:
-            after = finish_migration(after, state.schema_version)
-        return after, explain_result(result)
+            after = finish_schema_migration(after, state.schema_version)
+        return after, with_refusal_text(result)
 
     def dump(self, state: ClusterState) -> bytes:
         """Encode a state as a JSON snapshot."""

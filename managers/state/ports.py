@@ -93,7 +93,7 @@ class JobInputs(Protocol):
         """Return when a net is on this node; `holder` is tried first. RingriftError when it cannot be fetched."""
 
 
-class NoJobInputs:
+class NoOpInputFetcher:
     """JobInputs for a node that has all files already."""
 
     async def fetch(self, job: "Job") -> None:
@@ -103,7 +103,7 @@ class NoJobInputs:
         """Return at once."""
 
 
-NO_INPUTS = NoJobInputs()
+NO_INPUTS = NoOpInputFetcher()
 
 
 class ExitCause(StrEnum):

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.codec import encode_command
-from managers.state.commands import Command, CommandPayload
+from managers.state.commands import CommandEnvelope, CommandPayload
 from managers.state.leadership import Leadership
 from managers.state.ports import BusyError, Consensus
 from ringrift_core.backoff import backoff_s
@@ -67,7 +67,7 @@ class Proposer:
     async def propose_once(self, payload: CommandPayload) -> CommandResult:
         """Propose a command without retries; StorageError when it cannot be written, so the caller can decide again."""
         async with self._lock:
-            return await self._send_once(payload.kind, self._build_command(payload))
+            return await self._send_without_retry(payload.kind, self._build_command(payload))
 
     async def propose_batch(self, payloads: Sequence[CommandPayload]) -> list[CommandResult]:
         """Like `propose_once`, but without waiting for each result, so that the commands share writes to the disk.
@@ -76,25 +76,27 @@ class Proposer:
         decisions that the next pass repeats.
         """
         async with self._lock:
-            pending = [self._send_once(payload.kind, self._build_command(payload)) for payload in payloads]
+            pending = [self._send_without_retry(payload.kind, self._build_command(payload)) for payload in payloads]
             results = await asyncio.gather(*pending, return_exceptions=True)
         for result in results:
             if isinstance(result, BaseException):
                 raise result
         return [result for result in results if isinstance(result, CommandResult)]
 
-    async def _send_once(self, kind: str, command: Command) -> CommandResult:
+    async def _send_without_retry(self, kind: str, command: CommandEnvelope) -> CommandResult:
         try:
             return await self._send(command)
         except (BusyError, TimeoutError) as error:
             raise StorageError(f"{kind} cannot be written: {error_text(error)}") from error
 
-    async def _send(self, command: Command) -> CommandResult:
+    async def _send(self, command: CommandEnvelope) -> CommandResult:
         return await self._consensus.propose(encode_command(command, self._consensus.state), PROPOSE_S)
 
-    def _build_command(self, payload: CommandPayload) -> Command:
+    def _build_command(self, payload: CommandPayload) -> CommandEnvelope:
         self._sequence += 1
-        return Command(client=self._client, sequence=self._sequence, at=self._clock(), epoch=self.epoch, body=payload)
+        return CommandEnvelope(
+            client=self._client, sequence=self._sequence, at=self._clock(), epoch=self.epoch, body=payload
+        )
 
 
 def error_text(error: Exception) -> str:

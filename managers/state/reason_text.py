@@ -98,7 +98,7 @@ JOB_CAUSES: Mapping[JobEndCause | None, str] = {
 }
 
 
-def job_reason(job: Job) -> str:
+def describe_job_end_reason(job: Job) -> str:
     """Why a job was requeued or ended without success; may be empty."""
     return job.reason or JOB_CAUSES[job.cause]
 
@@ -110,7 +110,7 @@ def net_status_reason(net: NetRecord) -> str:
     return truncate(f"{net.aborted.job} {net.aborted.status}: {net.reason or JOB_CAUSES[net.aborted.cause]}")
 
 
-def explain_result(result: CommandResult) -> CommandResult:
+def with_refusal_text(result: CommandResult) -> CommandResult:
     """Put the text for a result's refusal into its `reason`."""
     if result.refusal is None:
         return result

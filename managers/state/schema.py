@@ -1,7 +1,7 @@
 """Schema versions of the replicated state, and which version a field or a record needs.
 
     class Member(StateRecord):
-        zone: str = added_in(3, "")
+        zone: str = field_added_in_schema(3, "")
 
 Nodes reject what they do not know, so a cluster uses a version only after its operator has finalized the upgrade
 (docs/design/state.md).
@@ -41,7 +41,7 @@ def require_schema(current: int, needed: int, feature: str) -> None:
         raise NotFinalizedError(feature, needed, current)
 
 
-def added_in(version: int, default: object) -> Any:  # noqa: ANN401 - like `Field`, it stands for a value of any type
+def field_added_in_schema(version: int, default: object) -> Any:  # noqa: ANN401 - like `Field`, it stands for a value of any type
     """Declare a field that a schema version adds. At its default, which must never change, it is not written."""
     return Field(default=default, exclude_if=lambda value: value == default, json_schema_extra={SINCE_KEY: version})
 

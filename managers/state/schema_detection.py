@@ -30,7 +30,7 @@ def read_snapshot_schema(snapshot: bytes) -> int:
     return 1 if match is None else int(match[1])
 
 
-def read_finalized_schema(command: bytes) -> int:
+def read_finalize_target(command: bytes) -> int:
     """The schema to which a `finalize` command raises the state; 1 for all other bytes."""
     if FINALIZE_KIND not in command:
         return 1

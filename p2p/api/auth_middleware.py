@@ -23,29 +23,29 @@ from p2p.auth.credentials import ADMIN_VARIABLE, AccessGrant, Credentials, parse
 from p2p.auth.envelope import ENVELOPE_HEADER, RequestVerifier, SignedRequestParts
 from p2p.auth.principals import EVERYBODY, OUTSIDERS, Principal, always_valid
 from p2p.auth.refusal import Refusal
-from p2p.auth.schema_fence import SchemaFence, check_schema_support, parse_schema_header
-from p2p.auth.traffic_lanes import classify_request
+from p2p.auth.schema_fence import OutdatedNodeFence, check_schema_support, parse_schema_header
+from p2p.auth.traffic_lanes import classify_request_lane
 from p2p.transport.client.errors import NO_PATH
 from p2p.transport.client.signed_calls import WRONG_NODE_CODES
-from p2p.transport.peer_address import ConnectionKind, PeerConnection, identify_peer, is_ip_address
-from p2p.transport.server.acceptor import mark_authenticated
+from p2p.transport.peer_address import ConnectionEndpoints, ConnectionLocality, classify_connection, is_ip_address
+from p2p.transport.server.acceptor import record_connection_auth
 from p2p.transport.server.browser_origin import (
     LOOPBACK_NAMES,
     SOCKET_NAMES,
     HostHeader,
-    PageOrigin,
+    PageOriginKind,
     classify_page_origin,
     parse_host_header,
 )
 from p2p.transport.server.error_responses import Handler, RequestError
-from p2p.transport.server.json_io import check_json, read_body
+from p2p.transport.server.json_io import read_body, require_valid_json
 from p2p.transport.server.proxy_detector import LocalProxyDetector
 from p2p.transport.server.refusal_log import RefusalLog
 
 PRINCIPAL = web.RequestKey("principal", Principal)  # whose permissions the request has
 SENDER = web.RequestKey("sender", str)  # the node that signed the request; absent if none did
-PEER = web.RequestKey("peer", PeerConnection)
-PAGE = web.RequestKey("page", PageOrigin)  # the page that sent the request
+PEER = web.RequestKey("peer", ConnectionEndpoints)
+PAGE = web.RequestKey("page", PageOriginKind)  # the page that sent the request
 GRANT = web.RequestKey("grant", AccessGrant)  # what the credential of the request allows; absent without one
 SAFE_METHODS = frozenset({"GET", "HEAD"})
 NO_CREDENTIAL = "no_credential"  # refusal code: this request needs a token
@@ -61,7 +61,7 @@ SET_PUBLIC_URL = "if this node is behind a web server, set node.public_url to th
 
 
 @dataclass(frozen=True, slots=True)
-class AuthContext:
+class AuthDependencies:
     """What the middleware needs to check a request."""
 
     credentials: Credentials
@@ -75,7 +75,7 @@ class AuthContext:
     body_s: float = BODY_S
     cluster: ClusterTokenVerifier = field(default_factory=ClusterTokenVerifier)  # for tokens other than the node's own
     public_url: str | None = None  # where a proxy serves this port; then no TCP connection counts as local
-    fence: SchemaFence = field(default_factory=SchemaFence)
+    fence: OutdatedNodeFence = field(default_factory=OutdatedNodeFence)
 
 
 class RequestRefusedError(RequestError):
@@ -88,20 +88,20 @@ class RequestRefusedError(RequestError):
         self.end_cookie = end_cookie  # name of a cookie that the browser should delete
 
 
-def auth_middleware(gate: AuthContext) -> Middleware:
+def auth_middleware(gate: AuthDependencies) -> Middleware:
     """The middleware; it goes directly inside `error_middleware`."""
     proxies = LocalProxyDetector(gate.monotonic)
 
     @web.middleware
     async def check_request(request: web.Request, handler: Handler) -> web.StreamResponse:
-        peer = await _identify_peer(gate, proxies, request)
+        peer = await _classify_connection(gate, proxies, request)
         try:
-            host = _validate_host(gate, request, peer)
+            host = _validate_host_header(gate, request, peer)
             if request.method == "OPTIONS" and (methods := allowed_methods(_path_without_query(request))):
                 return web.Response(status=204, headers={"Allow": ",".join(methods)})  # for haproxy's health check
             await _authorize_request(gate, request, peer, host)
             if SENDER in request:
-                return await _handle_with_schema_check(gate.fence, request, handler)
+                return await _handle_unless_too_old(gate.fence, request, handler)
             return await handler(request)
         except RequestRefusedError as error:
             # A closed connection cannot be recognized as local, so a client that timed out seems to lack a token
@@ -113,7 +113,9 @@ def auth_middleware(gate: AuthContext) -> Middleware:
     return check_request
 
 
-async def _handle_with_schema_check(fence: SchemaFence, request: web.Request, handler: Handler) -> web.StreamResponse:
+async def _handle_unless_too_old(
+    fence: OutdatedNodeFence, request: web.Request, handler: Handler
+) -> web.StreamResponse:
     """Handle a member's request, unless its release is too old for the state schema."""
     node, supported = request[SENDER], parse_schema_header(request.headers)
     fence.record(node, supported)
@@ -130,16 +132,18 @@ async def _handle_with_schema_check(fence: SchemaFence, request: web.Request, ha
     return response
 
 
-async def _identify_peer(auth: AuthContext, proxies: LocalProxyDetector, request: web.Request) -> PeerConnection:
+async def _classify_connection(
+    auth: AuthDependencies, proxies: LocalProxyDetector, request: web.Request
+) -> ConnectionEndpoints:
     """Where a request comes from; one that a proxy may have passed on is never local, with or without its headers."""
-    peer = identify_peer(request.transport, request.headers)
-    if peer.kind is ConnectionKind.OUTSIDE:
+    peer = classify_connection(request.transport, request.headers)
+    if peer.kind is ConnectionLocality.OUTSIDE:
         return peer
     # neither a signed request nor a health check gets any right from its connection
     is_by_connection = ENVELOPE_HEADER not in request.headers and _path_without_query(request) not in HEALTH_PATHS
     is_proxied = (
         request.version < HttpVersion11  # nginx speaks HTTP/1.0 to servers unless it is told otherwise
-        or (auth.public_url is not None and peer.kind is ConnectionKind.LOOPBACK)
+        or (auth.public_url is not None and peer.kind is ConnectionLocality.LOOPBACK)
         or (is_by_connection and await proxies.is_proxied(request.transport, changes=_is_write_request(request)))
     )
     return peer.as_proxied() if is_proxied else peer
@@ -153,13 +157,15 @@ def _path_without_query(request: web.Request) -> str:
     return request.raw_path.partition("?")[0]
 
 
-async def _authorize_request(auth: AuthContext, request: web.Request, peer: PeerConnection, host: HostHeader) -> None:
+async def _authorize_request(
+    auth: AuthDependencies, request: web.Request, peer: ConnectionEndpoints, host: HostHeader
+) -> None:
     """Check a request and store its principal in it, or raise RequestRefusedError."""
     route = _match_route(request)
     is_read = not _is_write_request(request)
     origins, sites = request.headers.getall("Origin", ()), request.headers.getall("Sec-Fetch-Site", ())
     page = classify_page_origin(origins, sites, host, request.scheme, auth.public_url, proxied=peer.proxied)
-    if page is PageOrigin.FOREIGN and not is_read:
+    if page is PageOriginKind.FOREIGN and not is_read:
         raise _refusal_error("foreign_page", 403, f"requests from other websites are not allowed; {SET_PUBLIC_URL}")
     if is_read and request.can_read_body:
         raise _refusal_error("bad_body", 400, "a GET or HEAD request must not have a body")
@@ -173,17 +179,17 @@ async def _authorize_request(auth: AuthContext, request: web.Request, peer: Peer
             raise _refusal_error(NO_CREDENTIAL, 401, f"{NEEDS_TOKEN}{advice}", CHALLENGE)
         raise _refusal_error("not_allowed", 403, f"{principal} may not {request.method} {route.pattern}")
     if not is_read:
-        await _validate_body(auth, request, route)
+        await _validate_json_body(auth, request, route)
     request[PRINCIPAL] = principal
     if grant is not None:
         request[GRANT] = grant
     is_valid = always_valid if grant is None else grant.is_valid
-    lane = classify_request(request.raw_path)
+    lane = classify_request_lane(request.raw_path)
     is_known = principal not in OUTSIDERS
-    mark_authenticated(request.transport, known=is_known, is_valid=is_valid, member=request.get(SENDER), lane=lane)
+    record_connection_auth(request.transport, known=is_known, is_valid=is_valid, member=request.get(SENDER), lane=lane)
 
 
-def _validate_host(auth: AuthContext, request: web.Request, peer: PeerConnection) -> HostHeader:
+def _validate_host_header(auth: AuthDependencies, request: web.Request, peer: ConnectionEndpoints) -> HostHeader:
     """The `Host` of a request; RequestRefusedError unless it is a name of this node or an IP address.
 
     A page of another site can reach this node through its own host name, but not through an IP address. Behind a router
@@ -218,7 +224,9 @@ def _match_route(request: web.Request) -> Route:
     raise _refusal_error("not_found", 404, NO_PATH)
 
 
-async def _authenticate(auth: AuthContext, request: web.Request, route: Route, page: PageOrigin) -> AccessGrant | None:
+async def _authenticate(
+    auth: AuthDependencies, request: web.Request, route: Route, page: PageOriginKind
+) -> AccessGrant | None:
     """What the request's credential allows; None without a credential, RequestRefusedError for a wrong one."""
     envelopes, bearers = request.headers.getall(ENVELOPE_HEADER, ()), request.headers.getall("Authorization", ())
     if len(envelopes) + len(bearers) > 1:
@@ -232,7 +240,7 @@ async def _authenticate(auth: AuthContext, request: web.Request, route: Route, p
     cookie = request.cookies.get(name)
     if cookie is None or route.principals == EVERYBODY:
         return None
-    if page is PageOrigin.FOREIGN:
+    if page is PageOriginKind.FOREIGN:
         raise _refusal_error("foreign_page", 401, "the session is valid only for pages served by this node", CHALLENGE)
     grant = auth.sessions.authenticate(cookie, auth.monotonic())
     if grant is None:
@@ -242,7 +250,7 @@ async def _authenticate(auth: AuthContext, request: web.Request, route: Route, p
 
 
 async def _authenticate_bearer(
-    auth: AuthContext, peer: PeerConnection, route: Route, token: str | None
+    auth: AuthDependencies, peer: ConnectionEndpoints, route: Route, token: str | None
 ) -> AccessGrant | None:
     """What a token allows; None for one that a user of this machine sends and that only the leader can check.
 
@@ -251,12 +259,14 @@ async def _authenticate_bearer(
     try:
         return await authenticate_token(auth, token)
     except RequestRefusedError:
-        if token and auth.credentials.admin is None and route.forwarded and peer.kind is not ConnectionKind.OUTSIDE:
+        if token and auth.credentials.admin is None and route.forwarded and peer.kind is not ConnectionLocality.OUTSIDE:
             return None
         raise
 
 
-async def _authenticate_signature(auth: AuthContext, request: web.Request, route: Route, header: str) -> AccessGrant:
+async def _authenticate_signature(
+    auth: AuthDependencies, request: web.Request, route: Route, header: str
+) -> AccessGrant:
     if auth.verifier is None:
         raise _refusal_error("unknown_sender", 401, "this node is not in a cluster", CHALLENGE)
     content = await _read_limited_body(auth, request, route)
@@ -271,7 +281,7 @@ async def _authenticate_signature(auth: AuthContext, request: web.Request, route
     return AccessGrant(found.principal, auth.verifier.validity(found.node_id))
 
 
-async def authenticate_token(auth: AuthContext, token: str | None) -> AccessGrant:
+async def authenticate_token(auth: AuthDependencies, token: str | None) -> AccessGrant:
     """What a token allows; RequestRefusedError for a missing or unknown token."""
     if token is not None and (principal := auth.credentials.authenticate(token)) is not None:
         # The grant is valid until the token file changes
@@ -282,10 +292,10 @@ async def authenticate_token(auth: AuthContext, token: str | None) -> AccessGran
     return grant
 
 
-def identify_caller(auth: AuthContext, request: web.Request) -> Principal:
+def identify_caller(auth: AuthDependencies, request: web.Request) -> Principal:
     """Whose permissions the sender of a request to an open route has on other routes, admin routes included."""
     has_credential = ENVELOPE_HEADER in request.headers or "Authorization" in request.headers
-    if has_credential or request[PAGE] is PageOrigin.FOREIGN:
+    if has_credential or request[PAGE] is PageOriginKind.FOREIGN:
         return request[PRINCIPAL]
     session = auth.sessions.authenticate(request.cookies.get(session_cookie_name(request), ""), auth.monotonic())
     if session is not None:
@@ -300,31 +310,33 @@ def session_cookie_name(request: web.Request) -> str:
     return cookie_name(request[PEER].own_port)
 
 
-def cookie_path(peer: PeerConnection) -> str:
+def cookie_path(peer: ConnectionEndpoints) -> str:
     """The path of the session cookie; none behind a proxy, where browsers then use the prefix that the node is at."""
     return "" if peer.proxied else "/"
 
 
-def _implicit_principal(auth: AuthContext, peer: PeerConnection, page: PageOrigin, *, is_read: bool) -> Principal:
+def _implicit_principal(
+    auth: AuthDependencies, peer: ConnectionEndpoints, page: PageOriginKind, *, is_read: bool
+) -> Principal:
     """The principal of a request without a credential, by its kind of connection; ANYBODY for pages of other sites."""
-    if page is PageOrigin.FOREIGN or peer.kind is ConnectionKind.OUTSIDE:
+    if page is PageOriginKind.FOREIGN or peer.kind is ConnectionLocality.OUTSIDE:
         return Principal.ANYBODY
-    if peer.kind is ConnectionKind.SOCKET:
+    if peer.kind is ConnectionLocality.SOCKET:
         return Principal.ADMIN
     return Principal.OBSERVER if is_read or auth.credentials.admin is not None else Principal.ADMIN
 
 
-async def _validate_body(auth: AuthContext, request: web.Request, route: Route) -> None:
+async def _validate_json_body(auth: AuthDependencies, request: web.Request, route: Route) -> None:
     content = await _read_limited_body(auth, request, route)
     if route.binary:
         return
     try:
-        check_json(content)
+        require_valid_json(content)
     except RequestError as error:
         raise _refusal_error("bad_body", error.status, str(error)) from None
 
 
-async def _read_limited_body(auth: AuthContext, request: web.Request, route: Route) -> bytes:
+async def _read_limited_body(auth: AuthDependencies, request: web.Request, route: Route) -> bytes:
     try:
         return await read_body(request, auth.body_s, route.body_bytes_max)
     except RequestError as error:
@@ -337,7 +349,7 @@ def _refusal_error(
     return RequestRefusedError(Refusal(code, status, message), headers)
 
 
-def _refusal_response(error: RequestRefusedError, peer: PeerConnection) -> web.Response:
+def _refusal_response(error: RequestRefusedError, peer: ConnectionEndpoints) -> web.Response:
     refusal = error.refusal
     content = {"code": refusal.code, "message": refusal.message, "details": dict(refusal.details)}
     response = web.json_response({"error": content}, status=refusal.status, headers=error.headers)

@@ -57,7 +57,7 @@ class DashboardBundle:
         self.files = {**files, PAGE: _build_static_file(files[PAGE].content_type, page)}
 
 
-def dashboard_handlers(*, keep: bool = True) -> Handlers:
+def dashboard_file_handlers(*, keep: bool = True) -> Handlers:
     """The handlers, by route. The files are read at the first request; without `keep` at each one, for development."""
     known: list[DashboardBundle] = []
 

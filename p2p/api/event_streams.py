@@ -38,15 +38,15 @@ class EventStreams:
         self._viewer_tasks: set[asyncio.Task[None]] = set()  # the streams of read-only viewers
 
     @property
-    def count(self) -> int:
+    def open_count(self) -> int:
         """The number of open streams."""
         return len(self._tasks)
 
     async def stream_journal(self, request: web.Request, cursor: Cursor, wanted: EventFilter) -> web.StreamResponse:
-        """Stream the journal's events from a cursor; limits as for `serve_stream`."""
-        return await self.serve_stream(request, partial(self._write_journal_events, cursor, wanted))
+        """Stream the journal's events from a cursor; limits as for `serve_sse_response`."""
+        return await self.serve_sse_response(request, partial(self._write_journal_events, cursor, wanted))
 
-    async def serve_stream(
+    async def serve_sse_response(
         self, request: web.Request, write_all: Callable[[web.StreamResponse], Awaitable[None]]
     ) -> web.StreamResponse:
         """Let `write_all` write server-sent events until it returns, the client disconnects, its credential ends or
@@ -82,24 +82,24 @@ class EventStreams:
 
     async def _write_journal_events(self, cursor: Cursor, wanted: EventFilter, response: web.StreamResponse) -> None:
         """Write events as they come. A gap at the start is reported to the client; a later one ends the stream."""
-        await write_chunk(response, f"retry: {RETRY_MS}\nid: {format_cursor(cursor)}\n\n")
+        await write_with_timeout(response, f"retry: {RETRY_MS}\nid: {format_cursor(cursor)}\n\n")
         page = self._journal.after(cursor, PAGE, wanted)
         if page.gap:
-            await write_chunk(response, "event: gap\ndata: {}\n\n")
+            await write_with_timeout(response, "event: gap\ndata: {}\n\n")
         while True:
             if page.entries:
-                await write_chunk(response, await asyncio.to_thread(encode_sse_page, page))
+                await write_with_timeout(response, await asyncio.to_thread(encode_sse_page, page))
             else:
                 await self._journal.wait(page.next, self._heartbeat_s)
                 if self._journal.end <= page.next:
-                    await write_chunk(response, f": heartbeat\nid: {format_cursor(page.next)}\n\n")
+                    await write_with_timeout(response, f": heartbeat\nid: {format_cursor(page.next)}\n\n")
             page = self._journal.after(page.next, PAGE, wanted)
             if page.gap:
-                await write_chunk(response, ": cut off: this client is too slow; reconnect for the rest\n\n")
+                await write_with_timeout(response, ": cut off: this client is too slow; reconnect for the rest\n\n")
                 return
 
 
-async def write_chunk(response: web.StreamResponse, text: str) -> None:
+async def write_with_timeout(response: web.StreamResponse, text: str) -> None:
     """Write to a stream; TimeoutError if the client does not read."""
     async with asyncio.timeout(WRITE_S):
         await response.write(text.encode())

@@ -27,7 +27,7 @@ import aiohttp
 from aiohttp import web
 
 from managers.local_node import LocalNode
-from managers.runtime.cancellation import wait_while_possible
+from managers.runtime.cancellation import await_unless_impossible
 from managers.state.printable_line import one_line
 from managers.state.records.members import Member
 from p2p.api.auth_middleware import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS
@@ -36,7 +36,7 @@ from p2p.auth.cluster_tokens import ClusterTokenVerifier
 from p2p.auth.credentials import Credentials, parse_bearer_token
 from p2p.membership.voters.monitor import VoterMonitor
 from p2p.transport.client.http_client import HttpClient, HttpResponse
-from p2p.transport.peer_address import ConnectionKind
+from p2p.transport.peer_address import ConnectionLocality
 from p2p.transport.server.error_responses import Handler, RequestError
 from p2p.transport.server.json_io import Handlers
 from p2p.transport.tls.contexts import is_loopback_host
@@ -52,21 +52,21 @@ NO_TOKENS = Credentials()
 Translate = Callable[[bytes], Awaitable[bytes]]
 
 
-async def pass_through(content: bytes) -> bytes:
+async def keep_body_unchanged(content: bytes) -> bytes:
     """Return the content unchanged."""
     return content
 
 
 @dataclass(frozen=True, slots=True)
-class BodyTranslation:
+class ForwardedBodyRewriters:
     """Converts bodies between names that only this node knows and names that all nodes know."""
 
-    request: Translate = pass_through  # the body of the request
-    response: Translate = pass_through  # the body of the leader's response
-    error: Translate = pass_through  # the same if the leader refuses
+    request: Translate = keep_body_unchanged  # the body of the request
+    response: Translate = keep_body_unchanged  # the body of the leader's response
+    error: Translate = keep_body_unchanged  # the same if the leader refuses
 
 
-NO_TRANSLATION = BodyTranslation()
+NO_TRANSLATION = ForwardedBodyRewriters()
 
 
 class LeaderForwarder:
@@ -95,7 +95,7 @@ class LeaderForwarder:
     async def __aexit__(self, *_: object) -> None:
         await self._http.__aexit__()
 
-    def wrap_handler(self, handler: Handler, translation: BodyTranslation = NO_TRANSLATION) -> Handler:
+    def wrap_handler(self, handler: Handler, translation: ForwardedBodyRewriters = NO_TRANSLATION) -> Handler:
         """A handler that runs here if this node leads, and otherwise forwards the request to the leader."""
 
         async def handle(request: web.Request) -> web.StreamResponse:
@@ -116,7 +116,7 @@ class LeaderForwarder:
             )
             raise RequestError(f"{text}: {ADVICE}", 401, code=NO_CREDENTIAL)
 
-    async def _forward(self, request: web.Request, translation: BodyTranslation) -> web.Response:
+    async def _forward(self, request: web.Request, translation: ForwardedBodyRewriters) -> web.Response:
         leader, problem = self._voters.leader, self._local.consensus.write_problem
         if leader is None or leader.node == self._node or not leader.addresses:
             raise _no_leader_error("the cluster has no known leader right now", problem)
@@ -124,7 +124,7 @@ class LeaderForwarder:
             reason = f"{self._node} is no longer the leader, and this request was already forwarded once"
             raise _not_leader_error(leader, reason)
         auth = self._build_auth_header(request)
-        address = leader.addresses[0] if auth else _find_loopback_address(request, leader)
+        address = leader.addresses[0] if auth else _leader_loopback_address(request, leader)
         if address is None and problem:
             raise _no_leader_error("the leader cannot be reached right now", problem)
         if address is None:
@@ -146,14 +146,14 @@ class LeaderForwarder:
         if (shown := request.headers.get("Authorization")) is not None:
             return {"Authorization": shown}
         grant = request.get(GRANT)
-        token = (grant and grant.token) or self._credentials.get_token(request[PRINCIPAL])
+        token = (grant and grant.token) or self._credentials.token_for_principal(request[PRINCIPAL])
         return {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
 
     async def _call_leader(self, call: "_ForwardedRequest", leader: Member, address: str) -> HttpResponse:
         loop = asyncio.get_running_loop()
         suspect_timer = loop.call_later(SUSPECT_LEADER_S, self._voters.on_leader_unresponsive, leader.node)
         try:
-            return await wait_while_possible(
+            return await await_unless_impossible(
                 self._send_request(call, address), lambda: self._give_up_reason(leader), RESPONSE_S
             )
         except aiohttp.ClientConnectorError as error:
@@ -195,7 +195,9 @@ class _ForwardedRequest(NamedTuple):
 
 
 def add_leader_forwarding(
-    handlers: Handlers, forwarder: LeaderForwarder, translations: Mapping[str, BodyTranslation] = MappingProxyType({})
+    handlers: Handlers,
+    forwarder: LeaderForwarder,
+    translations: Mapping[str, ForwardedBodyRewriters] = MappingProxyType({}),
 ) -> Handlers:
     """The handlers, where those of routes marked `forwarded` forward to the leader; `translations` are by route."""
     marked = {f"{route.method} {route.pattern}" for route in ROUTES if route.forwarded}
@@ -205,12 +207,12 @@ def add_leader_forwarding(
     }
 
 
-def _find_loopback_address(request: web.Request, leader: Member) -> str | None:
+def _leader_loopback_address(request: web.Request, leader: Member) -> str | None:
     """The loopback address of the leader, where local users need no token.
 
     None if the leader has none, or if the request comes from another machine or has cookies.
     """
-    if request[PEER].kind is ConnectionKind.OUTSIDE or request.cookies:
+    if request[PEER].kind is ConnectionLocality.OUTSIDE or request.cookies:
         return None
     addresses = (it for it in leader.addresses if is_loopback_host(it.rpartition(":")[0]))
     return next(addresses, None)

@@ -5,13 +5,13 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from managers.runtime.condition import Condition
-from p2p.api.auth_middleware import AuthContext
+from p2p.api.auth_middleware import AuthDependencies
 from p2p.auth.browser_sessions import BrowserSessions
 from p2p.auth.cluster_tokens import ClusterTokenVerifier
 from p2p.auth.credentials import ADMIN_VARIABLE, Credentials, load_credentials
 from p2p.auth.envelope import RequestVerifier
 from p2p.auth.expiry_warnings import check_certificate_expiry
-from p2p.auth.schema_fence import SchemaFence
+from p2p.auth.schema_fence import OutdatedNodeFence
 from p2p.auth.secret_reloader import SecretReloader
 from p2p.transport.peer_address import normalize_address
 from p2p.transport.server.browser_origin import parse_public_origin
@@ -37,9 +37,9 @@ class ListenerSecurity:
     reloader: SecretReloader = field(default_factory=SecretReloader)  # reloads the tokens and both TLS contexts
     tls_files: ReloadingTlsContexts | None = None
 
-    def conditions(self, node: str, now: float) -> Iterator[Condition]:
+    def tls_and_reload_problems(self, node: str, now: float) -> Iterator[Condition]:
         """Files that cannot be reloaded, and certificates that expire."""
-        yield from self.reloader.conditions(node)
+        yield from self.reloader.failure_conditions(node)
         if self.tls_files is not None:
             yield from check_certificate_expiry(self.tls_files.chain, now, node)
 
@@ -51,13 +51,13 @@ class ListenerSecurity:
         verifier: RequestVerifier | None = None,
         epoch: Callable[[], int] = lambda: 0,
         cluster: ClusterTokenVerifier | None = None,
-        fence: SchemaFence | None = None,
-    ) -> AuthContext:
+        fence: OutdatedNodeFence | None = None,
+    ) -> AuthDependencies:
         """The auth middleware's settings; `wall` gives unix seconds. Without a verifier, signed requests are refused.
 
         `cluster` checks the tokens of the cluster; without it, only those of this node are accepted.
         """
-        return AuthContext(
+        return AuthDependencies(
             credentials=self.credentials,
             sessions=BrowserSessions(),
             refusals=RefusalLog(monotonic),
@@ -68,7 +68,7 @@ class ListenerSecurity:
             epoch=epoch,
             cluster=cluster or ClusterTokenVerifier(),
             public_url=self.public_url,
-            fence=fence or SchemaFence(),
+            fence=fence or OutdatedNodeFence(),
         )
 
 

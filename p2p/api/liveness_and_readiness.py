@@ -21,7 +21,7 @@ class ProbeResponse(BaseModel):
     status: Literal["ok"]
 
 
-def probe_handlers(get_unready_reason: Callable[[], str]) -> Handlers:
+def livez_readyz_handlers(get_unready_reason: Callable[[], str]) -> Handlers:
     """The handlers, by route; `get_unready_reason` returns "" while the process is ready."""
 
     async def liveness(_request: web.Request) -> web.Response:

@@ -6,7 +6,7 @@ A handler that serves a single part, such as gossip or the relay, gets that part
 import asyncio
 from collections.abc import Mapping
 
-from managers.cluster.net_reports import NetReports
+from managers.cluster.net_reports import ChampionInstallReports
 from managers.deciders.scheduling.capacity import usable_gpus
 from managers.pipeline import Pipeline
 from managers.report.status import JobActivity, collect_job_activity
@@ -15,8 +15,8 @@ from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.records.settings import ClusterSettings
-from ringrift_core.config.catalog import format_yaml
-from ringrift_core.config.cluster_patch import cluster_values, explicit_values
+from ringrift_core.config.catalog import format_yaml_value
+from ringrift_core.config.cluster_patch import cluster_values, explicitly_set_values
 from ringrift_core.config.cluster_scope import MACHINE_OVERRIDES
 from ringrift_core.config.loading import DEFAULT
 from ringrift_core.config.schema import Settings
@@ -31,7 +31,7 @@ def describe_setting_sources(
     """The source of each setting, by key. A value that this node was started with keeps its flag, variable or file."""
     if cluster is None:
         return local_sources
-    sources, explicit = dict(local_sources), explicit_values(local)
+    sources, explicit = dict(local_sources), explicitly_set_values(local)
     for key, value in cluster_values(effective).items():
         origin = cluster.origins.get(key)
         if origin is None or cluster.values[key] != value:  # this release cannot use the cluster's value
@@ -39,7 +39,7 @@ def describe_setting_sources(
         elif not origin.source.is_from_node or (key, value) not in explicit.items():
             sources[key] = f"cluster revision {origin.revision}: {origin.source} by {origin.by}"
         if key in MACHINE_OVERRIDES and explicit.get(key, value) != value:
-            sources[key] += f"; jobs on this node use {format_yaml(explicit[key])} from {local_sources[key]}"
+            sources[key] += f"; jobs on this node use {format_yaml_value(explicit[key])} from {local_sources[key]}"
     return sources
 
 
@@ -77,7 +77,7 @@ class NodeFacade:
         return self._pipeline.consensus.write_problem
 
     @property
-    def net_reports(self) -> NetReports:
+    def champion_install_reports(self) -> ChampionInstallReports:
         """What all nodes report of the champions' nets."""
         return self._pipeline.net_reports
 

@@ -50,7 +50,7 @@ class NodeMetricsCollector:
 
     def collect(self) -> Iterator[Metric]:
         """Every metric with its samples."""
-        yield from self._collect_counters()
+        yield from self._collect_lifetime_counters()
         yield from self._collect_game_metrics()
         yield from self._collect_model_metrics()
         yield from self._collect_job_metrics()
@@ -61,8 +61,8 @@ class NodeMetricsCollector:
         yield from self._collect_http_metrics()
         yield build_condition_gauge(self._status.conditions)
 
-    def _collect_counters(self) -> Iterator[Metric]:
-        synced = counter("games_synced", "Total games played by each node.", ("host",))
+    def _collect_lifetime_counters(self) -> Iterator[Metric]:
+        synced = empty_counter("games_synced", "Total games played by each node.", ("host",))
         hosts: dict[str, int] = {self._status.node_id: 0}
         for learner in self._state.learners.values():
             for node, count in learner.data.items():
@@ -70,30 +70,34 @@ class NodeMetricsCollector:
         for host, games in hosts.items():
             synced.add_metric([host], games)
         yield synced
-        runs = counter("training_runs", "Finished training runs, by outcome.", ("config", "status"))
+        runs = empty_counter("training_runs", "Finished training runs, by outcome.", ("config", "status"))
         for game, end in product(GAMES, RUN_OUTCOMES):
-            runs.add_metric([game, end], self._read_counter(game, f"training.{end}"))
+            runs.add_metric([game, end], self._read_game_tally(game, f"training.{end}"))
         yield runs
-        promotions = counter("promotion", "Promotions of nets to champion.", ("config",))
+        promotions = empty_counter("promotion", "Promotions of nets to champion.", ("config",))
         for game in GAMES:
             promotions.add_metric([game], self._count_promotions(game))
         yield promotions
-        rollbacks = counter("model_rollbacks", "Rollbacks of the production net.", ("model_id", "trigger"))
+        rollbacks = empty_counter("model_rollbacks", "Rollbacks of the production net.", ("model_id", "trigger"))
         for game, trigger in product(GAMES, ROLLBACK_TRIGGERS):
-            rollbacks.add_metric([game, trigger], self._read_counter(game, f"rollback.{trigger}"))
+            rollbacks.add_metric([game, trigger], self._read_game_tally(game, f"rollback.{trigger}"))
         yield rollbacks
-        decisions = counter("promotion_decisions", "Decisions about candidates.", ("outcome",))
+        decisions = empty_counter("promotion_decisions", "Decisions about candidates.", ("outcome",))
         decisions.add_metric(["promoted"], sum(self._count_promotions(game) for game in GAMES))
-        decisions.add_metric(["rejected"], sum(self._read_counter(game, "verdict.failed") for game in GAMES))
-        decisions.add_metric(["undecided"], sum(self._read_counter(game, "verdict.undecided") for game in GAMES))
+        decisions.add_metric(["rejected"], sum(self._read_game_tally(game, "verdict.failed") for game in GAMES))
+        decisions.add_metric(["undecided"], sum(self._read_game_tally(game, "verdict.undecided") for game in GAMES))
         yield decisions
 
     def _collect_game_metrics(self) -> Iterator[Metric]:
         games = self._status.games
-        yield gauge("data_freshness_hours", "Age of the newest games.", "config", field_by_game(games, "freshness_h"))
-        yield gauge("selfplay_games_per_hour", "Recent games per hour.", "config", field_by_game(games, "games_per_h"))
+        yield labeled_gauge(
+            "data_freshness_hours", "Age of the newest games.", "config", field_by_game(games, "freshness_h")
+        )
+        yield labeled_gauge(
+            "selfplay_games_per_hour", "Recent games per hour.", "config", field_by_game(games, "games_per_h")
+        )
         losses = ((it.game, it.losses.get("total")) for it in games)
-        yield gauge("training_loss", "Total validation loss of the latest candidate.", "config", losses)
+        yield labeled_gauge("training_loss", "Total validation loss of the latest candidate.", "config", losses)
 
     def _collect_model_metrics(self) -> Iterator[Metric]:
         ratings = GaugeMetricFamily(
@@ -107,14 +111,16 @@ class NodeMetricsCollector:
                     ratings.add_metric([sha256[:DIGEST_CHARS], game], rating.elo)
             best.append((game, max((it.elo for it in known.values() if it is not None), default=None)))
         yield ratings
-        yield gauge("best_elo", "Highest current Elo of any net or player.", "config", best)
+        yield labeled_gauge("best_elo", "Highest current Elo of any net or player.", "config", best)
         champions = [(it.game, it.champion) for it in self._status.games if it.champion is not None]
         now = ((game, champion.elo) for game, champion in champions)
-        yield gauge("production_model_elo", "Current Elo of the champion.", "model_id", now)
+        yield labeled_gauge("production_model_elo", "Current Elo of the champion.", "model_id", now)
         margins = ((game, champion.elo_margin) for game, champion in champions)
-        yield gauge("production_model_elo_margin", "95 % margin of the champion's Elo.", "model_id", margins)
+        yield labeled_gauge("production_model_elo_margin", "95 % margin of the champion's Elo.", "model_id", margins)
         then = ((game, self._baselines.get(game, champion.elo_at_start)) for game, champion in champions)
-        yield gauge("production_model_baseline_elo", "Elo of the champion when it was promoted.", "model_id", then)
+        yield labeled_gauge(
+            "production_model_baseline_elo", "Elo of the champion when it was promoted.", "model_id", then
+        )
         meaning = "Unix time at which the champion was promoted."
         since = GaugeMetricFamily(
             "ringrift_production_model_since_seconds", meaning, labels=("model_id", "version", "how")
@@ -123,7 +129,7 @@ class NodeMetricsCollector:
             since.add_metric([game, f"v{champion.version}", champion.kind], champion.since)
         yield since
         paused = ((game.game, int(game.paused)) for game in self._status.games)
-        yield gauge("game_paused", "1 if the game is paused.", "config", paused)
+        yield labeled_gauge("game_paused", "1 if the game is paused.", "config", paused)
 
     def _collect_job_metrics(self) -> Iterator[Metric]:
         jobs = self._state.jobs.active.values()
@@ -143,12 +149,12 @@ class NodeMetricsCollector:
         members = self._state.members.values()
         alive = {status.node_id, *status.alive_peers}
         silent = ((it.node, it.node not in alive and not it.draining) for it in members)
-        yield gauge("node_silent", "Whether a node has unexpectedly stopped responding.", "host", silent)
+        yield labeled_gauge("node_silent", "Whether a node has unexpectedly stopped responding.", "host", silent)
         is_idle = ((it.node, it.node in idle) for it in members)
-        yield gauge("node_idle", "Whether a node is idle when it should be getting jobs.", "host", is_idle)
+        yield labeled_gauge("node_idle", "Whether a node is idle when it should be getting jobs.", "host", is_idle)
         problems = [it.id for it in build_advice_rows(status)]
         counts = ((kind, sum(it.startswith(kind) for it in problems)) for kind in PROBLEM_KINDS)
-        yield gauge("troubles", "Current problems, as listed by `/advice`.", "kind", counts)
+        yield labeled_gauge("troubles", "Current problems, as listed by `/advice`.", "kind", counts)
         yield scalar_gauge("schema_version", "Schema version of the replicated state.", status.schema_version)
         if not status.voters or status.node_id in status.voters:
             has_quorum = has_majority(status)
@@ -159,7 +165,9 @@ class NodeMetricsCollector:
             share = efficiency.share
             yield scalar_gauge("gpu_efficiency_ratio", "Share of recent paid GPU time that reached training.", share)
             wasted = ((cause.value, efficiency.wasted.get(cause, 0.0)) for cause in WasteCause)
-            yield gauge("gpu_waste_ratio", "Share of recent paid GPU time that was lost, by cause.", "cause", wasted)
+            yield labeled_gauge(
+                "gpu_waste_ratio", "Share of recent paid GPU time that was lost, by cause.", "cause", wasted
+            )
 
     def _collect_local_metrics(self) -> Iterator[Metric]:
         status, host = self._status, self._status.node_id
@@ -178,31 +186,33 @@ class NodeMetricsCollector:
         for game in sorted({it.game for it in status.games} | found):
             wrong.add_metric([host, game], game in found)
         yield wrong
-        yield gauge("disk_free_bytes", "Free space on the node's disk.", "host", [(host, status.self.disk_free_bytes)])
-        yield gauge("disk_bytes", "Size of the node's disk.", "host", [(host, status.self.disk_bytes)])
+        yield labeled_gauge(
+            "disk_free_bytes", "Free space on the node's disk.", "host", [(host, status.self.disk_free_bytes)]
+        )
+        yield labeled_gauge("disk_bytes", "Size of the node's disk.", "host", [(host, status.self.disk_bytes)])
         yield scalar_gauge("uptime_seconds", "Seconds since the node was started.", self._status.uptime_s)
 
     def _collect_http_metrics(self) -> Iterator[Metric]:
-        requests = counter("http_requests", "Requests that were answered.", ("route", "method", "status"))
+        requests = empty_counter("http_requests", "Requests that were answered.", ("route", "method", "status"))
         for labels, count in self._counts.requests.items():
             requests.add_metric(labels, count)
         yield requests
-        refusals = counter("http_refusals", "Requests and connections that were refused.", ("code",))
+        refusals = empty_counter("http_refusals", "Requests and connections that were refused.", ("code",))
         for code, count in self._counts.refusals.items():
             refusals.add_metric([code], count)
         yield refusals
-        relayed = counter("relayed_bytes", "Bytes that this node relayed between other nodes.", ())
+        relayed = empty_counter("relayed_bytes", "Bytes that this node relayed between other nodes.", ())
         relayed.add_metric([], self._counts.relayed_bytes)
         yield relayed
         yield scalar_gauge("event_loop_lag_seconds", "Longest event loop delay in the last minute.", self._counts.lag_s)
         yield scalar_gauge("tasks", "Number of event loop tasks.", self._counts.tasks)
 
-    def _read_counter(self, game: str, name: str) -> int:
+    def _read_game_tally(self, game: str, name: str) -> int:
         learner = self._state.learners.get(game)
         return 0 if learner is None else learner.tally.get(name, 0)
 
     def _count_promotions(self, game: str) -> int:
-        return self._read_counter(game, "promotion.gate") + self._read_counter(game, "promotion.manual")
+        return self._read_game_tally(game, "promotion.gate") + self._read_game_tally(game, "promotion.manual")
 
 
 def render_metrics(
@@ -217,12 +227,12 @@ def render_metrics(
     return generate_latest(registry)
 
 
-def counter(name: str, meaning: str, labels: tuple[str, ...]) -> CounterMetricFamily:
+def empty_counter(name: str, meaning: str, labels: tuple[str, ...]) -> CounterMetricFamily:
     """A counter without samples; `_total` is added to its name."""
     return CounterMetricFamily(f"ringrift_{name}", meaning, labels=labels)
 
 
-def gauge(name: str, meaning: str, label: str, values: Iterable[tuple[str, float | None]]) -> GaugeMetricFamily:
+def labeled_gauge(name: str, meaning: str, label: str, values: Iterable[tuple[str, float | None]]) -> GaugeMetricFamily:
     """A gauge with one label; unknown values (None) are left out."""
     family = GaugeMetricFamily(f"ringrift_{name}", meaning, labels=(label,))
     for subject, value in values:

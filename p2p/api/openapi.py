@@ -10,7 +10,7 @@ from pydantic.json_schema import GenerateJsonSchema, JsonSchemaMode, models_json
 
 from p2p.api.route import QueryParam, Route
 from p2p.api.routes import ROUTES
-from p2p.api.schemas.published_names import schema_name
+from p2p.api.schemas.published_names import published_schema_name
 from p2p.api.schemas.responses import OpenApiResponse
 from p2p.auth.principals import EVERYBODY
 
@@ -33,24 +33,24 @@ ERROR_SCHEMA: dict[str, object] = {
 }
 
 
-class PublishedSchemas(GenerateJsonSchema):
+class StableNameSchemaGenerator(GenerateJsonSchema):
     """Generates schemas under their published names."""
 
     def normalize_name(self, name: str) -> str:
         """The key of a class in the definitions."""
-        return schema_name(super().normalize_name(name))
+        return published_schema_name(super().normalize_name(name))
 
 
 def openapi_json(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> str:
     """The OpenAPI description as JSON."""
-    return orjson.dumps(openapi(routes, title), option=orjson.OPT_SORT_KEYS).decode()
+    return orjson.dumps(build_openapi(routes, title), option=orjson.OPT_SORT_KEYS).decode()
 
 
-def openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[str, object]:
+def build_openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[str, object]:
     """The OpenAPI description."""
     models = _collect_schema_models(routes)
     inputs: list[tuple[type[BaseModel], JsonSchemaMode]] = [(model, "validation") for model in models]
-    _, schemas = models_json_schema(inputs, ref_template=SCHEMAS, schema_generator=PublishedSchemas)
+    _, schemas = models_json_schema(inputs, ref_template=SCHEMAS, schema_generator=StableNameSchemaGenerator)
     titled = {name: schema | {"title": name} for name, schema in schemas.get("$defs", {}).items()}
     paths: dict[str, dict[str, object]] = {}
     for route in routes:
@@ -87,7 +87,10 @@ def _describe_operation(route: Route) -> dict[str, object]:
         "x-principals": sorted(route.principals),
     }
     if route.body is not None:
-        operation["requestBody"] = {"content": _describe_content(route.body), "required": _is_body_required(route.body)}
+        operation["requestBody"] = {
+            "content": _describe_media_type(route.body),
+            "required": _is_body_required(route.body),
+        }
     elif route.binary:
         operation["requestBody"] = {"content": {"application/octet-stream": {}}, "required": True}
     return operation
@@ -110,9 +113,9 @@ def _is_body_required(body: type[BaseModel]) -> bool:
 
 def _describe_responses(route: Route) -> dict[str, object]:
     """The responses by status; two with the same status become alternatives."""
-    found: dict[int, list[dict[str, Any]]] = {route.status: [_describe_content(route.response)]}
+    found: dict[int, list[dict[str, Any]]] = {route.status: [_describe_media_type(route.response)]}
     for status, model in route.others:
-        found.setdefault(status, []).append(_describe_content(model))
+        found.setdefault(status, []).append(_describe_media_type(model))
     return {str(status): {"description": "success", "content": _combine_as_any_of(it)} for status, it in found.items()}
 
 
@@ -122,12 +125,12 @@ def _combine_as_any_of(contents: list[dict[str, Any]]) -> dict[str, Any]:
     return {"application/json": {"schema": {"anyOf": [it["application/json"]["schema"] for it in contents]}}}
 
 
-def _describe_content(model: type[BaseModel] | None) -> dict[str, Any]:
+def _describe_media_type(model: type[BaseModel] | None) -> dict[str, Any]:
     if model is None:
         return {"text/plain": {"schema": {"type": "string"}}}
     if model is OpenApiResponse:
         return {"application/json": {"schema": {"type": "object"}}}
-    return {"application/json": {"schema": {"$ref": SCHEMAS.format(model=schema_name(model.__name__))}}}
+    return {"application/json": {"schema": {"$ref": SCHEMAS.format(model=published_schema_name(model.__name__))}}}
 
 
 def _path_parameters(route: Route) -> Iterator[dict[str, object]]:

@@ -1,4 +1,4 @@
-"""PeerQueries: forwards a query to the node that has the information, when this one does not.
+"""PeerQueryForwarder: forwards a query to the node that has the information, when this one does not.
 
 A request that another node has signed is handled locally, so that queries cannot loop.
 """
@@ -9,7 +9,7 @@ from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
 from p2p.api.auth_middleware import SENDER
-from p2p.consensus.nonvoter.replica import NodeRequester
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.transport.client.errors import NO_PATH
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from p2p.transport.server.error_responses import RequestError
@@ -20,14 +20,14 @@ RESPONSE_BYTES_MAX = 16 << 20
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
-class PeerQueries:
+class PeerQueryForwarder:
     """Sends GET requests to other nodes on behalf of this node's handlers."""
 
-    def __init__(self, node: str, calls: NodeRequester) -> None:
+    def __init__(self, node: str, calls: SignedRequestSender) -> None:
         self._node = node
         self._calls = calls
 
-    def should_query(self, request: web.Request, node: str) -> bool:
+    def should_forward_to(self, request: web.Request, node: str) -> bool:
         """Whether the request should be forwarded to `node`."""
         return node != self._node and SENDER not in request
 

@@ -11,7 +11,7 @@ from functools import cache
 from aiohttp import web
 
 from p2p.api.auth_middleware import PEER
-from p2p.transport.peer_address import ConnectionKind
+from p2p.transport.peer_address import ConnectionLocality
 from p2p.transport.server.error_responses import Handler
 from p2p.transport.server.json_io import raw_json_response
 
@@ -93,18 +93,20 @@ async def strip_new_fields_middleware(request: web.Request, handler: Handler) ->
     record = None if resource is None else STRICT_RESPONSES.get((request.method, resource.canonical, response.status))
     if record is None or not isinstance(response, web.Response) or not _is_release_0_1_client(request):
         return response
-    content = await asyncio.to_thread(lambda: json.dumps(drop_unknown_fields(json.loads(response.text or ""), record)))
+    content = await asyncio.to_thread(
+        lambda: json.dumps(keep_release_0_1_fields(json.loads(response.text or ""), record))
+    )
     return raw_json_response(content, response.status)
 
 
-def drop_unknown_fields(value: object, record: str) -> object:
+def keep_release_0_1_fields(value: object, record: str) -> object:
     """A JSON value without the fields that 0.1 lacks; `record` is its type in RELEASE_0_1_FIELDS, or "" for any."""
     if isinstance(value, list):
-        return [drop_unknown_fields(item, record) for item in value]
+        return [keep_release_0_1_fields(item, record) for item in value]
     if not record or not isinstance(value, dict):
         return value
     fields = dict.fromkeys(value, record[1:]) if record.startswith("*") else _parse_field_types(record)
-    return {name: drop_unknown_fields(item, fields[name]) for name, item in value.items() if name in fields}
+    return {name: keep_release_0_1_fields(item, fields[name]) for name, item in value.items() if name in fields}
 
 
 @cache
@@ -115,7 +117,7 @@ def _parse_field_types(record: str) -> dict[str, str]:
 def _is_release_0_1_client(request: web.Request) -> bool:
     """0.1 uses aiohttp on the socket and urllib over TCP; later releases use http.client for both."""
     agent = request.headers.get("User-Agent", "")
-    if request[PEER].kind is ConnectionKind.SOCKET:
+    if request[PEER].kind is ConnectionLocality.SOCKET:
         return "aiohttp/" in agent and request.headers.get("Host") == "node"
     # A proxy may add `Connection: close` to a later client's request, but only urllib starts with this header.
     is_urllib = request.headers.get("Connection") == "close" and next(iter(request.headers)) == "Accept-Encoding"

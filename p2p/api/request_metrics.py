@@ -49,7 +49,7 @@ class RequestMetrics:
         name = method if method in METHODS else OTHER
         self._requests[route.pattern if route else OTHER, name, str(status)] += 1
 
-    def record_lag(self, seconds: float) -> None:
+    def record_event_loop_lag(self, seconds: float) -> None:
         """Record by how many seconds the event loop was late."""
         self._lags.append(max(0.0, seconds))
 

@@ -56,7 +56,7 @@ def get(
     return Route("GET", pattern, principals, summary, answer, queries=queries, aliased=aliased, forwarded=forwarded)
 
 
-def without_guests(route: Route) -> Route:
+def deny_guests(route: Route) -> Route:
     """The route, closed to guests: their owners are untrusted, and may be the ones who are paid."""
     return replace(route, guests=False, summary=f"{route.summary}; not for guests")
 

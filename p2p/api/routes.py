@@ -20,7 +20,7 @@ ROUTE_CACHE_SIZE = 1024  # latest paths whose route is known
 ROUTES = (*PUBLIC_ROUTES, *ADMIN_ROUTES, *PEER_ROUTES)
 
 
-def is_allowed(method: str, path: str, principal: Principal) -> bool:
+def is_route_allowed(method: str, path: str, principal: Principal) -> bool:
     """Whether a principal may use a route."""
     route = find_route(method, path)
     return route is not None and principal in route.principals

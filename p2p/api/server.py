@@ -1,6 +1,6 @@
 """Builds a node's aiohttp application, and serves it on the Unix socket, the main port and monitoring ports.
 
-    async with open_listeners(deps, node, show, must_listen=True) as listeners: ...
+    async with serve_on_listeners(deps, node, show, must_listen=True) as listeners: ...
 
 The auth middleware checks every request. Clients of the Unix socket are admins. TCP ports also have connection limits,
 and TLS if it is configured.
@@ -17,7 +17,7 @@ from pathlib import Path
 from aiohttp import web
 
 from managers.runtime.condition import Condition, ConditionType, Severity
-from p2p.api.auth_middleware import AuthContext, auth_middleware
+from p2p.api.auth_middleware import AuthDependencies, auth_middleware
 from p2p.api.event_streams import EventStreams
 from p2p.api.listener_security import ListenerSecurity
 from p2p.api.openapi import openapi_json
@@ -51,7 +51,7 @@ ShowMessage = Callable[[str], None]
 
 
 def build_node_app(
-    handlers: Handlers, auth: AuthContext, metrics: RequestMetrics, *, aliased: bool = False
+    handlers: Handlers, auth: AuthDependencies, metrics: RequestMetrics, *, aliased: bool = False
 ) -> web.Application:
     """An application with these handlers; with `aliased`, only those that the monitoring ports serve."""
     middlewares = [
@@ -98,7 +98,7 @@ class ServerDependencies:
 
     handlers: Handlers
     security: ListenerSecurity
-    auth: AuthContext
+    auth: AuthDependencies
     metrics: RequestMetrics
     streams: EventStreams | None = None  # closed before the listeners
     accept_voter: ConnectionHandler | None = None  # gets connections of other voters to the main port
@@ -107,7 +107,7 @@ class ServerDependencies:
 
 
 @dataclass(frozen=True, slots=True)
-class OpenListeners:
+class BoundEndpoints:
     """Where a node listens."""
 
     socket: Path
@@ -117,9 +117,9 @@ class OpenListeners:
 
 
 @asynccontextmanager
-async def open_listeners(
+async def serve_on_listeners(
     deps: ServerDependencies, node: NodeSettings, show: ShowMessage, *, must_listen: bool = False
-) -> AsyncIterator[OpenListeners]:
+) -> AsyncIterator[BoundEndpoints]:
     """Serve HTTP until the block ends; `show` gets a message for each port: its URL, or why it is not open.
 
     With `must_listen`, the main port must open: StorageError if it cannot, and `node.port` 0 picks a free one. Without
@@ -139,7 +139,7 @@ async def open_listeners(
             stack.push_async_callback(deps.streams.close)
         await asyncio.to_thread(write_socket_record, folder, path)
         try:
-            yield OpenListeners(path, tuple(addresses), port, tuple(_unavailable_port_conditions(node, opened)))
+            yield BoundEndpoints(path, tuple(addresses), port, tuple(_unavailable_port_conditions(node, opened)))
         finally:
             await asyncio.to_thread(remove_socket_record, folder, path)
 

@@ -17,7 +17,7 @@ class SingleFlightCache(Generic[ResultT]):
         self._ttl_s = ttl_s
         self._tasks: dict[Hashable, asyncio.Task[ResultT]] = {}
 
-    async def get(self, key: Hashable, make: Callable[[], Coroutine[Any, Any, ResultT]]) -> ResultT:
+    async def get_or_compute(self, key: Hashable, make: Callable[[], Coroutine[Any, Any, ResultT]]) -> ResultT:
         """The result for a key; `make` computes it, unless it is in flight or cached."""
         task = self._tasks.get(key)
         if task is None:

@@ -34,7 +34,7 @@ Prove = Callable[[Member, str], Awaitable[bool]]  # whether the member is at an 
 
 
 @dataclass(slots=True)
-class _AddressState:
+class _AddressProofState:
     session: int = 0  # of the member when it was proven last
     tried_session: int = 0  # its session when it was tried last
     failures: int = 0  # since the last proof
@@ -66,7 +66,7 @@ class AddressVerifier:
         self._source = source
         self._monotonic = monotonic
         self._rng = rng
-        self._addresses: OrderedDict[tuple[str, str, str], _AddressState] = OrderedDict()  # by node, key, address
+        self._addresses: OrderedDict[tuple[str, str, str], _AddressProofState] = OrderedDict()  # by node, key, address
         self._tries: OrderedDict[str, _RetryBudget] = OrderedDict()
 
     async def verify_address(self, node: str, address: str) -> bool:
@@ -86,53 +86,53 @@ class AddressVerifier:
             entry.proof_task = asyncio.create_task(self._request_proof(member, address, entry))
         return await asyncio.shield(entry.proof_task)  # which continues if this call has no time left
 
-    async def _request_proof(self, member: Member, address: str, entry: _AddressState) -> bool:
+    async def _request_proof(self, member: Member, address: str, entry: _AddressProofState) -> bool:
         entry.tried_session = member.session
         is_peer = self._is_configured_peer(member, address)
         cost = 0 if is_peer else 1
-        self._retry_budget(member.node).left -= cost
+        self._get_retry_budget(member.node).left -= cost
         try:
             is_verified = await self._prove(member, address)
         finally:
             entry.proof_task = None
         if is_verified:
-            self._retry_budget(member.node).left += cost
+            self._get_retry_budget(member.node).left += cost
             entry.session, entry.failures = member.session, 0
         else:
             entry.failures += 1
-            pause_s = backoff_s(PAUSE_S, entry.failures - 1, PEER_PAUSE_S if is_peer else self._pause_max_s())
+            pause_s = backoff_s(PAUSE_S, entry.failures - 1, PEER_PAUSE_S if is_peer else self._backoff_max_s())
             entry.retry_at = self._monotonic() + pause_s * self._rng.uniform(0.5, 1.5)
         return is_verified
 
-    def _get_address_state(self, member: Member, address: str) -> _AddressState:
+    def _get_address_state(self, member: Member, address: str) -> _AddressProofState:
         key = member.node, member.public_key, address
         if key not in self._addresses:
             count = len(self._source.state.members)
             jitter_s = JITTER_PER_MEMBER_S * count if member.is_guest and count > SMALL_CLUSTER else 0.0
-            self._addresses[key] = _AddressState(retry_at=self._monotonic() + jitter_s * self._rng.random())
+            self._addresses[key] = _AddressProofState(retry_at=self._monotonic() + jitter_s * self._rng.random())
         self._addresses.move_to_end(key)
         while len(self._addresses) > ADDRESSES_MAX:
             self._addresses.popitem(last=False)
         return self._addresses[key]
 
-    def _can_try_address(self, member: Member, address: str, entry: _AddressState) -> bool:
+    def _can_try_address(self, member: Member, address: str, entry: _AddressProofState) -> bool:
         if entry.session and entry.failures < TRIES_MAX:
             return True
         is_new = entry.tried_session != member.session and entry.failures > 0
-        has_budget = self._is_configured_peer(member, address) or self._retry_budget(member.node).left >= 1
+        has_budget = self._is_configured_peer(member, address) or self._get_retry_budget(member.node).left >= 1
         return (is_new or self._monotonic() >= entry.retry_at) and has_budget
 
     def _is_configured_peer(self, member: Member, address: str) -> bool:
         return address in self._peers and not member.is_guest
 
-    def _retry_budget(self, node: str) -> _RetryBudget:
+    def _get_retry_budget(self, node: str) -> _RetryBudget:
         """The budget of a node; it regains one try per longest pause."""
         now = self._monotonic()
         tries = self._tries.setdefault(node, _RetryBudget(TRIES_MAX, now))
-        tries.left, tries.at = min(TRIES_MAX, tries.left + (now - tries.at) / self._pause_max_s()), now
+        tries.left, tries.at = min(TRIES_MAX, tries.left + (now - tries.at) / self._backoff_max_s()), now
         while len(self._tries) > ADDRESSES_MAX:
             self._tries.popitem(last=False)
         return tries
 
-    def _pause_max_s(self) -> float:
+    def _backoff_max_s(self) -> float:
         return PAUSE_MAX_S + PAUSE_PER_MEMBER_S * len(self._source.state.members)

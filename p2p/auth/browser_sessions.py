@@ -43,7 +43,7 @@ class BrowserSessions:
 
     def authenticate(self, name: str, now: float) -> AccessGrant | None:
         """What the token of a session allows, by its cookie's value; None if it has ended or never existed."""
-        key = _parse_cookie_key(name)
+        key = _cookie_to_session_hash(name)
         session = None if key is None else self._sessions.get(key)
         if session is None or key is None:
             return None
@@ -54,7 +54,7 @@ class BrowserSessions:
 
     def revoke(self, name: str) -> bool:
         """End a session; False if there is none."""
-        key = _parse_cookie_key(name)
+        key = _cookie_to_session_hash(name)
         return key is not None and self._sessions.pop(key, None) is not None
 
     def __len__(self) -> int:
@@ -66,7 +66,7 @@ def cookie_name(port: int) -> str:
     return f"{COOKIE}_{port}"
 
 
-def _parse_cookie_key(name: str) -> bytes | None:
+def _cookie_to_session_hash(name: str) -> bytes | None:
     if len(name) > 2 * NAME_BYTES:
         return None
     try:

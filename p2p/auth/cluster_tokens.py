@@ -63,48 +63,54 @@ class ClusterTokenVerifier:
         self._hash_lock = asyncio.Lock()  # one at a time: each takes a core and memory
 
     @property
-    def _state(self) -> ClusterState:
+    def _cluster_state(self) -> ClusterState:
         return ClusterState() if self._source is None else self._source.state
 
     @property
     def has_admin_token(self) -> bool:
         """Whether the cluster has an admin token."""
-        return self._state.admin_token is not None
+        return self._cluster_state.admin_token is not None
 
     async def authenticate(self, text: str) -> AccessGrant | None:
         """What a token allows that is not one of this node's; None for an unknown one."""
         if not is_well_formed_token(text):
             return None
         token = SecretToken(text, SOURCE)
-        if is_valid_view_token(self._state, text, self._wall()):
-            return AccessGrant(Principal.VIEWER, lambda: is_valid_view_token(self._state, text, self._wall()), token)
-        current = self._state.admin_token
-        if current is None or self._state.is_guest(self._node) or await self.hash_own_token() == current.digest:
+        if is_valid_view_token(self._cluster_state, text, self._wall()):
+            return AccessGrant(
+                Principal.VIEWER, lambda: is_valid_view_token(self._cluster_state, text, self._wall()), token
+            )
+        current = self._cluster_state.admin_token
+        if (
+            current is None
+            or self._cluster_state.is_guest(self._node)
+            or await self.hash_own_admin_token() == current.digest
+        ):
             return None
         if await self._hash_token(text) != current.digest:
             return None
-        return AccessGrant(Principal.ADMIN, lambda: self._is_current_digest(current.digest), token)
+        return AccessGrant(Principal.ADMIN, lambda: self._is_admin_token_digest(current.digest), token)
 
-    def _is_current_digest(self, digest: str) -> bool:
-        record = self._state.admin_token
+    def _is_admin_token_digest(self, digest: str) -> bool:
+        record = self._cluster_state.admin_token
         return record is not None and record.digest == digest
 
     async def accepts_admin_token(self, text: str | None) -> bool:
         """Whether the cluster accepts admin requests from a caller with this token, or with none."""
-        current = self._state.admin_token
+        current = self._cluster_state.admin_token
         return current is None or (text is not None and await self._hash_token(text) == current.digest)
 
-    async def hash_own_token(self) -> str | None:
+    async def hash_own_admin_token(self) -> str | None:
         """The digest of this node's admin token, if it has one."""
         return None if self._credentials.admin is None else await self._hash_token(self._credentials.admin.reveal())
 
     async def _hash_token(self, text: str) -> str:
-        salt = self._state.cluster_id.encode()
+        salt = self._cluster_state.cluster_id.encode()
         quick = hashlib.sha256(salt + text.encode()).digest()
         if quick not in self._digests:
             async with self._hash_lock:
                 slow = await asyncio.to_thread(hashlib.scrypt, text.encode(), salt=salt, **SCRYPT)
-            digest, current = slow.hex(), self._state.admin_token
+            digest, current = slow.hex(), self._cluster_state.admin_token
             is_own = self._credentials.admin is not None and self._credentials.admin.matches(text)
             if not is_own and (current is None or current.digest != digest):
                 return digest  # wrong tokens are not remembered

@@ -12,13 +12,13 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from managers.state import commands
-from managers.state.bounds import OUT_OF_BOUNDS, find_violation
+from managers.state.bounds import OUT_OF_BOUNDS, describe_out_of_bounds
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Command
-from managers.state.records.learners import DataCount
-from managers.state.records.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RENTER, NodeOrigin
-from managers.state.records.settings import ChangeSource, ClusterSettings
-from managers.state.records.tasks import HelperTask
+from managers.state.commands import CommandEnvelope
+from managers.state.records.learners import SelfplayCount
+from managers.state.records.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RENTER, NodeTrustOrigin
+from managers.state.records.settings import ClusterSettings, SettingsChangeSource
+from managers.state.records.tasks import TrainingHelperTask
 from p2p.auth.refusal import Refusal
 from ringrift_core.config.cluster_patch import SettingsPatch, validate_patch
 from ringrift_core.config.environment import ConfigError
@@ -29,15 +29,15 @@ SAMPLES_PER_S_MAX = 500_000  # of an audited guest: several times what eight GPU
 COUNT_SLACK_S = 10.0  # shards of the same second may come in two counts
 
 RightCheck = Callable[[Any, str, ClusterState], bool]
-_JobStep = commands.Start | commands.Complete | commands.Fail | commands.Release
-_JobCommand = _JobStep | commands.QualifyCandidate | commands.ReportTrainingPace
+_JobStep = commands.MarkJobStarted | commands.Complete | commands.Fail | commands.RequeueJob
+_JobCommand = _JobStep | commands.QualifyCandidate | commands.ReportSoloTrainingTime
 
 
 def _is_about_sender(payload: commands.YieldRole | commands.RevokeAdminToken, node: str, _: ClusterState) -> bool:
     return payload.node == node
 
 
-def _is_about_trusted_sender(payload: commands.ReportNetwork, node: str, state: ClusterState) -> bool:
+def _is_about_trusted_sender(payload: commands.ReportTrustedAddress, node: str, state: ClusterState) -> bool:
     """A guest's private address belongs to another network, even if it lies in the trusted range."""
     return payload.node == node and not state.is_guest(node)
 
@@ -47,18 +47,18 @@ def _is_trusted_sender(_: commands.SetBaseline, node: str, state: ClusterState) 
     return not state.is_guest(node)
 
 
-def _can_count_data(payload: commands.ReportDataCount, node: str, state: ClusterState) -> bool:
+def _can_report_data_count(payload: commands.ReportSelfplayCount, node: str, state: ClusterState) -> bool:
     return payload.node == node or (not state.is_guest(node) and state.is_known_guest(payload.node))
 
 
-def _check_guest_count(
-    payload: commands.ReportDataCount, state: ClusterState, now: float, *, may_count: bool
+def _check_guest_game_count(
+    payload: commands.ReportSelfplayCount, state: ClusterState, now: float, *, may_count: bool
 ) -> Refusal | None:
     """Counts never shrink and size the replay window, so one absurd count would last for good."""
     member = state.members.get(payload.node)
     if not may_count or member is None:
-        return _build_forbidden(f"{payload.node} is not allowed to count its own games")
-    known, count = state.learner(payload.game).data.get(payload.node, DataCount()), payload.count
+        return _forbidden_refusal(f"{payload.node} is not allowed to count its own games")
+    known, count = state.learner(payload.game).data.get(payload.node, SelfplayCount()), payload.count
     elapsed_s = max(0.0, count.newest_at - (known.newest_at or member.joined_at)) + COUNT_SLACK_S
     growth = max(count.rows - known.rows, count.games - known.games)
     if count.newest_at > now + 2 * CLOCK_SKEW_MAX_S or growth > SAMPLES_PER_S_MAX * elapsed_s:
@@ -76,20 +76,22 @@ def _holds_renter_role(_: commands.CommandPayload, node: str, state: ClusterStat
     return role is not None and role.node == node and role.until > state.now
 
 
-def _is_renter_of_guest(payload: commands.Drain | commands.Leave, node: str, state: ClusterState) -> bool:
+def _is_renter_acting_on_guest(payload: commands.Drain | commands.RemoveMember, node: str, state: ClusterState) -> bool:
     return _holds_renter_role(payload, node, state) and state.is_known_guest(payload.node)
 
 
-def _can_remove_node(payload: commands.Leave, node: str, state: ClusterState) -> bool:
-    return payload.node == node or _is_renter_of_guest(payload, node, state)
+def _can_remove_node(payload: commands.RemoveMember, node: str, state: ClusterState) -> bool:
+    return payload.node == node or _is_renter_acting_on_guest(payload, node, state)
 
 
 def _is_own_join(payload: commands.Join, node: str, state: ClusterState) -> bool:
     """A guest may be removed before its `join` is applied, and then gets the origin that it has claimed."""
-    return payload.node == node and payload.origin is (NodeOrigin.INVITED if state.is_guest(node) else NodeOrigin.OWN)
+    return payload.node == node and payload.origin is (
+        NodeTrustOrigin.INVITED if state.is_guest(node) else NodeTrustOrigin.OWN
+    )
 
 
-def _is_latest_renter(_: commands.ConfirmRentals, node: str, state: ClusterState) -> bool:
+def _was_last_renter_role_holder(_: commands.ConfirmRentals, node: str, state: ClusterState) -> bool:
     return RENTER in state.roles and state.roles[RENTER].node == node
 
 
@@ -98,15 +100,15 @@ def _is_job_assignee(payload: _JobCommand, node: str, state: ClusterState) -> bo
     return job is not None and job.node == node
 
 
-def _is_own_restart_change(payload: commands.ChangeSettings, node: str, state: ClusterState) -> bool:
+def _is_own_restart_settings(payload: commands.ChangeSettings, node: str, state: ClusterState) -> bool:
     """Seeds and admin requests are written by the leader."""
-    is_restart = payload.source is ChangeSource.RESTART and payload.by == node
+    is_restart = payload.source is SettingsChangeSource.RESTART and payload.by == node
     return is_restart and state.settings is not None and not state.is_guest(node)
 
 
 def _check_settings_change(payload: commands.ChangeSettings, settings: ClusterSettings) -> Refusal | None:
     if payload.expected > settings.revision:  # it could apply to values that were not validated with it
-        return _build_forbidden(f"the settings have no revision {payload.expected}")
+        return _forbidden_refusal(f"the settings have no revision {payload.expected}")
     try:
         validate_patch(settings.values, SettingsPatch(payload.values, payload.unset))
     except ConfigError as error:
@@ -117,34 +119,34 @@ def _check_settings_change(payload: commands.ChangeSettings, settings: ClusterSe
 def _can_fail_job(payload: commands.Fail, node: str, state: ClusterState) -> bool:
     """Only the node of a training run can tell that a helper is late or sends bad changes."""
     job = state.jobs.active.get(payload.job)
-    run = state.jobs.active.get(job.task.run) if job is not None and isinstance(job.task, HelperTask) else None
+    run = state.jobs.active.get(job.task.run) if job is not None and isinstance(job.task, TrainingHelperTask) else None
     return _is_job_assignee(payload, node, state) or (run is not None and run.node == node)
 
 
 RIGHTS: Mapping[type, RightCheck] = {
     commands.Join: _is_own_join,
-    commands.ReportNetwork: _is_about_trusted_sender,
+    commands.ReportTrustedAddress: _is_about_trusted_sender,
     commands.SetBaseline: _is_trusted_sender,
     commands.Invite: _holds_renter_role,
-    commands.ConfirmRentals: _is_latest_renter,
+    commands.ConfirmRentals: _was_last_renter_role_holder,
     commands.RevokeAdminToken: _is_about_sender,
-    commands.Leave: _can_remove_node,
-    commands.Drain: _is_renter_of_guest,
+    commands.RemoveMember: _can_remove_node,
+    commands.Drain: _is_renter_acting_on_guest,
     commands.TakeRole: _can_take_role,
-    commands.ReportDataCount: _can_count_data,
+    commands.ReportSelfplayCount: _can_report_data_count,
     commands.YieldRole: _is_about_sender,
-    commands.Start: _is_job_assignee,
+    commands.MarkJobStarted: _is_job_assignee,
     commands.Complete: _is_job_assignee,
     commands.Fail: _can_fail_job,
-    commands.ReportTrainingPace: _is_job_assignee,
-    commands.Release: _is_job_assignee,
+    commands.ReportSoloTrainingTime: _is_job_assignee,
+    commands.RequeueJob: _is_job_assignee,
     commands.QualifyCandidate: _is_job_assignee,
-    commands.ChangeSettings: _is_own_restart_change,
+    commands.ChangeSettings: _is_own_restart_settings,
 }
 
 
 def authorize_command(
-    command: Command, node: str, state: ClusterState, *, clock: float, wall: float, may_count: bool = False
+    command: CommandEnvelope, node: str, state: ClusterState, *, clock: float, wall: float, may_count: bool = False
 ) -> Refusal | None:
     """Why a node may not add a command to the log; None if it may.
 
@@ -153,22 +155,22 @@ def authorize_command(
     """
     kind = command.body.kind
     if not command.client.startswith(f"{node}/"):
-        return _build_forbidden(f"{node} may not act as {command.client[:100]}")
+        return _forbidden_refusal(f"{node} may not act as {command.client[:100]}")
     known = state.answered.get(command.client)
     if known is not None and command.sequence <= known.sequence:
         return None  # a repeated command changes nothing; the node only lacks the result
     if command.epoch is not None:
-        return _build_forbidden(f"the command {kind} specifies an epoch, which only the leader may do")
+        return _forbidden_refusal(f"the command {kind} specifies an epoch, which only the leader may do")
     right = RIGHTS.get(type(command.body))
     if right is None:
-        return _build_forbidden(f"{node} is not allowed to send the command {kind}")
+        return _forbidden_refusal(f"{node} is not allowed to send the command {kind}")
     if not right(command.body, node, state):
-        return _build_forbidden(f"the command {kind} concerns another node, or a job that is not assigned to {node}")
-    if excess := find_violation(command):
+        return _forbidden_refusal(f"the command {kind} concerns another node, or a job that is not assigned to {node}")
+    if excess := describe_out_of_bounds(command):
         return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which is implausible")
     refusal = None
-    if isinstance(command.body, commands.ReportDataCount) and state.is_guest(node):
-        refusal = _check_guest_count(command.body, state, clock, may_count=may_count)
+    if isinstance(command.body, commands.ReportSelfplayCount) and state.is_guest(node):
+        refusal = _check_guest_game_count(command.body, state, clock, may_count=may_count)
     elif isinstance(command.body, commands.ChangeSettings):
         refusal = _check_settings_change(command.body, state.settings or ClusterSettings())
     if refusal is not None:
@@ -180,5 +182,5 @@ def authorize_command(
     return None
 
 
-def _build_forbidden(message: str) -> Refusal:
+def _forbidden_refusal(message: str) -> Refusal:
     return Refusal("not_allowed", 403, message)

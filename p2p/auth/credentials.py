@@ -103,7 +103,7 @@ class Credentials:
             return Principal.ADMIN
         return Principal.OBSERVER if is_cluster else None
 
-    def get_token(self, principal: Principal) -> SecretToken | None:
+    def token_for_principal(self, principal: Principal) -> SecretToken | None:
         """The token that proves a principal to another node; None where this node has none."""
         return {Principal.ADMIN: self.admin, Principal.OBSERVER: self.cluster}.get(principal)
 

@@ -19,7 +19,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from p2p.auth.node_key import SIGNATURE_BYTES, NodeKey, decode_base64url, encode_base64url, verify_signature
 from p2p.auth.principals import Principal
 from p2p.auth.refusal import Refusal
-from p2p.auth.traffic_lanes import Lane, classify_request
+from p2p.auth.traffic_lanes import Lane, classify_request_lane
 from ringrift_core.config.node_section import NODE_NAME
 
 ENVELOPE_HEADER = "X-RingRift-Envelope"
@@ -140,7 +140,7 @@ def build_signed_bytes(call: SignedRequestParts, envelope: SignatureEnvelope) ->
 
 
 @dataclass(frozen=True, slots=True)
-class NonceLimits:
+class NonceCacheLimits:
     """How many nonces are remembered in each lane, to detect replays."""
 
     senders: int = SENDERS_MAX
@@ -162,12 +162,18 @@ class RequestVerifier:
     """
 
     def __init__(
-        self, cluster_id: str, node_id: str, keys: MemberKeyLookup, *, since: float, limits: "NonceLimits | None" = None
+        self,
+        cluster_id: str,
+        node_id: str,
+        keys: MemberKeyLookup,
+        *,
+        since: float,
+        limits: "NonceCacheLimits | None" = None,
     ) -> None:
         self._cluster_id = cluster_id
         self._node_id = node_id
         self._keys = keys
-        self.limits = limits or NonceLimits()
+        self.limits = limits or NonceCacheLimits()
         self._nonces = {lane: _ReplayCache(since, self.limits) for lane in Lane}
 
     def validity(self, node_id: str) -> Callable[[], bool]:
@@ -190,7 +196,7 @@ class RequestVerifier:
             return Refusal("unknown_sender", 401, f"{envelope.sender} is not a member of this cluster")
         if not verify_signature(known.public, build_signed_bytes(call, envelope), decode_base64url(envelope.signature)):
             return Refusal("bad_signature", 401, "the signature does not match this call and its sender")
-        nonces = self._nonces[classify_request(call.target)]
+        nonces = self._nonces[classify_request_lane(call.target)]
         refusal = self._check_recipient(envelope, epoch) or nonces.record_nonce(envelope, now)
         return refusal or VerifiedSender(envelope.sender, known.principal, known.is_guest)
 
@@ -230,7 +236,7 @@ class _SenderNonces:
 class _ReplayCache:
     """The nonces of accepted calls. None is dropped before it expires: a call that does not fit is refused."""
 
-    def __init__(self, since: float, limits: NonceLimits) -> None:
+    def __init__(self, since: float, limits: NonceCacheLimits) -> None:
         self._since = since
         self._limits = limits
         self._shared = 0  # nonces that senders have beyond their reserved ones

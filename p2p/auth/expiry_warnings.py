@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
-from managers.state.records.members import NodeOrigin
-from managers.state.records.tokens import PendingGuest, ViewToken
+from managers.state.records.members import NodeTrustOrigin
+from managers.state.records.tokens import GuestInvitation, ViewToken
 
 DAY_S = 86_400
 NOTICE_S = 14 * DAY_S
@@ -59,7 +59,9 @@ def check_token_expiry(state: ClusterState, now: float) -> Iterator[Condition]:
 
     Tokens of rented machines, and those created for NOTICE_S or less, are meant to expire soon and are left out.
     """
-    invitations = {name: token for name, token in state.invitations.items() if token.origin is not NodeOrigin.RENTED}
+    invitations = {
+        name: token for name, token in state.invitations.items() if token.origin is not NodeTrustOrigin.RENTED
+    }
     for kind, option, tokens in (("view token", " --look", state.view_tokens), ("join token", "", invitations)):
         expiring = [
             (not _is_long_lived_view_token(token), token.expires_at, name)
@@ -82,5 +84,5 @@ def check_token_expiry(state: ClusterState, now: float) -> Iterator[Condition]:
             )
 
 
-def _is_long_lived_view_token(token: ViewToken | PendingGuest) -> bool:
+def _is_long_lived_view_token(token: ViewToken | GuestInvitation) -> bool:
     return isinstance(token, ViewToken) and token.expires_at - token.created_at > LONG_LIVED_S

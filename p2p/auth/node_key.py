@@ -40,7 +40,7 @@ class NodeKey:
         """The 64 bytes of a signature."""
         return self._private.sign(content)
 
-    def export_certificate(self, common_name: str) -> bytes:
+    def export_cert_and_private_key(self, common_name: str) -> bytes:
         """A self-signed certificate followed by the private key, as PEM; as secret as the key file."""
         name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, common_name)])
         builder = x509.CertificateBuilder(name, name, self._private.public_key(), 1, *ALWAYS_VALID)
@@ -77,10 +77,10 @@ def load_or_create_key(data_dir: Path) -> NodeKey:
     make_private_folder(folder)
     path = folder / KEY_FILE
     if not path.exists():
-        create_private_file(path, encode_key(secrets.token_bytes(KEY_BYTES)))
+        create_private_file(path, encode_key_file(secrets.token_bytes(KEY_BYTES)))
     remove_group_access(path, folder)
     try:
-        return decode_key(read_private_file(path, FILE_BYTES_MAX))
+        return decode_key_file(read_private_file(path, FILE_BYTES_MAX))
     except ValueError:
         raise StorageError(
             f"{path} is damaged; restore it from a backup, or move it aside: the node will then get a new key and "
@@ -88,12 +88,12 @@ def load_or_create_key(data_dir: Path) -> NodeKey:
         ) from None
 
 
-def encode_key(private: bytes) -> bytes:
+def encode_key_file(private: bytes) -> bytes:
     """The content of a key file."""
     return "\n".join((FILE_HEADER, encode_base64url(private), NodeKey(private).text, "")).encode()
 
 
-def decode_key(content: bytes) -> NodeKey:
+def decode_key_file(content: bytes) -> NodeKey:
     """The key in the content of a key file; ValueError if the content is invalid."""
     header, private, public, end = content.decode("ascii").split("\n")
     if header != FILE_HEADER or end:

@@ -61,7 +61,7 @@ def is_exposed_to_others(file: Path | int) -> bool:
     return bool(status.st_mode & OTHERS & ~(stat.S_IRGRP if is_read_only else 0))
 
 
-def is_mode_repairable(path: Path, folder: Path) -> bool:
+def can_remove_group_access(path: Path, folder: Path) -> bool:
     """Whether a path is inside a folder of the node, belongs to this user, and is shared only with its group."""
     try:
         status = path.stat()
@@ -72,8 +72,8 @@ def is_mode_repairable(path: Path, folder: Path) -> bool:
 
 
 def remove_group_access(path: Path, folder: Path) -> None:
-    """Remove the group's access from a path that `is_mode_repairable`. The caller checks the resulting mode."""
-    if is_mode_repairable(path, folder):
+    """Remove the group's access from a path that `can_remove_group_access`. The caller checks the resulting mode."""
+    if can_remove_group_access(path, folder):
         with suppress(OSError):
             path.chmod(path.stat().st_mode & stat.S_IRWXU)
             logger.info("%s was accessible to its group; made it private again", path)
@@ -120,7 +120,7 @@ def make_private_folder(folder: Path) -> None:
     if not stat.S_ISDIR(status.st_mode):
         raise StorageError(f"{folder} is a file, not a folder; move it aside")
     is_private = status.st_uid == os.getuid() and not stat.S_IMODE(status.st_mode) & OTHERS
-    if not is_private and (reason := check_permission_support(folder.parent)):
+    if not is_private and (reason := explain_no_private_files(folder.parent)):
         raise StorageError(reason)
     if status.st_uid != os.getuid():
         raise StorageError(f"{folder} belongs to another user; choose another folder")
@@ -128,7 +128,7 @@ def make_private_folder(folder: Path) -> None:
         raise StorageError(f"{folder}: other users can access it; run chmod 700 on it")
 
 
-def check_permission_support(folder: Path) -> str:
+def explain_no_private_files(folder: Path) -> str:
     """Why the disk of a folder cannot keep files private; "" if it can, or if that cannot be tested."""
     probe = folder / f"{TEMP_PREFIX}private-{secrets.token_hex(4)}"
     try:

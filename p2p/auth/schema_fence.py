@@ -11,7 +11,7 @@ SCHEMA_TOO_OLD = "schema_too_old"
 
 
 @dataclass(frozen=True, slots=True)
-class SchemaFence:
+class OutdatedNodeFence:
     """What the guard needs to keep such nodes out."""
 
     cluster_schema: Callable[[], int] = lambda: 1

@@ -84,12 +84,12 @@ class SecretReloader:
     async def _poll_loop(self, _beat: Beat) -> None:
         async def poll() -> None:
             force, self._is_requested = self._is_requested, False
-            await asyncio.to_thread(self.poll, force=force)
+            await asyncio.to_thread(self.reload_changed, force=force)
 
         # A timeout would leave one more blocked thread behind each time; `conditions` reports a hang instead.
         await every(POLL_S, poll, timeout_s=math.inf, wake=self._wake)
 
-    def poll(self, *, force: bool = False) -> None:
+    def reload_changed(self, *, force: bool = False) -> None:
         """Reload what has changed, and retry what has failed. Reads the disk."""
         self._poll_started_s = min(self._poll_started_s, self._monotonic())
         for watch in self._watches:
@@ -111,7 +111,7 @@ class SecretReloader:
             listener()
         logger.info("reloaded the %s", watch.subject)
 
-    def conditions(self, node: str = "") -> Iterator[Condition]:
+    def failure_conditions(self, node: str = "") -> Iterator[Condition]:
         """The reloads that fail. Paths and details stay in the log, because anyone may read `/health`."""
         for watch in self._watches:
             if watch.error:

@@ -22,7 +22,7 @@ class Lane(StrEnum):
     FILE = "file"  # files, their lists, and calls that wait for work on them
 
 
-def classify_request(target: str) -> Lane:
+def classify_request_lane(target: str) -> Lane:
     """The lane of a received request, by its path and query. Both are signed, so a replay gets the same lane."""
     path, _, query = target.partition("?")
     route = path.removeprefix("/cluster/").partition("/")[0]

@@ -36,7 +36,7 @@ class DataFile:
         """What to copy. The manifest is last: a shard counts as complete once it has one."""
         return (self.path, self.path.with_suffix(MANIFEST_SUFFIX)) if self.kind == "shard" else (self.path,)
 
-    def locate_in(self, root: Path) -> "DataFile":
+    def rebase_to_root(self, root: Path) -> "DataFile":
         """The copy of this file in a backup or a restored folder, which need not exist."""
         return DataFile(self.kind, root / self.name, self.name)
 
@@ -45,7 +45,7 @@ class DataFile:
         statuses = [stat_if_exists(path) for path in self.paths]
         return [status.st_size for status in statuses if status] if all(statuses) else []
 
-    def compute_checksum(self) -> str:
+    def shard_manifest_digest(self) -> str:
         """The digest of a shard's manifest, which no file name covers; "" for other kinds."""
         return (file_sha256(self.paths[-1]) or "") if self.kind == "shard" else ""
 
@@ -53,7 +53,7 @@ class DataFile:
         """Read the file, and compare it with its name and an earlier `checksum`; returns the fault, or ""."""
         try:
             self._verify_content()
-            if checksum and checksum != self.compute_checksum():
+            if checksum and checksum != self.shard_manifest_digest():
                 return f"{self.paths[-1]}: damaged: it has changed since it was backed up"
         except StorageError as error:
             return str(error)
@@ -61,7 +61,7 @@ class DataFile:
 
     def copy_to(self, root: Path) -> bool:
         """Copy the file into a backup or a restored folder; False if it has been deleted since it was listed."""
-        copy = self.locate_in(root)
+        copy = self.rebase_to_root(root)
         make_folder(copy.path.parent)
         return all(map(copy_atomic, self.paths, copy.paths))
 
@@ -88,7 +88,7 @@ def list_files(folder: NodeFolder) -> Iterator[DataFile]:
                 yield DataFile(kind, content, f"{target}/{content.name}")
 
 
-def list_subfolders(root: Path) -> list[Path]:
+def list_backup_subfolders(root: Path) -> list[Path]:
     """The existing folders of a backup or a restored folder that hold copies or lead to them."""
     names = {name for *_, target in _backed_up_folders() for name in (target, *target.parents[:-1])}
     return [root / name for name in sorted(names) if stat_if_exists(root / name)]

@@ -21,7 +21,7 @@ BYTES_MAX = 1 << 20
 logger = logging.getLogger(__name__)
 
 
-class KnownDrives(BaseModel):
+class KnownMountPoints(BaseModel):
     """The file data/backup-drives.json."""
 
     format: Literal["ringrift.backup-drives/1"] = "ringrift.backup-drives/1"
@@ -47,7 +47,7 @@ def record_mount_point(folder: NodeFolder, target: Path) -> None:
     try:
         known = _read_mount_points(folder)
         if mount_point not in known and not folder.root.resolve().is_relative_to(mount_point):
-            drives = KnownDrives(mount_points=(*known, mount_point))
+            drives = KnownMountPoints(mount_points=(*known, mount_point))
             write_atomic(folder.backup_drives, drives.model_dump_json().encode())
     except StorageError as error:  # a node whose disk is full or failing needs its backup most
         logger.warning("later backups will not notice if %s is not mounted: %s", mount_point, error)
@@ -56,6 +56,6 @@ def record_mount_point(folder: NodeFolder, target: Path) -> None:
 def _read_mount_points(folder: NodeFolder) -> tuple[Path, ...]:
     path = folder.backup_drives
     try:
-        return KnownDrives.model_validate_json(read_bounded(path, BYTES_MAX)).mount_points if exists(path) else ()
+        return KnownMountPoints.model_validate_json(read_bounded(path, BYTES_MAX)).mount_points if exists(path) else ()
     except ValidationError:
         raise StorageError(f"{path}: damaged, or written by a newer version; delete it") from None

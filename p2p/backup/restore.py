@@ -12,21 +12,21 @@ from pathlib import Path
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import DiskFolder
 from managers.machine.node_folder import NodeFolder
-from managers.rental.spending_history import copy_spending
+from managers.rental.spending_history import copy_spending_if_newer
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Command, Leave
+from managers.state.commands import CommandEnvelope, RemoveMember
 from managers.state.machine import StateMachine
 from managers.state.records.learners import Learner
 from managers.state.reducers.apply import apply
 from managers.state.schema_detection import read_snapshot_schema
-from p2p.backup.data_files import DataFile, list_subfolders
+from p2p.backup.data_files import DataFile, list_backup_subfolders
 from p2p.backup.header import read_backup_header
 from p2p.backup.verify import PREVIOUS, read_verified_contents
-from p2p.membership.repair.quorum_recovery import ID_BYTES, SEQ_LEAP, read_predecessors, write_lineage
+from p2p.membership.repair.quorum_recovery import ID_BYTES, SEQ_LEAP, read_earlier_cluster_ids, write_lineage
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_errors import ShardError
-from ringrift_core.selfplay.shard_merge import find_merged_parts
+from ringrift_core.selfplay.shard_merge import find_contained_shards
 from ringrift_core.storage import exists, fsync_folder, list_folder, make_folder, make_writable_folder
 
 CLIENT = "restore"  # of the commands that take the old nodes out
@@ -55,25 +55,25 @@ def restore(backup: Path, folder: NodeFolder) -> RestoreResult:
         raise RingriftError(f"{folder.root} already holds the data of a node; choose an empty folder")
     contents = read_verified_contents(backup)
     make_writable_folder(folder.root)
-    copied = _copy_missing(_drop_merged_parts(contents.files), folder.root)
-    copy_spending(NodeFolder(contents.root), folder)
+    copied = _copy_missing(_drop_superseded_shards(contents.files), folder.root)
+    copy_spending_if_newer(NodeFolder(contents.root), folder)
     if (latest := read_backup_header(contents.root)) is None:  # else its files would pass for damaged ones
         raise StorageError(f"{backup} was unmounted or removed during the restore: reconnect it and try again")
     new = build_new_cluster_state(contents.state, secrets.token_hex(ID_BYTES))
     earlier = (path.name for path in list_folder(contents.root / PREVIOUS))
     write_lineage(folder, new.cluster_id, {latest.cluster_id, *earlier})
-    _write_initial_log(folder, StateMachine().dump(new))
+    _write_initial_state_log(folder, StateMachine().dump(new))
     games = sorted(game for game, learner in new.learners.items() if learner.nets or learner.total_data.games)
     return RestoreResult(new.cluster_id, copied, tuple(contents.problems), tuple(games), new.settings is not None)
 
 
-def is_successor_cluster(folder: NodeFolder, state: ClusterState, cluster_id: str) -> bool:
+def is_restored_from_cluster(folder: NodeFolder, state: ClusterState, cluster_id: str) -> bool:
     """Whether the cluster of a node was restored or recovered from another one.
 
     Only its first node has the lineage. The others can tell by the games that the cluster has inherited.
     """
     has_its_games = any(f"{CLIENT}.{cluster_id}" in learner.data for learner in state.learners.values())
-    return has_its_games or cluster_id in read_predecessors(folder, state.cluster_id)
+    return has_its_games or cluster_id in read_earlier_cluster_ids(folder, state.cluster_id)
 
 
 def build_new_cluster_state(state: ClusterState, cluster_id: str) -> ClusterState:
@@ -83,7 +83,9 @@ def build_new_cluster_state(state: ClusterState, cluster_id: str) -> ClusterStat
     """
     alone = state.model_copy(update={"voters": (), "roles": {}, "admin_token": None, "answered": {}})
     for number, node in enumerate((*state.members, *state.invitations, *state.view_tokens), 1):
-        alone, _ = apply(alone, Command(client=CLIENT, sequence=number, at=alone.now, body=Leave(node=node)))
+        alone, _ = apply(
+            alone, CommandEnvelope(client=CLIENT, sequence=number, at=alone.now, body=RemoveMember(node=node))
+        )
     learners = {game: _merge_node_data_counts(learner, state.cluster_id) for game, learner in alone.learners.items()}
     leap = {"cluster_id": cluster_id, "learners": learners, "answered": {}, "seq": alone.seq + SEQ_LEAP}
     return alone.model_copy(update=leap)
@@ -95,28 +97,28 @@ def _merge_node_data_counts(learner: Learner, cluster_id: str) -> Learner:
     return learner.model_copy(update={"data": data}) if learner.data else learner
 
 
-def _drop_merged_parts(files: list[DataFile]) -> list[DataFile]:
+def _drop_superseded_shards(files: list[DataFile]) -> list[DataFile]:
     """Leave out the shards whose games are all in a merged one: a backup collects both."""
     shards, redundant = {file.path for file in files if file.kind == "shard"}, set[Path]()
     for shard in shards:
         if parts := shards.intersection(shard.with_stem(part.stem) for part in read_manifest(shard).parts):
             with suppress(ShardError):  # its parts are restored, too
-                redundant.update(map(shard.with_stem, find_merged_parts(shard, parts)))
+                redundant.update(map(shard.with_stem, find_contained_shards(shard, parts)))
     return [file for file in files if file.path not in redundant]
 
 
 def _copy_missing(files: list[DataFile], root: Path) -> int:
     """Copy the files that no interrupted restore has copied, and return their number."""
-    missing = [file for file in files if file.locate_in(root).find_damage()]
+    missing = [file for file in files if file.rebase_to_root(root).find_damage()]
     for file in missing:
         if not file.copy_to(root):
             raise StorageError(f"{file.path} disappeared during the restore: check its drive and try again")
-    for subfolder in list_subfolders(root):
+    for subfolder in list_backup_subfolders(root):
         fsync_folder(subfolder)
     return len(missing)
 
 
-def _write_initial_log(folder: NodeFolder, snapshot: bytes) -> None:
+def _write_initial_state_log(folder: NodeFolder, snapshot: bytes) -> None:
     """Write the log of a single-node cluster that starts from a state; the write is atomic."""
     staged = folder.log.with_name(f"{folder.log.name}.new")
     shutil.rmtree(staged, ignore_errors=True)  # of a restore that was interrupted
@@ -124,7 +126,7 @@ def _write_initial_log(folder: NodeFolder, snapshot: bytes) -> None:
     log = DurableLog(DiskFolder(staged))
     log.recover()
     try:
-        log.require_schema(read_snapshot_schema(snapshot))
+        log.bump_required_schema(read_snapshot_schema(snapshot))
         while log.last < SNAPSHOTS:
             log.append([EMPTY_RECORD])
             log.compact(snapshot)

@@ -56,7 +56,7 @@ class BackupScheduler:
         self._interval_s = HOUR_S * hours
         self._role = role
         self._clock = clock
-        self._duty = duties.register(BACKUP, self._compute_deadline_s)
+        self._duty = duties.register(BACKUP, self._overdue_after_s)
         # In a shared folder the backup may always be recent, yet lack this node's games.
         self._due_at = clock() + self._interval_s
         self._has_tried = False
@@ -69,7 +69,7 @@ class BackupScheduler:
         """The service that checks for the drive."""
         return Service(name="EXTERNAL_SYNC", run=self._run, progress_s=10 * POLL_S)
 
-    def list_conditions(self, node: str) -> Iterator[Condition]:
+    def missing_drive_conditions(self, node: str) -> Iterator[Condition]:
         """A notice while the drive is disconnected; the duty warns if that lasts."""
         if self._disconnected:
             yield Condition(
@@ -95,7 +95,7 @@ class BackupScheduler:
     async def _run(self, beat: Beat) -> None:
         await every(POLL_S, lambda: self.back_up_if_due(beat), timeout_s=COPY_MAX_S, beat=beat)
 
-    def _compute_deadline_s(self) -> float:
+    def _overdue_after_s(self) -> float:
         grace_s = min(self._interval_s, HOUR_S) * (MISSED_MAX - 1 if self._disconnected and self._is_drive_known else 1)
         return self._interval_s + grace_s + 2 * POLL_S
 

@@ -13,13 +13,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from managers.machine.node_folder import NodeFolder
-from managers.rental.spending_history import copy_spending
+from managers.rental.spending_history import copy_spending_if_newer
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
-from p2p.backup.data_files import LAYOUT, DataFile, list_files, list_subfolders, select_newest_shards
+from p2p.backup.data_files import LAYOUT, DataFile, list_backup_subfolders, list_files, select_newest_shards
 from p2p.backup.header import HEADER, STATE, BackupHeader, read_backup_header
 from p2p.backup.mount_check import describe_unmounted_drive, record_mount_point
-from p2p.backup.restore import is_successor_cluster
+from p2p.backup.restore import is_restored_from_cluster
 from p2p.backup.verify import FILE_BYTES_MAX, INVENTORY, PREVIOUS, BackupInventory, read_inventory
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import (
@@ -89,12 +89,12 @@ def write_backup(
         elif header is not None:
             state = _choose_newer_state(state, target)
         writer = _BackupWriter(folder, target)
-        copy_spending(folder, NodeFolder(target))
+        copy_spending_if_newer(folder, NodeFolder(target))
         for _ in range(PASSES):
             for file in _select_files(folder, games_bytes):
                 writer.add_file(file)
                 progress()
-        return writer.commit(state, at, is_first=header is None)
+        return writer.commit_state(state, at, is_first=header is None)
 
 
 @contextmanager
@@ -108,7 +108,7 @@ def lock_backup(target: Path) -> Iterator[None]:
         except OSError as error:  # some network shares have no locks
             logger.warning("%s cannot be locked (%s): run only one backup at a time", target, error.strerror)
         else:
-            for subfolder in list_subfolders(target):
+            for subfolder in list_backup_subfolders(target):
                 remove_temporary_files(subfolder)
             for path in list_folder(target):  # the user's own files may be here, too
                 if path.name.startswith(tuple(TEMP_PREFIX + name for name in (HEADER, STATE, INVENTORY))):
@@ -122,14 +122,14 @@ class _BackupWriter:
     def __init__(self, folder: NodeFolder, target: Path) -> None:
         self._target = target
         self._devices = {path: path.stat().st_dev for path in (folder.root, target, target / LOCK)}
-        self._checksums = _read_checksums(target)  # of the intact files in the backup
+        self._checksums = _read_inventory_checksums(target)  # of the intact files in the backup
         self._copied: dict[str, int] = {}  # sizes by name
         self._present = set[str]()
         self._damaged: dict[str, str] = {}
 
     def add_file(self, file: DataFile) -> None:
         """Copy a file and read it back, unless the backup has it or the node has deleted it."""
-        name, copy = file.name, file.locate_in(self._target)
+        name, copy = file.name, file.rebase_to_root(self._target)
         if name in self._present or name in self._copied or not (sizes := file.read_sizes()):
             return
         if name in self._checksums and copy.read_sizes() == sizes:
@@ -147,9 +147,9 @@ class _BackupWriter:
                 return
         else:  # an intact copy is never overwritten: the original may have been damaged since
             self._present.add(name)
-        self._checksums[name] = copy.compute_checksum()
+        self._checksums[name] = copy.shard_manifest_digest()
 
-    def commit(self, state: ClusterState, at: float, *, is_first: bool) -> BackupReport:
+    def commit_state(self, state: ClusterState, at: float, *, is_first: bool) -> BackupReport:
         """Replace the state, once all copies are on the disk."""
         self._require_drives_mounted()
         nets = dict.fromkeys(net for learner in state.learners.values() for net in (learner.current, learner.champion))
@@ -160,7 +160,7 @@ class _BackupWriter:
                     f"the champion of {game} is missing or damaged on this node, so the backup keeps its earlier "
                     "state: try again later, or back up another node"
                 )
-        for subfolder in list_subfolders(self._target):
+        for subfolder in list_backup_subfolders(self._target):
             fsync_folder(subfolder)
         snapshot = StateMachine().dump(state)
         inventory = BackupInventory(at=at, state_sha256=hashlib.sha256(snapshot).hexdigest(), files=self._checksums)
@@ -202,7 +202,7 @@ def _select_files(folder: NodeFolder, games_bytes: int | None) -> Iterator[DataF
     yield from select_newest_shards(shards, games_bytes or 0)
 
 
-def _read_checksums(target: Path) -> dict[str, str]:
+def _read_inventory_checksums(target: Path) -> dict[str, str]:
     """The inventory's entries, without the files that were deleted from the backup to make space."""
     try:
         inventory = read_inventory(target)
@@ -228,7 +228,7 @@ def _choose_newer_state(state: ClusterState, target: Path) -> ClusterState:
 
 def _archive_previous_cluster(folder: NodeFolder, state: ClusterState, target: Path, header: BackupHeader) -> None:
     """Keep the backup of the cluster that this one continues; RingriftError for any other cluster."""
-    if not is_successor_cluster(folder, state, header.cluster_id):
+    if not is_restored_from_cluster(folder, state, header.cluster_id):
         raise RingriftError(
             f"{target} contains a backup of another cluster ({header.cluster_id}): choose another folder"
         )

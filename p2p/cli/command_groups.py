@@ -48,7 +48,7 @@ class OptionalArgumentGroup(TyperGroup):
         return super().parse_args(ctx, args)
 
 
-class RootCommandGroup(TyperGroup):
+class SectionedHelpGroup(TyperGroup):
     """The top level of a command line."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401 - typer's Context class is private

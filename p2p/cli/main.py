@@ -6,7 +6,7 @@ from typing import Annotated, NoReturn
 
 import typer
 
-from p2p.cli.command_groups import RootCommandGroup
+from p2p.cli.command_groups import SectionedHelpGroup
 from p2p.cli.commands.backup import backup, restore
 from p2p.cli.commands.bench import bench
 from p2p.cli.commands.daemons import daemons
@@ -36,7 +36,7 @@ from ringrift_core.nn.architecture import ARCHS
 
 SIZES = f"{', '.join(ARCHS)} or BLOCKSxCHANNELS"
 
-app = typer.Typer(name="ringrift", no_args_is_help=True, cls=RootCommandGroup, pretty_exceptions_enable=False)
+app = typer.Typer(name="ringrift", no_args_is_help=True, cls=SectionedHelpGroup, pretty_exceptions_enable=False)
 app.command()(loop)
 app.add_typer(bench, name="bench")
 app.add_typer(experiment, name="experiment")
@@ -390,9 +390,9 @@ def net_show(
     path: Annotated[Path, typer.Argument(metavar="FILE", help="A checkpoint.")], as_json: JsonOption = False
 ) -> None:
     """Show what a checkpoint contains, or why it is refused."""
-    from ringrift_core.commands.net import show_net
+    from ringrift_core.commands.net import describe_checkpoint
 
-    typer.echo(show_net(path, as_json=as_json))
+    typer.echo(describe_checkpoint(path, as_json=as_json))
 
 
 @net.command("export")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, NoReturn
 
 import typer
 
-from p2p.cli.command_groups import RootCommandGroup
+from p2p.cli.command_groups import SectionedHelpGroup
 from p2p.cli.exit_codes import run_and_exit
 from p2p.cli.node_commands.config import config as config_commands
 from p2p.cli.node_commands.doctor import doctor
@@ -30,7 +30,7 @@ from p2p.cli.options import GameListOption, NodeConfOption, ProfileOption, SetOp
 if TYPE_CHECKING:
     from ringrift_core.config.readers.yaml_file import Plain
 
-app = typer.Typer(name="ringrift-p2p", cls=RootCommandGroup, pretty_exceptions_enable=False)
+app = typer.Typer(name="ringrift-p2p", cls=SectionedHelpGroup, pretty_exceptions_enable=False)
 for command in (up, status, probe, events, incidents, curves, doctor, rent):
     app.command()(command)
 app.command(context_settings=PASS_THROUGH_ARGS)(guard)
@@ -91,10 +91,10 @@ def ringrift_p2p(
 ) -> None:
     """Run a RingRift node until SIGTERM or Ctrl-C, or one of the commands below."""
     if context.invoked_subcommand is not None:
-        _reject_leading_options(context)
+        _reject_options_before_command(context)
         return
     with pause_gc_for_imports():
-        from p2p.cli.commands.loop import load_cli_settings, parse_game_options, run_in_foreground
+        from p2p.cli.commands.loop import load_cli_settings, parse_game_options, run_foreground_node
         from p2p.node.running import NodeRunOptions
 
     flags = {
@@ -115,7 +115,7 @@ def ringrift_p2p(
     loaded = load_cli_settings(config, profile, assignments or [], overrides, games, node_conf)
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
-    raise typer.Exit(run_in_foreground(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json))
+    raise typer.Exit(run_foreground_node(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json))
 
 
 def main() -> NoReturn:
@@ -138,7 +138,7 @@ def _path_to_str(path: Path | None) -> str | None:
     return None if path is None else str(path)
 
 
-def _reject_leading_options(context: typer.Context) -> None:
+def _reject_options_before_command(context: typer.Context) -> None:
     """BadParameter if an option comes before a command, where it would have no effect."""
     for name in context.params:
         source = context.get_parameter_source(name)

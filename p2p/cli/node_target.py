@@ -17,9 +17,9 @@ from ringrift_core.config.environment import (
     URL,
     URL_VARIABLES,
     ConfigError,
-    format_value,
+    copy_environment,
+    format_for_message,
     p2p_url,
-    process_environment,
     read_secret,
 )
 from ringrift_core.errors import RingriftError
@@ -53,9 +53,11 @@ class NodeTarget:
     data_dir: Path = Path()
 
 
-def choose_node(url: str | None, data_dir: Path | None, environment: Mapping[str, str] | None = None) -> NodeTarget:
+def resolve_node_target(
+    url: str | None, data_dir: Path | None, environment: Mapping[str, str] | None = None
+) -> NodeTarget:
     """The node that options and environment name; ConfigError for an invalid URL, or if both options are given."""
-    variables = process_environment() if environment is None else environment
+    variables = copy_environment() if environment is None else environment
     if url is not None and data_dir is not None:
         raise ConfigError("use either --url or --data-dir, not both")
     if url is not None:
@@ -75,8 +77,8 @@ def _build_http_target(url: str, variables: Mapping[str, str]) -> NodeTarget:
 
     advice = "specify a running node with --url or --data-dir" if url == DEFAULT_URL else "use another --url"
     http = NodeHttp(url, read_secret(TOKEN, variables), url_advice=advice)
-    if http.token_warning:
-        typer.echo(f"warning: {http.token_warning}", err=True)
+    if http.cleartext_token_warning:
+        typer.echo(f"warning: {http.cleartext_token_warning}", err=True)
     return NodeTarget(http)
 
 
@@ -85,7 +87,7 @@ def validate_url(text: str) -> str:
     try:
         return str(URL.parse(text))
     except ValueError:
-        raise ConfigError(f"--url is {format_value(text)}; use {URL.description}") from None
+        raise ConfigError(f"--url is {format_for_message(text)}; use {URL.description}") from None
 
 
 def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[str, object] | None = None) -> bytes:
@@ -105,7 +107,7 @@ def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[st
         raise
 
 
-def parse_json(schema: type[ResponseT], content: bytes) -> ResponseT:
+def parse_response(schema: type[ResponseT], content: bytes) -> ResponseT:
     """Parse a response, ignoring fields that only newer nodes send; RingriftError if it does not match the schema."""
     from pydantic import ValidationError
 
@@ -119,7 +121,7 @@ def parse_json(schema: type[ResponseT], content: bytes) -> ResponseT:
         ) from None
 
 
-def parse_dict(content: bytes) -> dict[str, object]:
+def parse_json_object(content: bytes) -> dict[str, object]:
     """Parse a response as a JSON object; RingriftError if it is anything else."""
     try:
         found = json.loads(content)
@@ -143,7 +145,7 @@ def _call_via_socket(data_dir: Path, path: str, method: str, body: Mapping[str, 
         raise NodeUnreachable(
             f"no node is running in {folder}; check --data-dir, or start one: ringrift-p2p --data-dir {folder}"
         ) from None
-    parse_dict(content)
+    parse_json_object(content)
     return content
 
 

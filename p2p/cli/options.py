@@ -113,7 +113,7 @@ def parse_duration(text: str) -> float:
     return float(seconds)
 
 
-def run_repeatedly(every_s: float | None, work: Callable[[], None]) -> None:
+def run_once_or_every(every_s: float | None, work: Callable[[], None]) -> None:
     """Run `work` once, or repeatedly for `--every`, in which case errors become lines on standard error."""
     if every_s is None:
         work()

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class AttachedNode:
+class InProcessNode:
     """A running node, and the thread of its event loop."""
 
     pipeline: "Pipeline"
@@ -51,12 +51,12 @@ class AttachedNode:
             raise NodeRefusal(str(refusal), refusal.status, refusal.code) from None
 
 
-_attached_nodes: list[AttachedNode] = []
+_attached_nodes: list[InProcessNode] = []
 
 
 def attach(node: "Pipeline") -> None:
     """Register a node of this process; call it on the node's event loop. Accessors use the latest registered node."""
-    _attached_nodes.append(AttachedNode(node, threading.get_ident()))
+    _attached_nodes.append(InProcessNode(node, threading.get_ident()))
 
 
 def detach(node: "Pipeline") -> None:
@@ -64,12 +64,12 @@ def detach(node: "Pipeline") -> None:
     _attached_nodes[:] = [it for it in _attached_nodes if it.pipeline is not node]
 
 
-def attached() -> AttachedNode | None:
+def get_in_process_node() -> InProcessNode | None:
     """The node of this process; None if there is none, and accessors must use HTTP."""
     return _attached_nodes[-1] if _attached_nodes else None
 
 
 def node_on_this_thread() -> "Pipeline | None":
     """The node whose event loop runs on the calling thread. It cannot respond to a request, but can be read."""
-    node = attached()
+    node = get_in_process_node()
     return node.pipeline if node is not None and node.thread == threading.get_ident() else None

@@ -36,7 +36,7 @@ class TransferPriority(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Allocation:
+class TransferSlot:
     """The slot of a transfer."""
 
     number: int
@@ -62,7 +62,7 @@ class BandwidthManager:
         """`total_mbit` is divided among the transfers; 0: no limit."""
         self.total_mbit = total_mbit
         self._monotonic = monotonic
-        self._held: dict[int, Allocation] = {}
+        self._held: dict[int, TransferSlot] = {}
         self._waiting: dict[int, tuple[str, TransferPriority]] = {}
         self._number = 0
 
@@ -89,16 +89,16 @@ class BandwidthManager:
     @asynccontextmanager
     async def allocate(
         self, host: str, priority: TransferPriority = TransferPriority.NORMAL
-    ) -> AsyncIterator[Allocation]:
+    ) -> AsyncIterator[TransferSlot]:
         """Wait for a slot, and hold it within the block."""
         self._number += 1
         number = self._number
         self._waiting[number] = host, priority
         try:
-            while not self._is_next_in_queue(number):  # noqa: ASYNC110 - an event would belong to one event loop
+            while not self._can_take_slot(number):  # noqa: ASYNC110 - an event would belong to one event loop
                 await asyncio.sleep(POLL_S)
             expires_at = self._monotonic() + EXPIRY_S
-            held = Allocation(number, host, priority, expires_at, self._compute_share_mbit(priority))
+            held = TransferSlot(number, host, priority, expires_at, self._compute_share_mbit(priority))
             self._held[number] = held
         finally:
             del self._waiting[number]
@@ -107,7 +107,7 @@ class BandwidthManager:
         finally:
             self._held.pop(number, None)
 
-    def limit_mbit(self, allocation: Allocation) -> float:
+    def limit_mbit(self, allocation: TransferSlot) -> float:
         """What a transfer may use now: the total while it is alone, else its share; nothing once it has expired."""
         self._drop_expired_allocations(self._monotonic())
         if allocation.number not in self._held:
@@ -127,7 +127,7 @@ class BandwidthManager:
     def _drop_expired_allocations(self, now: float) -> None:
         self._held = {number: it for number, it in self._held.items() if it.expires_at > now}
 
-    def _is_next_in_queue(self, number: int) -> bool:
+    def _can_take_slot(self, number: int) -> bool:
         """Whether there is a slot for a transfer, and none before it in the queue could take it."""
         self._drop_expired_allocations(self._monotonic())
         if len(self._held) >= TRANSFERS_MAX or (self.total_mbit and self._free_mbit <= 0):  # the total can be lowered
@@ -169,7 +169,7 @@ class BandwidthCoordinatedRsync:
         exit_code, error = outcome
         return SyncResult(not exit_code, duration_s, (error or f"exit code {exit_code}") if exit_code else None)
 
-    async def _run_rsync(self, source: str, dest: str, allocation: Allocation, mbit: float) -> tuple[int, str] | None:
+    async def _run_rsync(self, source: str, dest: str, allocation: TransferSlot, mbit: float) -> tuple[int, str] | None:
         """Run rsync and return its exit code and errors; None if it was stopped because `mbit` became too much."""
         limit = [f"--bwlimit={max(1, int(mbit * KIB_PER_MBIT))}"] if mbit else []
         process = await asyncio.create_subprocess_exec(

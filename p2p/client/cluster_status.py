@@ -25,7 +25,7 @@ def status() -> dict[str, object]:
 
 
 @dataclass(frozen=True, slots=True)
-class Availability:
+class NetAvailability:
     """Which nodes have a net, which of them are alive, and why it is not on the others."""
 
     nodes: dict[str, bool]
@@ -33,7 +33,7 @@ class Availability:
     reports: dict[str, PendingNetDownload]
 
     @property
-    def awaited(self) -> list[str]:
+    def live_nodes_without_net(self) -> list[str]:
         """The live nodes that do not have it yet."""
         return [node for node, has in self.nodes.items() if not has and node in self.alive]
 
@@ -56,10 +56,10 @@ async def wait_for_model_distribution(
     deadline = monotonic() + timeout
     while True:
         found = await asyncio.to_thread(_fetch_net_availability, model)
-        if found.nodes and not found.awaited:
+        if found.nodes and not found.live_nodes_without_net:
             return
         if monotonic() >= deadline:
-            missing = ", ".join(describe_pending_nodes(found.awaited, found.reports))
+            missing = ", ".join(describe_nodes_missing_net(found.live_nodes_without_net, found.reports))
             raise TimeoutError(f"{model} is not on all nodes after {timeout:g} s: missing on {missing}")
         await asyncio.sleep(CHECK_S)
 
@@ -73,7 +73,7 @@ def parse_champion_filename(model: str) -> ConfigKey:
     raise InvalidArgumentError(f"{model[:100]!r} is not a production net; use a name such as canonical_hex8_2p.pth")
 
 
-def _fetch_net_availability(model: str) -> Availability:
+def _fetch_net_availability(model: str) -> NetAvailability:
     key = parse_champion_filename(model)
     found = node_http().get(STATUS, NodeStatus)
     champion = found.champions.get(str(key))
@@ -85,9 +85,9 @@ def _fetch_net_availability(model: str) -> Availability:
             f"the node does not yet report which nodes have the new champion {champion.sha256[:16]}; try again"
         )
     nodes = {**dict.fromkeys(where.nodes, True), **dict.fromkeys(where.missing, False)}
-    return Availability(nodes, frozenset((found.node_id, *found.alive_peers)), where.awaited)
+    return NetAvailability(nodes, frozenset((found.node_id, *found.alive_peers)), where.awaited)
 
 
-def describe_pending_nodes(nodes: Iterable[str], reports: Mapping[str, PendingNetDownload]) -> list[str]:
+def describe_nodes_missing_net(nodes: Iterable[str], reports: Mapping[str, PendingNetDownload]) -> list[str]:
     """The nodes, each followed by what is known of a net that it does not have."""
     return [f"{node} ({reports[node]})" if node in reports else node for node in nodes]

@@ -48,74 +48,74 @@ class DaemonAdapter:
         return status.state in UP
 
 
-class _FixedDaemonAdapter(DaemonAdapter):
+class _NamedDaemonAdapterBase(DaemonAdapter):
     DAEMON: ClassVar[str]
 
     def __init__(self) -> None:
         super().__init__(self.DAEMON, ROLES.get(self.DAEMON, ""))
 
 
-class DistillationDaemonAdapter(_FixedDaemonAdapter):
+class DistillationDaemonAdapter(_NamedDaemonAdapterBase):
     """Trains small nets of `training.distilled_size`."""
 
     DAEMON = DaemonType.DISTILLATION
 
 
-class PromotionDaemonAdapter(_FixedDaemonAdapter):
+class PromotionDaemonAdapter(_NamedDaemonAdapterBase):
     """Promotes the candidates that pass their gauntlet."""
 
     DAEMON = DaemonType.AUTO_PROMOTION
 
 
-class ExternalDriveSyncAdapter(_FixedDaemonAdapter):
+class ExternalDriveSyncAdapter(_NamedDaemonAdapterBase):
     """Backs the node up to `exchange.backup_folder`."""
 
     DAEMON = DaemonType.EXTERNAL_SYNC
 
 
-class VastCpuPipelineAdapter(_FixedDaemonAdapter):
+class VastCpuPipelineAdapter(_NamedDaemonAdapterBase):
     """Rents machines within the budget, for all kinds of jobs."""
 
     DAEMON = DaemonType.RENTER
 
 
-class UnifiedDistributionDaemon(_FixedDaemonAdapter):
+class UnifiedDistributionDaemon(_NamedDaemonAdapterBase):
     """Installs champions."""
 
     DAEMON = DaemonType.MODEL_DISTRIBUTION
 
 
-class UnifiedReplicationDaemon(_FixedDaemonAdapter):
+class UnifiedReplicationDaemon(_NamedDaemonAdapterBase):
     """Copies shards between nodes."""
 
     DAEMON = DaemonType.AUTO_SYNC
 
 
-class UnifiedQueuePopulator(_FixedDaemonAdapter):
+class UnifiedQueuePopulator(_NamedDaemonAdapterBase):
     """Fills free cores with selfplay."""
 
     DAEMON = DaemonType.QUEUE_POPULATOR
 
 
-class UnifiedIdleShutdownDaemon(_FixedDaemonAdapter):
+class UnifiedIdleShutdownDaemon(_NamedDaemonAdapterBase):
     """Returns idle rented machines."""
 
     DAEMON = "IDLE_SHUTDOWN"
 
 
-class AutoEvaluationDaemon(_FixedDaemonAdapter):
+class AutoEvaluationDaemon(_NamedDaemonAdapterBase):
     """Queues the gauntlets of new candidates."""
 
     DAEMON = DaemonType.FEEDBACK_LOOP
 
 
-class CurriculumIntegration(_FixedDaemonAdapter):
+class CurriculumIntegration(_NamedDaemonAdapterBase):
     """Publishes changes of the curriculum weights."""
 
     DAEMON = DaemonType.CURRICULUM
 
 
-ADAPTERS = {adapter.DAEMON: adapter for adapter in _FixedDaemonAdapter.__subclasses__()}
+ADAPTERS = {adapter.DAEMON: adapter for adapter in _NamedDaemonAdapterBase.__subclasses__()}
 
 
 def get_daemon_adapter(daemon: str) -> DaemonAdapter:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 from enum import StrEnum
 
-from managers.report.status_records import DaemonRow, LoopRow, NodeStatus
+from managers.report.status_records import DaemonRow, NodeStatus, PeriodicLoopRow
 from managers.runtime.service import ServiceState
 from p2p.api.schemas.responses import DaemonResponse
 from p2p.client.attached import node_on_this_thread
@@ -77,7 +77,7 @@ class DaemonManager:
         """The status of a daemon; InvalidArgumentError for an unknown one."""
         name, found = _resolve_daemon_alias(daemon), self.get_all_daemon_status()
         if name not in found:
-            _raise_if_known_absent(name)
+            _raise_if_daemon_unsupported(name)
             raise InvalidArgumentError(f"unknown daemon {name[:100]!r}; choose one of {', '.join(sorted(found))}")
         return found[name]
 
@@ -86,23 +86,23 @@ class DaemonManager:
         if (pipeline := node_on_this_thread()) is not None:
             from managers.report.status import build_daemon_row  # noqa: PLC0415 - only a process with a node needs it
 
-            return {name: build_daemon_row(service) for name, service in pipeline.node.services.items()}
+            return {name: build_daemon_row(service) for name, service in pipeline.node.service_statuses.items()}
         return node_http().get(STATUS, NodeStatus).daemons
 
 
 class LoopManager:
     """Shows the status of the node's periodic loops."""
 
-    def get_loop_status(self, loop: str) -> LoopRow:
+    def get_loop_status(self, loop: str) -> PeriodicLoopRow:
         """The status of a loop, such as JobReaperLoop; RulesError for one that the node does not have."""
         loops = self.get_all_loop_status()
         if loop not in loops:
-            _raise_if_known_absent(loop)
+            _raise_if_daemon_unsupported(loop)
             choices = ", ".join(sorted(loops)) or "none"
             raise InvalidArgumentError(f"unknown loop {loop[:100]!r}; choose one of {choices}")
         return loops[loop]
 
-    def get_all_loop_status(self) -> Mapping[str, LoopRow]:
+    def get_all_loop_status(self) -> Mapping[str, PeriodicLoopRow]:
         """The status of every loop, by name."""
         return node_http().get(STATUS, NodeStatus).loops
 
@@ -121,7 +121,7 @@ def _resolve_daemon_alias(daemon: str) -> str:
     return DAEMON_ALIASES.get(daemon, str(daemon))
 
 
-def _raise_if_known_absent(name: str) -> None:
+def _raise_if_daemon_unsupported(name: str) -> None:
     if name in ABSENCE_REASONS:
         raise PreconditionError(f"this node does not run {name}: {ABSENCE_REASONS[name]}")
 
@@ -132,6 +132,6 @@ def _send_daemon_action(daemon: str, action: str) -> None:
         node_http().post(f"/admin/daemons/{name}/{action}", DaemonResponse, {})
     except NodeRefusal as refusal:
         if refusal.status == 404:
-            _raise_if_known_absent(daemon)
+            _raise_if_daemon_unsupported(daemon)
             raise InvalidArgumentError(str(refusal)) from refusal
         raise

@@ -16,10 +16,10 @@ from typing import TypeVar
 
 from pydantic import Field, ValidationError
 
-from managers.events.catalog import make_event
+from managers.events.catalog import make_event_by_name
 from managers.events.event import Event
 from managers.events.event_router import EventRouter
-from p2p.client.node_http import NodeHttp, NodeResponse
+from p2p.client.node_http import LenientResponseBase, NodeHttp
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RingriftError, RulesError
 
@@ -37,7 +37,7 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 
-class EventRow(NodeResponse):
+class WireEvent(LenientResponseBase):
     """An event as a node sends it."""
 
     type: str
@@ -48,16 +48,16 @@ class EventRow(NodeResponse):
     payload: Mapping[str, object] = Field(default_factory=dict)
 
 
-class EventPage(NodeResponse):
+class EventPage(LenientResponseBase):
     """The response of GET /events."""
 
-    events: tuple[EventRow, ...]
+    events: tuple[WireEvent, ...]
     next: str | int  # the cursor to continue from
     gap: bool = False  # some events before these are missing
 
 
 @dataclass(frozen=True, slots=True)
-class Message:
+class SseMessage:
     """One server-sent event."""
 
     data: str
@@ -65,7 +65,7 @@ class Message:
     kind: str = "message"
 
 
-def parse_sse_messages(lines: Iterable[bytes]) -> Iterator[Message]:
+def parse_sse_messages(lines: Iterable[bytes]) -> Iterator[SseMessage]:
     """Parse the lines of a stream into messages (WHATWG HTML 9.2.6); an incomplete last message is dropped.
 
     RingriftError for a message that is too long to be an event.
@@ -76,7 +76,7 @@ def parse_sse_messages(lines: Iterable[bytes]) -> Iterator[Message]:
         text = line.decode("utf-8", "replace").rstrip("\r\n")
         if not text:
             if data or cursor is not None:
-                yield Message("\n".join(data), cursor, kind)
+                yield SseMessage("\n".join(data), cursor, kind)
             data, size, cursor, kind = [], 0, None, "message"
             continue
         field, _, value = text.partition(":")
@@ -92,10 +92,10 @@ def parse_sse_messages(lines: Iterable[bytes]) -> Iterator[Message]:
             kind = value
 
 
-def parse_event(row: EventRow) -> Event | None:
+def parse_event(row: WireEvent) -> Event | None:
     """The event object for handlers; None for an event that this version does not know."""
     try:
-        event = make_event(row.type, row.payload, row.source, row.timestamp)
+        event = make_event_by_name(row.type, row.payload, row.source, row.timestamp)
     except RulesError as error:
         logger.warning("skipped an event that this version does not recognize: %s", error)
         return None
@@ -105,7 +105,7 @@ def parse_event(row: EventRow) -> Event | None:
     return event.model_copy(update={"event_id": row.event_id, "seq": row.seq, "index": int(index[:9])})
 
 
-def known_events(rows: Iterable[EventRow]) -> list[Event]:
+def parse_known_events(rows: Iterable[WireEvent]) -> list[Event]:
     """The event objects for handlers, without those that this version does not know."""
     return [event for row in rows if (event := parse_event(row)) is not None]
 
@@ -131,7 +131,7 @@ class EventFollower:
         """Stop following; a read in progress ends on its own."""
         self._closed.set()
 
-    def call_router(self, function: Callable[[EventRouter], T]) -> T:
+    def run_on_router_thread(self, function: Callable[[EventRouter], T]) -> T:
         """Call a function with the router, on the router's thread, and return its result."""
         router, loop = self._ready.result(READY_S)
 
@@ -150,7 +150,7 @@ class EventFollower:
         wait_s, is_logged = FIRST_WAIT_S, False
         while not self._closed.is_set():
             try:
-                with self._http.stream(STREAM, {"since": self._cursor}, self._cursor) as lines:
+                with self._http.stream_sse_lines(STREAM, {"since": self._cursor}, self._cursor) as lines:
                     for message in parse_sse_messages(lines):
                         self._handle_message(message)
                         wait_s, is_logged = FIRST_WAIT_S, False
@@ -163,12 +163,12 @@ class EventFollower:
             self._pause(wait_s)
             wait_s = backoff_s(wait_s, 1, WAIT_MAX_S)
 
-    def _handle_message(self, message: Message) -> None:
+    def _handle_message(self, message: SseMessage) -> None:
         if message.kind == "gap":
             logger.warning("some events were missed: the node no longer has them")
         elif message.data:
             try:
-                event = parse_event(EventRow.model_validate_json(message.data))
+                event = parse_event(WireEvent.model_validate_json(message.data))
             except ValidationError as error:
                 logger.warning("skipped an invalid event: %s", error.errors(include_url=False)[0]["msg"])
                 event = None

@@ -20,18 +20,18 @@ from typing import Any
 
 from managers.events.event import DataEventType, Event
 from managers.events.event_router import (
+    AwaitablePublish,
     BaseRouter,
     CoordinatorStats,
     EventName,
     EventRouter,
-    PublishResult,
     Subscription,
 )
 from managers.events.subscriber import DeadLetter, Handler, SubscriberStatus
 from managers.state.ports import BusyError
-from p2p.client.attached import attached
-from p2p.client.event_stream import NAME, STREAM, EventFollower, EventPage, fetch_event_pages, known_events
-from p2p.client.node_http import NodeHttp, NodeResponse, node_http
+from p2p.client.attached import get_in_process_node
+from p2p.client.event_stream import NAME, STREAM, EventFollower, EventPage, fetch_event_pages, parse_known_events
+from p2p.client.node_http import LenientResponseBase, NodeHttp, node_http
 from ringrift_core.errors import PreconditionError
 
 ROUTERS_MAX = 8  # one for each node that a process calls
@@ -55,7 +55,7 @@ class RemoteRouter(BaseRouter):
 
     def publish(
         self, event: Event | EventName, payload: Mapping[str, object] | None = None, source: str | None = None
-    ) -> PublishResult:
+    ) -> AwaitablePublish:
         """Publish an event in the node, given as an object or by name, payload and source.
 
         Without a running event loop, this blocks until the node has the event; NodeUnreachable or NodeRefusal if that
@@ -67,18 +67,18 @@ class RemoteRouter(BaseRouter):
         try:
             asyncio.get_running_loop()
         except RuntimeError:
-            self._http.post(STREAM, NodeResponse, body)
-            return PublishResult(event)
+            self._http.post(STREAM, LenientResponseBase, body)
+            return AwaitablePublish(event)
         if not self._sending.acquire(blocking=False):
             raise BusyError(
                 f"too many pending events: {SENDING_MAX} are still being sent to {self._http.url}; await them "
                 "before publishing more"
             )
-        arrived = self._sender.submit(self._http.post, STREAM, NodeResponse, body)
+        arrived = self._sender.submit(self._http.post, STREAM, LenientResponseBase, body)
         arrived.add_done_callback(self._on_send_done)
-        return PublishResult(event, arrived)
+        return AwaitablePublish(event, arrived)
 
-    def _on_send_done(self, arrived: "Future[NodeResponse]") -> None:
+    def _on_send_done(self, arrived: "Future[LenientResponseBase]") -> None:
         self._sending.release()
         if not arrived.cancelled() and (error := arrived.exception()) is not None:
             logger.error("an event was not delivered to the node: %s", error)
@@ -89,19 +89,19 @@ class RemoteRouter(BaseRouter):
                 follower = EventFollower(self._http)
                 follower.open()
                 self._follower = follower
-        call = self._follower.call_router
+        call = self._follower.run_on_router_thread
         subscription = call(lambda router: router.subscribe(topic, handler, name=name))
         return Subscription(lambda: call(lambda _: subscription.cancel()))
 
     def unsubscribe(self, handler: Handler) -> None:
         """End all subscriptions of a handler."""
         if self._follower is not None:
-            self._follower.call_router(lambda router: router.unsubscribe(handler))
+            self._follower.run_on_router_thread(lambda router: router.unsubscribe(handler))
 
     def get_recent_events(self, limit: int = 100) -> list[Event]:
         """The latest events that the node still has, oldest first."""
         rows = (row for page in fetch_event_pages(self._http) for row in page.events)
-        return known_events(deque(rows, maxlen=max(0, limit)))
+        return parse_known_events(deque(rows, maxlen=max(0, limit)))
 
     def since(self, seq: int, limit: int = 100) -> list[Event]:
         """The first events of state transitions after `seq`, oldest first; PreconditionError if some are gone."""
@@ -110,21 +110,25 @@ class RemoteRouter(BaseRouter):
             raise PreconditionError(
                 f"events after {seq} are no longer kept; read the current state, then resume from there"
             )
-        return [event for event in known_events(page.events) if event.seq is not None]
+        return [event for event in parse_known_events(page.events) if event.seq is not None]
 
     def dead_letters(self) -> list[DeadLetter]:
         """The latest events for which a handler of this process failed, oldest first."""
-        return [] if self._follower is None else self._follower.call_router(lambda router: router.dead_letters())
+        return (
+            [] if self._follower is None else self._follower.run_on_router_thread(lambda router: router.dead_letters())
+        )
 
     def subscribers(self) -> list[SubscriberStatus]:
         """The status of every subscriber of this process."""
-        return [] if self._follower is None else self._follower.call_router(lambda router: router.subscribers())
+        return (
+            [] if self._follower is None else self._follower.run_on_router_thread(lambda router: router.subscribers())
+        )
 
     def coordinator_stats(self) -> CoordinatorStats:
         """Counts of the events that this process has received since its first subscription."""
         if self._follower is None:
             return EMPTY_STATS
-        return self._follower.call_router(lambda router: router.coordinator_stats())
+        return self._follower.run_on_router_thread(lambda router: router.coordinator_stats())
 
     def close(self) -> None:
         """Stop the event stream: handlers get the events that were received, and none after them."""
@@ -137,14 +141,14 @@ Router = EventRouter | RemoteRouter
 
 def get_router() -> Router:
     """The router of the node in this process; without one, that of the node at `p2p_url()`."""
-    here = attached()
+    here = get_in_process_node()
     return _get_remote_router(node_http()) if here is None else here.pipeline.router
 
 
 get_event_router = get_event_bus = get_data_event_bus = get_event_coordinator = get_router
 
 
-class _RouterFactoryMeta(type):
+class _DefaultRouterMeta(type):
     """Metaclass that makes a call of the class without arguments return `get_router()`."""
 
     def __call__(cls, *values: Any, **named: Any) -> Any:  # noqa: ANN401 - as type.__call__
@@ -154,23 +158,23 @@ class _RouterFactoryMeta(type):
         return isinstance(instance, Router)
 
 
-class UnifiedEventCoordinator(EventRouter, metaclass=_RouterFactoryMeta):
+class UnifiedEventCoordinator(EventRouter, metaclass=_DefaultRouterMeta):
     """`UnifiedEventCoordinator()` is `get_router()`; with the arguments of an EventRouter it makes one."""
 
 
 def publish(
     event: Event | EventName, payload: Mapping[str, object] | None = None, source: str | None = None
-) -> PublishResult:
+) -> AwaitablePublish:
     """Publish an event; need not be awaited."""
     return get_router().publish(event, payload, source)
 
 
-def emit_training_started(config: str, source: str | None = None, **more: object) -> PublishResult:
+def emit_training_started(config: str, source: str | None = None, **more: object) -> AwaitablePublish:
     """Publish that a training run of a configuration began; `more` are fields of TRAINING_STARTED."""
     return publish(DataEventType.TRAINING_STARTED, {"config": config, **more}, source)
 
 
-def emit_training_completed(config: str, source: str | None = None, **more: object) -> PublishResult:
+def emit_training_completed(config: str, source: str | None = None, **more: object) -> AwaitablePublish:
     """Publish that a training run of a configuration finished; `more` are fields of TRAINING_COMPLETED."""
     return publish(DataEventType.TRAINING_COMPLETED, {"config": config, **more}, source)
 

@@ -13,10 +13,10 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 
 from p2p import client
-from p2p.client.documented import CLASSES, DEPRECATED, EXPORTS, IMPORTS, MODULES, Documented
+from p2p.client.documented import CLASSES, DEPRECATED, EXPORTS, IMPORTS, MODULES, NameMapping
 
 
-def _index_by_module(rows: Iterable[Documented]) -> dict[str, Documented]:
+def _index_by_module(rows: Iterable[NameMapping]) -> dict[str, NameMapping]:
     """The rows that are files in `app/`, by dotted name."""
     files = (row for row in rows if row.documented_name.startswith("app/"))
     return {row.documented_name.removesuffix(".py").replace("/", "."): row for row in files}
@@ -49,22 +49,22 @@ class AliasImporter(MetaPathFinder, Loader):
                 raise ImportError(f"{name} has no equivalent in this version: {row.replacement}", name=name)
             if row in DEPRECATED:
                 warnings.warn(f"{name} is deprecated; use {row.replacement}", DeprecationWarning, stacklevel=2)
-        exported = [entry.name for entry in IMPORTS if entry.documented_name == f"{name}.{entry.name}"]
+        exported = [entry.short_name for entry in IMPORTS if entry.documented_name == f"{name}.{entry.short_name}"]
         resolve = partial(_resolve_alias_attribute, name)
         vars(module).update(__all__=exported, __getattr__=resolve, __dir__=exported.copy)
 
 
-def install_aliases(package: str) -> None:
+def install_alias_import_hook(package: str) -> None:
     """Make the aliases below `package` importable. Real files in the package take precedence."""
     sys.meta_path.append(AliasImporter(package))
 
 
 def _resolve_alias_attribute(module: str, name: str) -> object:
     """A name of `p2p.client`. Every alias has them all, because the original modules re-export many."""
-    if name in EXPORTS or any(row.name == name for row in IMPORTS):
+    if name in EXPORTS or any(row.short_name == name for row in IMPORTS):
         return getattr(client, name)
     for row in CLASSES:
-        if row.name == name and name[0].isupper():
+        if row.short_name == name and name[0].isupper():
             # An import statement would discard the message of an AttributeError.
             raise ImportError(f"cannot import {name} from {module}; its replacement: {row.replacement}", name=module)
     raise AttributeError(f"module {module!r} has no attribute {name!r}; docs/guide/migration.md lists the names")

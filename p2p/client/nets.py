@@ -17,7 +17,7 @@ from managers.report.learning.model_rows import ModelRow
 from managers.state.records.net_labels import NOTE_CHARS_MAX, normalize_name
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from p2p.api.schemas.net_transfer import CHUNK_BYTES_MAX, NetTransferStatus, UploadStatus
-from p2p.api.schemas.responses import GatePlanResponse, JobResponse, ModelsResponse, QueuedJobResponse
+from p2p.api.schemas.responses import GauntletPlanResponse, JobResponse, ModelsResponse, QueuedJobResponse
 from p2p.client.node_http import NodeHttp
 from p2p.transport.client.blocking_http import RequestBody
 from p2p.transport.client.errors import NO_PATH, NodeRefusal, NodeUnreachable
@@ -48,11 +48,11 @@ class NetClient:
 
     def upload(self, path: Path, game: str | None = None, name: str | None = None, note: str | None = None) -> ModelRow:
         """Add a local file to the cluster; by default it is named after the file."""
-        label = {"default_name": _to_valid_unicode(path.stem), **_build_label(name, note)}
-        sent = self.send(path, game)
+        label = {"default_name": _to_valid_unicode(path.stem), **_validate_label_fields(name, note)}
+        sent = self.upload_without_adding(path, game)
         return self._add_to_cluster({"game": sent.game, "model_path": sent.model_path, **label})
 
-    def send(self, path: Path, game: str | None = None) -> UploadStatus:
+    def upload_without_adding(self, path: Path, game: str | None = None) -> UploadStatus:
         """Copy a file to the node and have it validated there, without adding it to the cluster."""
         try:
             with path.open("rb") as file:
@@ -114,9 +114,9 @@ class NetClient:
             raise InvalidArgumentError(f"{net!r} matches several nets; use a digest, such as {choices}")
         return matches[0]
 
-    def label(self, sha256: str, name: str | None = None, note: str | None = None) -> ModelRow:
+    def set_label(self, sha256: str, name: str | None = None, note: str | None = None) -> ModelRow:
         """Set the name or the note of a net; "" removes it."""
-        return self._request("POST", f"/admin/models/{sha256}/label", ModelRow, _build_label(name, note))
+        return self._request("POST", f"/admin/models/{sha256}/label", ModelRow, _validate_label_fields(name, note))
 
     def download(self, sha256: str, path: Path) -> None:
         """Write a net to a file, after checking its digest."""
@@ -131,18 +131,18 @@ class NetClient:
             raise StorageError("the downloaded net is incomplete or damaged; try again, or use another node")
         write_atomic(path, content)
 
-    def has_file(self, model_path: str, key: ConfigKey) -> bool:
+    def node_has_net_file(self, model_path: str, key: ConfigKey) -> bool:
         """Whether a path names a net in `models/` on the node."""
         body = {"model_path": model_path, "board_type": key.board_type, "num_players": key.players, "dry_run": True}
         try:
-            self._request("POST", "/admin/promote", GatePlanResponse, body)
+            self._request("POST", "/admin/promote", GauntletPlanResponse, body)
         except (RulesError, *REFUSALS) as error:
             if getattr(error, "status", 400) not in {400, 404}:
                 raise
             return False
         return True
 
-    def dry_run(self, model_path: str, game: str, gauntlet_games: int | None = None) -> PromotionResult:
+    def run_dry_gauntlet(self, model_path: str, game: str, gauntlet_games: int | None = None) -> PromotionResult:
         """Have the cluster play the gauntlet of a net that is on the node, and wait for it; nothing is promoted."""
         net = self._add_to_cluster({"game": game, "model_path": model_path})
         if net.role == "champion":
@@ -191,7 +191,7 @@ class NetClient:
             raise RingriftError(f"the node's response to {path} is from another version of RingRift") from None
 
 
-def _build_label(name: str | None, note: str | None) -> dict[str, object]:
+def _validate_label_fields(name: str | None, note: str | None) -> dict[str, object]:
     """Checked here too, so that a mistake is reported before a long upload."""
     if note is not None and len(note) > NOTE_CHARS_MAX:
         raise InvalidArgumentError(f"a note can have at most {NOTE_CHARS_MAX} characters, but this one has {len(note)}")

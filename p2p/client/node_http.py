@@ -17,11 +17,11 @@ from urllib.parse import quote, urlencode, urlsplit
 from pydantic import BaseModel, ConfigDict, ValidationError
 
 from managers.state.printable_line import one_line
-from p2p.client.attached import attached
-from p2p.transport.client.blocking_http import RequestBody, open_response, read_response_body
+from p2p.client.attached import get_in_process_node
+from p2p.transport.client.blocking_http import RequestBody, read_response_body, send_and_open_response
 from p2p.transport.client.errors import NodeRefusal, NodeUnreachable, describe_connect_error, parse_error_body
 from p2p.transport.tls.contexts import is_loopback_host
-from ringrift_core.config.environment import ConfigError, p2p_url, process_environment, read_secret
+from ringrift_core.config.environment import ConfigError, copy_environment, p2p_url, read_secret
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 
 TIMEOUT_S = 15.0  # for a whole response
@@ -33,7 +33,7 @@ MESSAGE_CHARS_MAX = 1000  # characters of an error message
 TOKEN = "RINGRIFT_ADMIN_TOKEN"  # noqa: S105 - the name of the variable
 
 
-class NodeResponse(BaseModel):
+class LenientResponseBase(BaseModel):
     """Base class of responses; fields that this version does not know are ignored."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -59,7 +59,7 @@ class NodeHttp:
             raise ConfigError(f"{TOKEN} is not a valid token; set it to the node's token, on a single line")
 
     @property
-    def token_warning(self) -> str:
+    def cleartext_token_warning(self) -> str:
         """A warning if the token is sent unencrypted over a network, else ""."""
         parts = urlsplit(self.url)
         if self.token is None or parts.scheme == "https" or is_loopback_host(parts.hostname or ""):
@@ -105,7 +105,7 @@ class NodeHttp:
             return response.read(bytes_max)
 
     @contextmanager
-    def stream(self, path: str, query: Mapping[str, str | int], last_id: str) -> Iterator[Iterator[bytes]]:
+    def stream_sse_lines(self, path: str, query: Mapping[str, str | int], last_id: str) -> Iterator[Iterator[bytes]]:
         """The lines of an event stream as they arrive; NodeUnreachable if it breaks off or pauses for too long."""
         headers = {"Accept": "text/event-stream", "Last-Event-ID": last_id}
         with self._open_response("GET", _append_query(path, query), SILENCE_S, headers=headers) as response:
@@ -127,7 +127,7 @@ class NodeHttp:
         kind = HTTPSConnection if parts.scheme == "https" else HTTPConnection
         try:
             connection = kind(parts.netloc, timeout=timeout_s)
-            with open_response(connection, method, f"{parts.path}{path}", body, headers) as response:
+            with send_and_open_response(connection, method, f"{parts.path}{path}", body, headers) as response:
                 yield response
         except (OSError, HTTPException, ValueError) as error:
             message = describe_connect_error(error)
@@ -183,7 +183,7 @@ class InProcessNodeHttp(NodeHttp):
         ok_statuses: tuple[int, ...] = (),  # noqa: ARG002 - only for `/health`, whose response the socket passes on
     ) -> bytes:
         """Send a request, as `NodeHttp.request` does."""
-        here = attached()
+        here = get_in_process_node()
         if here is None:
             raise NodeUnreachable("the node in this process has stopped")
         return here.request(method, path, body, self.timeout_s)
@@ -191,11 +191,11 @@ class InProcessNodeHttp(NodeHttp):
 
 def node_http() -> NodeHttp:
     """A client for the node of this process; without one, for the node at `p2p_url()`."""
-    if attached() is not None:
+    if get_in_process_node() is not None:
         return InProcessNodeHttp("http://node")
-    http = NodeHttp(p2p_url(), read_secret(TOKEN, process_environment()))
-    if http.token_warning:
-        warnings.warn(http.token_warning, stacklevel=3)
+    http = NodeHttp(p2p_url(), read_secret(TOKEN, copy_environment()))
+    if http.cleartext_token_warning:
+        warnings.warn(http.cleartext_token_warning, stacklevel=3)
     return http
 
 

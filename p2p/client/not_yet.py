@@ -29,9 +29,9 @@ class NotYet:
         return f"<{self._name}, not in this version>"
 
     def _unavailable_error(self) -> NotYetAvailable:
-        return not_yet(self._name, self._replacement)
+        return not_available_error(self._name, self._replacement)
 
 
-def not_yet(name: str, replacement: str) -> NotYetAvailable:
+def not_available_error(name: str, replacement: str) -> NotYetAvailable:
     """The exception for a documented name that is not available yet."""
     return NotYetAvailable(f"{name} is not available in this version; use this instead: {replacement}")

@@ -15,19 +15,19 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from managers.deciders.scheduling.selfplay_scheduler import JobTargets
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayJobTargets
 from managers.events.catalog import TrainingCompleted
-from managers.promotion.net_importer import version_path
+from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.result import PromotionResult
 from managers.promotion.tickets import PromotionTicket, ticket_number
 from managers.report.status_records import NodeStatus
-from p2p.api.schemas.manual_steps import CleanupResponse, NodeSchedule, SchedulingResponse
+from p2p.api.schemas.manual_steps import CleanupResponse, NodeRankingResponse, NodeScoreAndPlan
 from p2p.api.schemas.responses import JobResponse, QueuedJobResponse
 from p2p.client.node_http import node_http, quote_path_segment
 from p2p.client.promotion import PromotionController
 from p2p.client.promotion_client import PROMOTE_PATH
 from p2p.client.sync_facade import SyncPlanner
-from p2p.membership.member_admin import MemberResponse
+from p2p.membership.member_admin import MemberActionProgress
 from p2p.transport.client.errors import NodeRefusal
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 from ringrift_core.game.config_key import ConfigKey
@@ -74,10 +74,10 @@ class SelfplayScheduler:
         """The configuration that a node should play next; None if all games are paused."""
         return _fetch_node_schedule(node).next_config
 
-    def get_hybrid_job_targets(self, node: object = None) -> JobTargets:
+    def get_hybrid_job_targets(self, node: object = None) -> SelfplayJobTargets:
         """How many selfplay jobs a node should run on its GPUs and on its other cores."""
         schedule = _fetch_node_schedule(node)
-        return JobTargets(gpu=schedule.gpu_jobs, cpu=schedule.cpu_jobs)
+        return SelfplayJobTargets(gpu=schedule.gpu_jobs, cpu=schedule.cpu_jobs)
 
 
 class TrainingCoordinator:
@@ -103,16 +103,16 @@ class TrainingCoordinator:
         if run.outcome is None:
             raise PreconditionError(f"{job_id} ended without a net: {run.why}")
         candidate = str(run.outcome["candidate"])
-        return _fetch_gauntlet_verdict(candidate) or _evaluate_and_promote(candidate, ConfigKey.parse(run.game))
+        return _fetch_gauntlet_verdict(candidate) or _gate_and_promote_blocking(candidate, ConfigKey.parse(run.game))
 
 
 class RemoteNodeSelector:
     """Shows how the leader ranks the nodes for a `selfplay` or `training` job; default: of the first game."""
 
-    def rank_nodes(self, kind: str = "selfplay", config_key: str | None = None) -> tuple[NodeSchedule, ...]:
+    def rank_nodes(self, kind: str = "selfplay", config_key: str | None = None) -> tuple[NodeScoreAndPlan, ...]:
         """All nodes, the best first."""
         query = {"kind": kind} | ({} if config_key is None else {"game": config_key})
-        return node_http().get("/admin/scheduling", SchedulingResponse, query).nodes
+        return node_http().get("/admin/scheduling", NodeRankingResponse, query).nodes
 
     def select_best_node(self, kind: str = "selfplay", config_key: str | None = None) -> str | None:
         """The id of the best node; None if no node can take the job."""
@@ -149,9 +149,9 @@ class P2POrchestrator:
         self.state_manager = StateManager()
 
 
-def unretire(node: object) -> MemberResponse:
+def unretire(node: object) -> MemberActionProgress:
     """Let a drained or paused node accept jobs again; one that was only offline does so by itself."""
-    return node_http().post(f"/admin/nodes/{quote_path_segment(_parse_node_id(node))}/resume", MemberResponse, {})
+    return node_http().post(f"/admin/nodes/{quote_path_segment(_parse_node_id(node))}/resume", MemberActionProgress, {})
 
 
 def fetch_job(job: str) -> JobResponse:
@@ -183,7 +183,7 @@ def _enqueue_job(path: str, node: object, config: Config) -> str:
     return node_http().post(path, QueuedJobResponse, body).job
 
 
-def _fetch_node_schedule(node: object) -> NodeSchedule:
+def _fetch_node_schedule(node: object) -> NodeScoreAndPlan:
     node_id = None if node is None else _parse_node_id(node)
     for schedule in RemoteNodeSelector().rank_nodes():
         if node_id in {None, schedule.node_id}:
@@ -201,8 +201,10 @@ def _fetch_gauntlet_verdict(candidate: str) -> PromotionResult | None:
     return result if result is not None and (result.promoted or result.win_rates) else None
 
 
-def _evaluate_and_promote(candidate: str, key: ConfigKey) -> PromotionResult:
-    promotion = PromotionController().evaluate_and_promote(version_path(candidate), key.board_type, key.players)
+def _gate_and_promote_blocking(candidate: str, key: ConfigKey) -> PromotionResult:
+    promotion = PromotionController().evaluate_and_promote(
+        model_path_for_digest(candidate), key.board_type, key.players
+    )
     try:
         asyncio.get_running_loop()
     except RuntimeError:

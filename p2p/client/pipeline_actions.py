@@ -17,7 +17,7 @@ from managers.promotion.result import PromotionResult
 from managers.state.records.jobs import JobStatus
 from p2p.api.schemas.manual_steps import ExportResponse
 from p2p.api.schemas.responses import JobResponse, QueuedJobResponse, SyncResponse
-from p2p.client.attached import attached
+from p2p.client.attached import get_in_process_node
 from p2p.client.node_http import node_http
 from p2p.client.orchestrator import fetch_job
 from p2p.client.promotion import PromotionController
@@ -101,7 +101,7 @@ async def trigger_evaluation(
     Runs `ringrift promote --dry-run` for the node in this folder, or in this process. RingriftError if it cannot play.
     """
     del iteration
-    started, node = monotonic(), attached()
+    started, node = monotonic(), get_in_process_node()
     args = ["--model", model_path, "--board-type", board_type, "--num-players", str(num_players)]
     args += [] if gauntlet_games is None else ["--games", str(gauntlet_games)]
     args += [] if node is None else ["--data-dir", str(node.folder)]

@@ -1,6 +1,6 @@
 """Requests promotions and rollbacks from a running node, through the Unix socket of its folder or over HTTP.
 
-    node = promotion_client(http, data_dir)
+    node = make_promotion_client(http, data_dir)
     result = await node.promote(request, show_message)
 
 Any node of a cluster accepts these requests; the leader carries them out. Raises NodeNotRunningError (socket) or
@@ -17,12 +17,12 @@ from typing import Protocol, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.net_importer import version_path
-from managers.promotion.result import GauntletPlan, PromotionResult
+from managers.promotion.net_importer import model_path_for_digest
+from managers.promotion.result import DryRunGauntletPlan, PromotionResult
 from managers.promotion.tickets import NUMBER_MIN, PromotionRequest, PromotionTicket, TicketStatus
 from p2p.api.schemas.requests import RollbackRequest
-from p2p.api.schemas.responses import DistributionResponse
-from p2p.client.cluster_status import describe_pending_nodes
+from p2p.api.schemas.responses import ChampionInstallsResponse
+from p2p.client.cluster_status import describe_nodes_missing_net
 from p2p.client.node_http import NodeHttp
 from p2p.transport.client.errors import NodeRefusal, NodeUnreachable
 from p2p.transport.client.local_node import NodeNotRunningError, request_json
@@ -47,7 +47,7 @@ class NodeCaller(Protocol):
         """Send a request; returns the JSON object of the response."""
 
 
-def promotion_client(http: NodeHttp | None, data_dir: Path) -> "PromotionClient":
+def make_promotion_client(http: NodeHttp | None, data_dir: Path) -> "PromotionClient":
     """The node at `http`; without it the one that runs in `data_dir`."""
     return PromotionClient(_make_socket_caller(data_dir) if http is None else make_http_caller(http))
 
@@ -114,17 +114,17 @@ class PromotionClient:
         same = ticket.number >= NUMBER_MIN or found.request.model_path == ticket.request.model_path
         return found if same else None
 
-    async def plan(self, request: PromotionRequest) -> GauntletPlan:
+    async def fetch_gauntlet_plan(self, request: PromotionRequest) -> DryRunGauntletPlan:
         """The gauntlet that a new net would have to pass now."""
         body = request.model_dump(include={"board_type", "num_players", "gauntlet_games"}) | {"dry_run": True}
-        return _parse_response((await self._call_node("POST", PROMOTE_PATH, body)).get("plan"), GauntletPlan)
+        return _parse_response((await self._call_node("POST", PROMOTE_PATH, body)).get("plan"), DryRunGauntletPlan)
 
     async def roll_back(self, request: RollbackRequest) -> RollbackResult:
         """Make a former champion champion again."""
         body = request.model_dump(exclude_none=True)
         return _parse_response(await self._call_node("POST", "/admin/rollback", body), RollbackResult)
 
-    async def champions(self) -> tuple[str, ...]:
+    async def games_with_champion(self) -> tuple[str, ...]:
         """The configurations that have a champion, according to the node's status and its list of nets."""
         played = (await self._call_node("GET", "/status")).get("champions")
         rows = (await self._call_node("GET", "/models")).get("models")
@@ -144,10 +144,12 @@ class PromotionClient:
 
         RingriftError, with the node's message, if the net is not champion.
         """
-        net = {"model_path": version_path(sha256), "board_type": game.board_type, "num_players": game.players}
+        net = {"model_path": model_path_for_digest(sha256), "board_type": game.board_type, "num_players": game.players}
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
-            found = _parse_response(await self._call_node("POST", "/admin/distribute-model", net), DistributionResponse)
+            found = _parse_response(
+                await self._call_node("POST", "/admin/distribute-model", net), ChampionInstallsResponse
+            )
             status = await self._call_node("GET", "/status")
             others = status.get("alive_peers")
             alive = {str(status.get("node_id")), *map(str, others if isinstance(others, list) else [])}
@@ -156,7 +158,10 @@ class PromotionClient:
                 offline = [node for node in found.missing if node not in alive]
                 parts = (
                     ("installed on", found.nodes),
-                    (f"not installed within {timeout_s:g} s on", tuple(describe_pending_nodes(late, found.awaited))),
+                    (
+                        f"not installed within {timeout_s:g} s on",
+                        tuple(describe_nodes_missing_net(late, found.awaited)),
+                    ),
                     ("not installed on nodes that are not responding:", offline),
                 )
                 return "; ".join(f"{label} {', '.join(names)}" for label, names in parts if names)

@@ -10,7 +10,12 @@ from collections.abc import Mapping
 from dataclasses import asdict
 
 from managers.promotion.manual_rollback import RollbackResult
-from p2p.api.schemas.responses import BaselineResponse, ConfigResponse, RollbacksResponse, ShouldRollbackResponse
+from p2p.api.schemas.responses import (
+    ConfigResponse,
+    RollbackBaselineResponse,
+    RollbacksResponse,
+    ShouldRollbackResponse,
+)
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.transport.client.errors import NodeRefusal
@@ -71,7 +76,7 @@ class RollbackManager:
     def set_baseline(self, model_id: str, metrics: Mapping[str, object]) -> None:
         """Record metrics of the production net at the time of its promotion; `elo` counts on every node."""
         key = str(ConfigKey.parse(model_id))
-        node_http().post(f"{ROUTE}/{key}/baseline", BaselineResponse, {"metrics": dict(metrics)})
+        node_http().post(f"{ROUTE}/{key}/baseline", RollbackBaselineResponse, {"metrics": dict(metrics)})
 
 
 def _require_same_thresholds(thresholds: Mapping[str, float]) -> None:

@@ -4,7 +4,7 @@ import asyncio
 from enum import StrEnum
 from typing import Self
 
-from p2p.api.schemas.responses import DistributionResponse, SyncPlanResponse, SyncResponse
+from p2p.api.schemas.responses import ChampionInstallsResponse, SyncPlanResponse, SyncResponse
 from p2p.api.schemas.settings import ClusterConfig, ConfigChangeResult
 from p2p.client.cluster_status import parse_champion_filename
 from p2p.client.node_http import node_http
@@ -47,7 +47,7 @@ class SyncFacade:
                     "a strategy needs a model_path; for all nets use AutoSyncDaemon.set_strategy"
                 )
             body = {"model_path": model_path, "strategy": strategy}
-            await asyncio.to_thread(node_http().post, "/admin/distribute-model", DistributionResponse, body)
+            await asyncio.to_thread(node_http().post, "/admin/distribute-model", ChampionInstallsResponse, body)
         return await sync("models")
 
     async def sync(self, what: str = "all") -> SyncResponse:

@@ -20,7 +20,7 @@ REASONS = {
 logger = logging.getLogger(__name__)
 
 
-class DivergedNodes:
+class RecentDivergences:
     """The diverged nodes that one node knows of, possibly including itself."""
 
     def __init__(self) -> None:

@@ -145,7 +145,7 @@ class ConsensusSwitch(Generic[S, R]):
     async def __aenter__(self) -> Self:
         await self._tasks.__aenter__()
         started = asyncio.get_running_loop().create_future()
-        self._tasks.create_task(self._run_engines(started), name="seat")
+        self._tasks.create_task(self._engine_lifecycle_loop(started), name="seat")
         try:
             await started
         except BaseException as error:
@@ -160,7 +160,7 @@ class ConsensusSwitch(Generic[S, R]):
             self._changes.put_nowait(None)
         await exit_task_group(self._tasks, error)
 
-    async def _run_engines(self, started: asyncio.Future[None]) -> None:
+    async def _engine_lifecycle_loop(self, started: asyncio.Future[None]) -> None:
         change: EngineSwitchRequest[S, R] | None = None
         while True:
             async with AsyncExitStack() as stack:

@@ -15,10 +15,10 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar, assert_never
 
-from managers.log.replica import Listener, Replica, ReplicatedMachine
+from managers.log.replica import ConsensusBase, Listener, StateMachineProtocol
 from managers.runtime.cancellation import exit_task_group
 from managers.state.ports import Consensus
-from p2p.consensus.diverged_nodes import DivergedNodes
+from p2p.consensus.diverged_nodes import RecentDivergences
 from p2p.consensus.process import pipe_messages
 from p2p.consensus.process.child_process import RaftChildProcess
 from p2p.consensus.process.pending_requests import TAG_PREFIX_BYTES, PendingRequests
@@ -58,7 +58,7 @@ class VoterConfig:
 
 
 @dataclass(slots=True)
-class _RaftReports:
+class _RaftProcessStatus:
     """The latest reports of the running raft process."""
 
     at_s: float  # time of its last message, on the loop's clock
@@ -69,7 +69,7 @@ class _RaftReports:
     installing: pipe_messages.SnapshotAssembler = field(default_factory=pipe_messages.SnapshotAssembler)
 
 
-class RaftConsensus(Replica[S, R], Consensus[S, R]):
+class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
     """The replicated state at one voter; `async with` starts its raft process and keeps one running.
 
     It can be entered once. Entering raises StorageError when the raft process cannot work here. The `async with` block
@@ -78,7 +78,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
 
     def __init__(
         self,
-        machine: ReplicatedMachine[S, R],
+        machine: StateMachineProtocol[S, R],
         voter: VoterConfig,
         *,
         base: tuple[int, Callable[[], bytes]] | None = None,
@@ -94,15 +94,15 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         self._base = base
         self._read_back = () if read_back is None else (read_back,)
         self._reading_back = True
-        self.outdated = DivergedNodes()
+        self.outdated = RecentDivergences()
         self.may_lead = True  # False: another voter takes over the leadership, if it can
         self._peers = pipe_messages.SetRaftPeers(())
         self._child: RaftChildProcess | None = None
-        self._reports: _RaftReports | None = None
+        self._reports: _RaftProcessStatus | None = None
         self._ended = ""  # how the previous raft process ended, until the next one has reported its status
         self._status_listeners: list[StatusListener] = []
         tag_prefix = secrets.token_bytes(TAG_PREFIX_BYTES)
-        self._requests = PendingRequests[R](self._send, lambda: self.write_problem, tag_prefix)
+        self._requests = PendingRequests[R](self._send_to_raft_process, lambda: self.write_problem, tag_prefix)
         self._serving = False
         self._closing = asyncio.Event()
         self._tasks = asyncio.TaskGroup()
@@ -123,7 +123,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         return status.term if status is not None and status.role is effects.RaftRole.LEADER else None
 
     @property
-    def pid(self) -> int | None:
+    def raft_process_pid(self) -> int | None:
         """The process id of the raft process; None while there is none."""
         return None if self._child is None else self._child.pid
 
@@ -152,7 +152,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             return f"the voters have had no leader for {for_s:.0f} s; run `ringrift-p2p voters` for details"
         return ""
 
-    def on_voter_status(self, listener: StatusListener) -> None:
+    def add_status_listener(self, listener: StatusListener) -> None:
         """Call `listener` with each new status, and with None when the raft process has ended. It must not raise."""
         if len(self._status_listeners) >= STATUS_LISTENERS_MAX:
             raise PreconditionError(f"at most {STATUS_LISTENERS_MAX} listeners are allowed")
@@ -163,14 +163,14 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
     def set_peers(self, peers: tuple[pipe_messages.RaftPeer, ...]) -> None:
         """Replace the list of nodes that may connect and their addresses; anyone who is to vote must be in it."""
         self._peers = pipe_messages.SetRaftPeers(peers)
-        self._send(self._peers)
+        self._send_to_raft_process(self._peers)
 
     def accept_connection(self, connection: socket.socket) -> None:
         """Take over a connection that another voter has opened to the node's port; close it if nobody needs it."""
         if self._child is None:
             connection.close()
         else:
-            self._child.pass_connection(connection)
+            self._child.hand_over_socket(connection)
 
     async def propose(self, body: bytes, timeout_s: float) -> R:
         """Add a payload to the log; return its result once it is durable and applied (errors: managers/state/ports.py).
@@ -198,7 +198,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
 
     def renew(self) -> None:
         """Replace the log and the state by those of the leader: the state here is not that of the other voters."""
-        self._send(pipe_messages.ResyncFromLeader())
+        self._send_to_raft_process(pipe_messages.ResyncFromLeader())
 
     # ---- start and end ----
 
@@ -257,7 +257,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             child = await RaftChildProcess.start()
         except StorageError as error:
             return f"cannot be started: {error}", False
-        reports = self._reports = _RaftReports(loop.time(), loop.time())
+        reports = self._reports = _RaftProcessStatus(loop.time(), loop.time())
         self._child = child
         try:
             await self._send_configuration(child)
@@ -265,7 +265,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
                 async for message in messages:
                     reports.at_s = loop.time()
                     await self._handle_message(message, reports)
-        except (pipe_messages.PipeError, StorageError) as error:
+        except (pipe_messages.InvalidPipeMessageError, StorageError) as error:
             return f"sent invalid data: {error}", False
         finally:
             self._child = self._reports = None
@@ -289,12 +289,12 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
                 await child.send_and_drain(part)
         child.send(self._peers)
 
-    def _send(self, message: pipe_messages.ToRaft) -> bool:
+    def _send_to_raft_process(self, message: pipe_messages.ToRaft) -> bool:
         return self._child is not None and self._child.send(message)
 
     # ---- messages of the raft process ----
 
-    async def _handle_message(self, message: pipe_messages.ToControl, reports: _RaftReports) -> None:
+    async def _handle_message(self, message: pipe_messages.ToControl, reports: _RaftProcessStatus) -> None:
         match message:
             case effects.PayloadsCommitted():
                 await self._apply_committed(message)
@@ -307,12 +307,12 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             case effects.ProposalFailed():
                 self._requests.on_proposal_failed(message)
             case pipe_messages.VoterChangeResponse():
-                self._requests.on_change_response(message)
+                self._requests.on_voter_change_response(message)
             case effects.SnapshotRequested(version):
                 self._start_snapshot(version)
             case pipe_messages.RaftProcessHeartbeat(connected):
                 reports.connected = connected
-                self._send(pipe_messages.ControlHeartbeat(self.may_lead))
+                self._send_to_raft_process(pipe_messages.ControlHeartbeatReply(self.may_lead))
             case pipe_messages.RaftProcessFailed():
                 reports.failed = message
             case effects.VoterDiverged(node, kind):
@@ -329,8 +329,8 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             if version <= self._version:
                 continue
             if version != self._version + 1:
-                raise pipe_messages.PipeError(f"version {version} after {self._version}")
-            self._requests.on_applied(payload, self._apply(payload[TAG_BYTES:], read_back))
+                raise pipe_messages.InvalidPipeMessageError(f"version {version} after {self._version}")
+            self._requests.resolve_proposal(payload, self._apply(payload[TAG_BYTES:], read_back))
             if version % APPLY_BATCH == 0:
                 self._wake_waiters()
                 await asyncio.sleep(0)
@@ -349,7 +349,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         self._requests.fail_all("this node's copy of the cluster state was replaced by a newer snapshot")
         self._wake_waiters()
 
-    def _handle_status(self, status: effects.VoterStatus, reports: _RaftReports) -> None:
+    def _handle_status(self, status: effects.VoterStatus, reports: _RaftProcessStatus) -> None:
         if status.leader is None and (reports.status is None or reports.status.leader is not None):
             reports.leaderless_s = asyncio.get_running_loop().time()
         reports.status = status
@@ -371,10 +371,10 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         if version != self._version or (self._snapshot_task is not None and not self._snapshot_task.done()):
             child.send(pipe_messages.SnapshotUnavailable(version))
             return
-        sending = self._send_snapshot(child, version, self._state)
+        sending = self._dump_state_for_raft(child, version, self._state)
         self._snapshot_task = self._tasks.create_task(sending, name="raft dump")
 
-    async def _send_snapshot(self, child: RaftChildProcess, version: int, state: S) -> None:
+    async def _dump_state_for_raft(self, child: RaftChildProcess, version: int, state: S) -> None:
         try:
             snapshot = await asyncio.to_thread(self._machine.dump, state)
         except (StorageError, RulesError):

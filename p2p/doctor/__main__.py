@@ -40,9 +40,9 @@ def probe_torch() -> dict[str, object]:
     try:
         import torch  # noqa: PLC0415 - what is tried here
 
-        from p2p.doctor.cuda_probe import probe_cuda  # noqa: PLC0415
+        from p2p.doctor.cuda_probe import probe_torch_gpu_support  # noqa: PLC0415
 
-        return {"torch": str(torch.__version__), **probe_cuda()}
+        return {"torch": str(torch.__version__), **probe_torch_gpu_support()}
     except TORCH_FAILURES as error:
         return {"torch_trouble": f"{type(error).__name__}: {error}"}
 
@@ -76,7 +76,7 @@ def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
     champions: dict[str, str] = {}
     if facts.used and not held:
         try:
-            state, records, damaged = read_stored_state(paths)
+            state, records, damaged = read_stopped_node_state(paths)
             champions = {game: it.champion for game, it in state.learners.items() if it.champion is not None}
             out_of_bounds = {**find_implausible_outcomes(state), **find_implausible_records(state)}
             facts = facts.model_copy(update={"records": records, "damaged": damaged, "untrue": out_of_bounds})
@@ -98,7 +98,7 @@ def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
     return facts.model_copy(update={"faults": faults, "not_installed": tuple(not_installed)})
 
 
-def read_stored_state(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[str, ...]]":
+def read_stopped_node_state(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[str, ...]]":
     """The state of a stopped node, the number of commands that led to it, and damaged snapshots of its log.
 
     It comes from the log of a cluster of one, from that of a voter, or from the copy of a non-voter.
@@ -114,7 +114,7 @@ def read_stored_state(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[st
     machine, store = StateMachine(), RaftStore(DiskFolder(paths.group))
     if paths.group.exists():
         store.load_read_only()
-    if not store.is_empty:
+    if not store.has_no_snapshot:
         return *replay_log(store)[:2], ()
     found = read_log_folder(DiskFolder(paths.log))
     if found is None:

@@ -7,7 +7,7 @@ import torch
 ARCHITECTURE = re.compile(r"(sm|compute)_(\d+)(\d)[a-z]?")
 
 
-def probe_cuda() -> dict[str, object]:
+def probe_torch_gpu_support() -> dict[str, object]:
     """The fields of LibraryFacts about CUDA. Runs no kernel, so it also works while a GPU is full."""
     facts: dict[str, object] = {"cuda": torch.cuda.is_available(), "cuda_version": torch.version.cuda}
     if not facts["cuda"]:

@@ -9,14 +9,14 @@ from collections.abc import Callable, Mapping, Sequence
 
 from managers.jobs.slurm_job import slurm_unavailable_reason
 from managers.machine.node_folder import NodeFolder
-from managers.machine.resource_monitor import check_min_memory
+from managers.machine.resource_monitor import explain_low_memory
 from managers.runtime.condition import Condition
 from p2p.auth.credentials import load_cluster_tokens
 from p2p.doctor import machine_checks, machine_probe, node_checks, node_probe
-from p2p.doctor.facts import ClockFacts, CoreFacts, DoctorFacts, ListeningFacts, SettingsFacts
+from p2p.doctor.facts import ClockFacts, CpuCoreFacts, DoctorFacts, ListenHostAndTlsFacts, SettingsFacts
 from p2p.doctor.peer_probe import probe_peers
 from p2p.transport.tls.contexts import create_client_context
-from ringrift_core.config.cluster_patch import explicit_values
+from ringrift_core.config.cluster_patch import explicitly_set_values
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
@@ -42,7 +42,7 @@ def collect_facts(
     works = running is not None and running.pid is not None and not running.trouble
     if running is not None and running.pid is not None and works:
         try:
-            settings = node_probe.with_running_settings(settings, folder, running.pid)
+            settings = node_probe.adopt_running_node_settings(settings, folder, running.pid)
         except RingriftError as error:
             if not running.waits:  # a node that is still joining does not serve its settings
                 sources = sources.model_copy(update={"running_error": str(error)})
@@ -52,9 +52,9 @@ def collect_facts(
         settings=sources,
         clock=ClockFacts(synchronised=machine_probe.is_clock_synchronised(), ahead_of_node_s=apart_s),
         disk=machine_probe.probe_disk(folder, settings.node.disk_floor_gb),
-        cores=CoreFacts(usable=usable_cores(), chosen=settings.node.cores),
-        memory=machine_probe.probe_memory(check_min_memory(settings)),
-        files=machine_probe.probe_file_limit(),
+        cores=CpuCoreFacts(usable=usable_cores(), chosen=settings.node.cores),
+        memory=machine_probe.probe_memory(explain_low_memory(settings)),
+        files=machine_probe.probe_open_file_limit(),
         learner=machine_probe.probe_libraries(),
         gpus=machine_probe.probe_gpus(folder),
         slurm=slurm_unavailable_reason() if settings.uses_slurm else None,
@@ -68,12 +68,12 @@ def collect_facts(
             now_s,
             tls=_client_tls_context(settings, listening),
             token=_load_cluster_token(settings, environment),
-            explicit=None if held or folder_facts.used else explicit_values(settings),
+            explicit=None if held or folder_facts.used else explicitly_set_values(settings),
         ),
     )
 
 
-def _client_tls_context(settings: Settings, listening: ListeningFacts) -> ssl.SSLContext | None:
+def _client_tls_context(settings: Settings, listening: ListenHostAndTlsFacts) -> ssl.SSLContext | None:
     """The context that verifies the peers' certificates; check_tls reports a certificate file that cannot be used."""
     return create_client_context(None if listening.tls_trouble else settings.node.tls_cert) if listening.tls else None
 
@@ -93,9 +93,9 @@ def run_checks(facts: DoctorFacts) -> tuple[Condition, ...]:
         *node_checks.check_settings_conflicts(facts.running, facts.peers),
         machine_checks.check_python(facts.learner),
         machine_checks.check_torch(facts.learner),
-        machine_checks.check_kernels(facts.learner),
-        machine_checks.check_gpus(facts.gpus, facts.learner),
-        *machine_checks.check_gpu_use(facts.running),
+        machine_checks.check_numba_kernels(facts.learner),
+        machine_checks.check_torch_can_use_gpus(facts.gpus, facts.learner),
+        *machine_checks.report_cluster_gpu_use(facts.running),
         *machine_checks.check_slurm(facts.slurm),
         machine_checks.check_clock(facts.clock),
         machine_checks.check_cores(facts.cores),
@@ -103,11 +103,11 @@ def run_checks(facts: DoctorFacts) -> tuple[Condition, ...]:
         machine_checks.check_open_file_limit(facts.files),
         machine_checks.check_disk(facts.disk),
         node_checks.check_state_log(facts.folder),
-        node_checks.check_models(facts.folder),
+        node_checks.check_model_files(facts.folder),
         *(node_checks.check_port(port) for port in facts.ports),
         *(node_checks.check_token(token, facts.listening) for token in facts.tokens),
         node_checks.check_tls(facts.listening),
         node_checks.check_running_node(facts.running),
-        *node_checks.check_upgrade(facts.running, facts.folder),
+        *node_checks.report_unfinalized_upgrade(facts.running, facts.folder),
         *node_checks.check_peers(facts.peers, "" if facts.running is None else facts.running.cluster),
     )

@@ -44,7 +44,7 @@ class DiskFacts(FactModel):
     sync_ms: float | None = None  # time to write one small file durably
 
 
-class CoreFacts(FactModel):
+class CpuCoreFacts(FactModel):
     """The cores for jobs."""
 
     usable: int  # by this process
@@ -60,7 +60,7 @@ class MemoryFacts(FactModel):
     refusal: str = ""  # why `safety.min_memory_gb` does not let a node compute here
 
 
-class FileLimitFacts(FactModel):
+class OpenFileLimitFacts(FactModel):
     """How many files and connections a process may have open."""
 
     soft: int
@@ -117,7 +117,7 @@ class TokenFacts(FactModel):
     trouble: str = ""  # why it cannot be read
 
 
-class ListeningFacts(FactModel):
+class ListenHostAndTlsFacts(FactModel):
     """The address where a node with these settings listens, and whether its TLS files can be used."""
 
     host: str
@@ -180,12 +180,12 @@ class DoctorFacts(FactModel):
     settings: SettingsFacts
     clock: ClockFacts
     disk: DiskFacts
-    cores: CoreFacts
+    cores: CpuCoreFacts
     memory: MemoryFacts
-    files: FileLimitFacts
+    files: OpenFileLimitFacts
     learner: LibraryFacts
     gpus: GpuFacts
-    listening: ListeningFacts
+    listening: ListenHostAndTlsFacts
     ports: tuple[PortFacts, ...] = ()
     tokens: tuple[TokenFacts, ...] = ()
     running: RunningNodeFacts | None = None

@@ -6,13 +6,13 @@ from managers.runtime.condition import Condition
 from p2p.doctor.check_result import fail, ok, warn
 from p2p.doctor.facts import (
     ClockFacts,
-    CoreFacts,
+    CpuCoreFacts,
     DataFolderFacts,
     DiskFacts,
-    FileLimitFacts,
     GpuFacts,
     LibraryFacts,
     MemoryFacts,
+    OpenFileLimitFacts,
     RunningNodeFacts,
 )
 
@@ -80,7 +80,7 @@ def check_disk(facts: DiskFacts) -> Condition:
     return ok("disk", text if facts.sync_ms is None else f"{text}, a disk sync takes {facts.sync_ms:.0f} ms")
 
 
-def check_cores(facts: CoreFacts) -> Condition:
+def check_cores(facts: CpuCoreFacts) -> Condition:
     """Whether `node.cores` fits the machine or the container."""
     if facts.chosen is not None and facts.chosen > facts.usable:
         text = f"node.cores is {facts.chosen}, but this process may use {facts.usable}"
@@ -103,7 +103,7 @@ def check_memory(facts: MemoryFacts) -> Condition:
     return ok("memory", text)
 
 
-def check_open_file_limit(facts: FileLimitFacts) -> Condition:
+def check_open_file_limit(facts: OpenFileLimitFacts) -> Condition:
     """Whether a node may have enough files and connections open."""
     text = f"the limit on open files is only {facts.soft} per process"
     advice = "raise the limit: ulimit -n 4096, or LimitNOFILE=4096 in the systemd unit"
@@ -142,7 +142,7 @@ def check_torch(facts: LibraryFacts) -> Condition:
     return ok("torch", f"torch {facts.torch}{', with CUDA' if facts.cuda else ''}")
 
 
-def check_kernels(facts: LibraryFacts) -> Condition:
+def check_numba_kernels(facts: LibraryFacts) -> Condition:
     """Whether numba, which compiles the rules, works, and whether they are compiled already."""
     if facts.trouble:
         return report_probe_failure("kernels", facts)
@@ -158,7 +158,7 @@ def check_kernels(facts: LibraryFacts) -> Condition:
     return ok("kernels", f"compiled, numba {facts.numba}")
 
 
-def check_gpus(gpus: GpuFacts, learner: LibraryFacts) -> Condition:
+def check_torch_can_use_gpus(gpus: GpuFacts, learner: LibraryFacts) -> Condition:
     """Whether torch can use the GPUs of the machine."""
     if gpus.cause:
         return warn("gpu", gpus.cause)
@@ -188,7 +188,7 @@ def _check_torch_build(devices: str, learner: LibraryFacts) -> Condition:
     return warn("gpu", text, f"check the driver and CUDA_VISIBLE_DEVICES, or {REINSTALL}")
 
 
-def check_gpu_use(facts: RunningNodeFacts | None) -> list[Condition]:
+def report_cluster_gpu_use(facts: RunningNodeFacts | None) -> list[Condition]:
     """The use of the GPUs that the running node knows, a line per node, and problems with it."""
     if facts is None:
         return []

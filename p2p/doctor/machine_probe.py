@@ -18,8 +18,16 @@ from pydantic import ValidationError
 from managers.machine.gpu_monitor import describe_missing_gpus, read_gpu_inventory, update_known_gpus
 from managers.machine.gpu_probe import GpuProbe, create_gpu_probe
 from managers.machine.node_folder import NodeFolder
-from p2p.auth.private_files import check_permission_support
-from p2p.doctor.facts import DataFolderFacts, DiskFacts, FactModel, FileLimitFacts, GpuFacts, LibraryFacts, MemoryFacts
+from p2p.auth.private_files import explain_no_private_files
+from p2p.doctor.facts import (
+    DataFolderFacts,
+    DiskFacts,
+    FactModel,
+    GpuFacts,
+    LibraryFacts,
+    MemoryFacts,
+    OpenFileLimitFacts,
+)
 from ringrift_core.storage import ADVICE, TEMP_PREFIX, fsync_file
 from ringrift_core.system.capacity import usable_memory
 from ringrift_core.system.cgroups import FS_ROOT
@@ -56,7 +64,7 @@ def probe_disk(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_
         floor_bytes=int(floor_gb * GB),
         inodes=counted.f_files,
         inodes_free=counted.f_favail,
-        write_trouble=problem or check_permission_support(existing),
+        write_trouble=problem or explain_no_private_files(existing),
         sync_ms=sync_ms,
     )
 
@@ -86,11 +94,11 @@ def probe_memory(refusal: str | None, root: Path = FS_ROOT) -> MemoryFacts:
     )
 
 
-def probe_file_limit() -> FileLimitFacts:
+def probe_open_file_limit() -> OpenFileLimitFacts:
     """How many files may be open."""
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     soft, hard = (sys.maxsize if limit == resource.RLIM_INFINITY else limit for limit in limits)
-    return FileLimitFacts(soft=soft, hard=hard)
+    return OpenFileLimitFacts(soft=soft, hard=hard)
 
 
 def is_clock_synchronised() -> bool | None:

@@ -3,14 +3,14 @@
 from collections.abc import Sequence
 
 from managers.runtime.condition import Condition, Severity, sort_by_severity
-from managers.state.records.members import removal_advice
+from managers.state.records.members import member_removal_advice
 from managers.state.schema import FINALIZE_COMMAND, SCHEMA_NEWEST
 from p2p.auth.expiry_warnings import format_utc_time
 from p2p.auth.private_files import EXPOSED_ADVICE
 from p2p.doctor.check_result import fail, ok, warn
 from p2p.doctor.facts import (
     DataFolderFacts,
-    ListeningFacts,
+    ListenHostAndTlsFacts,
     PeerFacts,
     PortFacts,
     RunningNodeFacts,
@@ -65,7 +65,7 @@ def check_port(facts: PortFacts) -> Condition:
     return ok(name, "free")
 
 
-def check_token(facts: TokenFacts, listening: ListeningFacts) -> Condition:
+def check_token(facts: TokenFacts, listening: ListenHostAndTlsFacts) -> Condition:
     """Whether a token exists where one is needed, is long enough, and cannot be read by others."""
     name = f"{facts.name} token"
     is_exposed = listening.host not in LOOPBACK
@@ -86,7 +86,7 @@ def check_token(facts: TokenFacts, listening: ListeningFacts) -> Condition:
     return ok(name, f"{facts.source}: set")
 
 
-def _report_missing_token(kind: str, listening: ListeningFacts) -> Condition:
+def _report_missing_token(kind: str, listening: ListenHostAndTlsFacts) -> Condition:
     """The result for a missing token on a node that other machines can reach."""
     name = f"{kind} token"
     if kind == "cluster":
@@ -97,7 +97,7 @@ def _report_missing_token(kind: str, listening: ListeningFacts) -> Condition:
     return fail(name, text, f"set RINGRIFT_ADMIN_TOKEN, or use --admin-token-file; create one with: {MAKE_TOKEN}")
 
 
-def check_tls(facts: ListeningFacts) -> Condition:
+def check_tls(facts: ListenHostAndTlsFacts) -> Condition:
     """Whether the TLS certificate and its key can be used, and for how long."""
     if facts.tls_trouble:
         return fail("tls", facts.tls_trouble, "use a PEM certificate and its matching key")
@@ -132,7 +132,7 @@ def check_running_node(facts: RunningNodeFacts | None) -> Condition:
     return ok("node", f"{name} is healthy")
 
 
-def check_upgrade(running: RunningNodeFacts | None, folder: DataFolderFacts) -> list[Condition]:
+def report_unfinalized_upgrade(running: RunningNodeFacts | None, folder: DataFolderFacts) -> list[Condition]:
     """A reminder while an upgrade is not finalized, which is a valid state to stay in."""
     if running is not None and running.upgrade:
         return [ok("upgrade", running.upgrade)]
@@ -152,7 +152,7 @@ def check_state_log(facts: DataFolderFacts) -> Condition:
         return warn("log", "; ".join(facts.damaged), "an older snapshot is used instead: check the disk")
     if facts.untrue:
         text = "; ".join(f"{node} has reported implausible data, {reason}" for node, reason in facts.untrue.items())
-        return warn("log", text, f"start the node and {removal_advice(next(iter(facts.untrue)))}")
+        return warn("log", text, f"start the node and {member_removal_advice(next(iter(facts.untrue)))}")
     if facts.held:
         return ok("log", "in use by a running node")
     if not facts.used:
@@ -166,7 +166,7 @@ def _report_unreadable_folder(check: str, facts: DataFolderFacts) -> Condition:
     return fail(check, f"the folder cannot be read: {facts.trouble}", "make the folder readable by this user")
 
 
-def check_models(facts: DataFolderFacts) -> Condition:
+def check_model_files(facts: DataFolderFacts) -> Condition:
     """Whether the files of the nets match their digests, and the champions are installed."""
     if facts.trouble:
         return _report_unreadable_folder("models", facts)

@@ -19,9 +19,9 @@ from managers.report.status_records import NodeStatus
 from managers.runtime.condition import ConditionType
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.expiry_warnings import check_certificate_expiry
-from p2p.auth.private_files import is_exposed_to_others, is_mode_repairable
+from p2p.auth.private_files import can_remove_group_access, is_exposed_to_others
 from p2p.auth.secret_reloader import SecretReloader
-from p2p.doctor.facts import ListeningFacts, PortFacts, PortState, RunningNodeFacts, TokenFacts
+from p2p.doctor.facts import ListenHostAndTlsFacts, PortFacts, PortState, RunningNodeFacts, TokenFacts
 from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
 from p2p.transport.tls.certificate_files import ReloadingTlsContexts
 from p2p.transport.unix_socket import read_socket_record
@@ -112,7 +112,7 @@ def extract_gpu_facts(status: Mapping[str, object]) -> Mapping[str, object]:
     }
 
 
-def with_running_settings(settings: Settings, folder: Path, pid: int) -> Settings:
+def adopt_running_node_settings(settings: Settings, folder: Path, pid: int) -> Settings:
     """Replace the section `node` of the settings with that of the running node; unchanged if that is not available.
 
     Files that it names relative to its working directory are made absolute. RingriftError if it does not respond.
@@ -187,7 +187,7 @@ def _probe_token(name: str, path: Path | None, data_dir: Path, environment: Mapp
         return TokenFacts.model_validate({"name": name})
     facts = TokenFacts.model_validate({"name": name, "source": str(path)})
     try:
-        exposed = is_exposed_to_others(path) and not is_mode_repairable(path, data_dir)
+        exposed = is_exposed_to_others(path) and not can_remove_group_access(path, data_dir)
         chars = len(read_bounded(path, TOKEN_BYTES_MAX).strip())
     except OSError as error:
         return facts.model_copy(update={"trouble": f"cannot be read ({error.strerror})"})
@@ -196,16 +196,16 @@ def _probe_token(name: str, path: Path | None, data_dir: Path, environment: Mapp
     return facts.model_copy(update={"chars": chars, "readable_by_others": exposed})
 
 
-def probe_host_and_tls(settings: Settings) -> ListeningFacts:
+def probe_host_and_tls(settings: Settings) -> ListenHostAndTlsFacts:
     """The address that the node would listen on, and whether its certificate can be used."""
     host, cert, key = settings.node.host, settings.node.tls_cert, settings.node.tls_key
     if cert is None or key is None:
-        return ListeningFacts(host=host)
+        return ListenHostAndTlsFacts(host=host)
     try:
         chain = ReloadingTlsContexts(SecretReloader(), (cert, key)).chain
     except ConfigError as error:
-        return ListeningFacts(host=host, tls=True, tls_trouble=f"cannot be used: {error}")
-    return ListeningFacts(
+        return ListenHostAndTlsFacts(host=host, tls=True, tls_trouble=f"cannot be used: {error}")
+    return ListenHostAndTlsFacts(
         host=host,
         tls=True,
         valid_until=min(certificate.not_after for certificate in chain),

@@ -16,7 +16,7 @@ from p2p.node.settings_conflicts import parse_config_response
 from p2p.transport.client.errors import describe_connect_error, parse_error_body
 from p2p.transport.client.http_client import HttpClient
 from p2p.transport.path_mtu import PathMtuProbe
-from ringrift_core.config.cluster_patch import Values, describe_differences, find_ignored_values
+from ringrift_core.config.cluster_patch import Values, describe_differences, find_overridden_values
 
 CONCURRENT_MAX = 16  # peers that are probed at once
 PEERS_MAX = 256
@@ -63,7 +63,7 @@ async def _probe_concurrently(
                 return facts
             try:
                 facts = facts.model_copy(update={"cluster": await fetch_cluster_id(http, address, token)})
-                conflict = await compare_settings(http, address, token, explicit) if explicit else ""
+                conflict = await diff_settings_with_peer(http, address, token, explicit) if explicit else ""
             except TimeoutError:
                 return facts.model_copy(update={"timed_out": True})
             return facts.model_copy(update={"settings_conflict": conflict})
@@ -77,7 +77,7 @@ async def probe_peer_health(http: HttpClient, address: str, now_s: Callable[[], 
     facts = PeerFacts(address=address)
     before = now_s()
     try:
-        async with await http.send("GET", address, "/health", limits=LIMITS) as response:
+        async with await http.send_streaming("GET", address, "/health", limits=LIMITS) as response:
             middle = (before + now_s()) / 2
             date = response.headers.get("Date", "")
             content = await response.content.read(RESPONSE_BYTES_MAX)
@@ -106,7 +106,9 @@ async def fetch_cluster_id(http: HttpClient, address: str, token: str | None) ->
     """Fetch the id of a node's cluster, or of the one that it has adopted; "" if it does not say."""
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     try:
-        async with await http.send("GET", address, "/cluster/who", limits=LIMITS, headers=headers) as response:
+        async with await http.send_streaming(
+            "GET", address, "/cluster/who", limits=LIMITS, headers=headers
+        ) as response:
             info = NodeInfo.model_validate_json(await response.content.read(RESPONSE_BYTES_MAX))
     except TimeoutError:
         raise
@@ -115,12 +117,12 @@ async def fetch_cluster_id(http: HttpClient, address: str, token: str | None) ->
     return info.cluster_id or ("" if info.adopted is None else info.adopted.cluster_id)
 
 
-async def compare_settings(http: HttpClient, address: str, token: str | None, explicit: Values) -> str:
+async def diff_settings_with_peer(http: HttpClient, address: str, token: str | None, explicit: Values) -> str:
     """Describe the explicit values that differ from a node's effective ones; "" if none do, or they are unknown."""
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     content = b""
     try:
-        async with await http.send("GET", address, "/config", limits=LIMITS, headers=headers) as response:
+        async with await http.send_streaming("GET", address, "/config", limits=LIMITS, headers=headers) as response:
             while chunk := await response.content.read(RESPONSE_BYTES_MAX - len(content)):
                 content += chunk
         in_force = parse_config_response(content).with_defaults
@@ -128,7 +130,7 @@ async def compare_settings(http: HttpClient, address: str, token: str | None, ex
         raise
     except (aiohttp.ClientError, OSError, ValidationError):
         return ""
-    return one_line(describe_differences(find_ignored_values(explicit, in_force), in_force, "cluster"))
+    return one_line(describe_differences(find_overridden_values(explicit, in_force), in_force, "cluster"))
 
 
 def _parse_health_status(content: bytes) -> str:

@@ -19,7 +19,7 @@ from managers.files.scanned_folder import SCAN_S, FileStamp, ScannedFolder, file
 from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import Condition, ConditionType, Severity
-from p2p.exchange.messages import NET_CHUNK_BYTES, ChunkList, ManifestChangeLog, compute_root_digest
+from p2p.exchange.messages import NET_CHUNK_BYTES, ChunkDigestList, ManifestChangeLog, compute_root_digest
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
@@ -68,7 +68,7 @@ class FileCatalogue:
         self._scanned_at = -SCAN_S
         self._contents = CatalogueSnapshot((), {}, compute_root_digest(()))
         self._lists: dict[tuple[Path, int], tuple[FileStamp, tuple[str, ...]]] = {}
-        self._verified: dict[str, ChunkList] = {}  # of nets that came from other nodes, until they are found here
+        self._verified: dict[str, ChunkDigestList] = {}  # of nets that came from other nodes, until they are found here
         self.changes = ManifestChangeLog()
         self.unlisted: dict[str, Path] = {}  # files that are served by digest but not listed
 
@@ -77,7 +77,7 @@ class FileCatalogue:
         """The result of the last scan; does not read the disk."""
         return self._contents
 
-    def list_conditions(self, node: str) -> Iterator[Condition]:
+    def disk_error_conditions(self, node: str) -> Iterator[Condition]:
         """One condition if files cannot be listed, read or deleted; does not read the disk."""
         errors = [*self.shards.io_errors, *(folder.problem or folder.read_error for folder in self._folders)]
         if error := next(filter(None, errors), ""):
@@ -90,7 +90,7 @@ class FileCatalogue:
                 node=node,
             )
 
-    def read_contents(self) -> CatalogueSnapshot:
+    def scan_if_stale(self) -> CatalogueSnapshot:
         """Return the current files, as of a scan at most SCAN_S old. Files that cannot be read are left out."""
         with self._lock:
             shards = self.shards.list_shards_blocking()
@@ -101,11 +101,11 @@ class FileCatalogue:
                 self.changes.add(before.root, before.refs, self._contents.refs)
             return self._contents
 
-    async def contents(self) -> CatalogueSnapshot:
-        """`read_contents` for the event loop; it has a thread of its own, because the first scan may take long."""
-        return await asyncio.get_running_loop().run_in_executor(self._thread, self.read_contents)
+    async def current_snapshot(self) -> CatalogueSnapshot:
+        """`scan_if_stale` for the event loop; it has a thread of its own, because the first scan may take long."""
+        return await asyncio.get_running_loop().run_in_executor(self._thread, self.scan_if_stale)
 
-    def serve_unlisted(self, sha256: str, path: Path) -> None:
+    def add_unlisted_file(self, sha256: str, path: Path) -> None:
         """Serve a file by its digest without listing it, in place of what its path held before."""
         with self._lock:
             self.unlisted = {digest: it for digest, it in self.unlisted.items() if it != path}
@@ -113,7 +113,7 @@ class FileCatalogue:
             while len(self.unlisted) > UNLISTED_MAX:
                 del self.unlisted[next(iter(self.unlisted))]
 
-    def cache_verified_chunks(self, sha256: str, content: ChunkList) -> None:
+    def cache_verified_chunks(self, sha256: str, content: ChunkDigestList) -> None:
         """Remember the verified chunks of a net that is about to be registered, so that it is not read for them."""
         self._verified[sha256] = content
         while len(self._verified) > LISTS_MAX:
@@ -127,11 +127,11 @@ class FileCatalogue:
         if self._is_on_disk(sha256):  # the state may name a file that is newer than the last scan
             with self._lock:
                 self._scanned_at = -SCAN_S
-        return self.read_contents().paths.get(sha256) or self.shards.find_path(sha256)
+        return self.scan_if_stale().paths.get(sha256) or self.shards.find_path(sha256)
 
     def read_chunk_digests(self, sha256: str, chunk_bytes: int = CHUNK_BYTES) -> tuple[int, tuple[str, ...]] | None:
         """Return the size of a file and the digests of its chunks; None when it is missing or damaged."""
-        self.read_contents()
+        self.scan_if_stale()
         path = self.find_path(sha256)
         stamp = None if path is None else file_stamp(path)
         if path is None or stamp is None:
@@ -171,19 +171,19 @@ class FileCatalogue:
 
     def _build_folder_scanners(self, folder: NodeFolder) -> Iterator[ScannedFolder]:
         for game in map(str, CONFIG_KEYS):
-            yield ScannedFolder(folder.results(game), partial(self._read_result_ref, "match", game), RECORD)
-            yield ScannedFolder(folder.gauntlets(game), partial(self._read_result_ref, "gauntlet", game), RECORD)
-            yield ScannedFolder(folder.parts(game), partial(self._read_result_ref, "part", game), RECORD)
-        yield ScannedFolder(self._registry.files.versions, self._read_net_ref, "", is_index=True)
+            yield ScannedFolder(folder.results(game), partial(self._build_result_file_ref, "match", game), RECORD)
+            yield ScannedFolder(folder.gauntlets(game), partial(self._build_result_file_ref, "gauntlet", game), RECORD)
+            yield ScannedFolder(folder.parts(game), partial(self._build_result_file_ref, "part", game), RECORD)
+        yield ScannedFolder(self._registry.files.versions, self._build_net_file_ref, "", is_index=True)
 
-    def _read_net_ref(self, path: Path) -> FileRef | None:
+    def _build_net_file_ref(self, path: Path) -> FileRef | None:
         try:
             game = str(self._registry.find(path.stem).key) if len(path.stem) == 64 else None
         except (RulesError, StorageError):
             return None
         return None if game is None else self._compute_ref("net", game, path, NET_CHUNK_BYTES)
 
-    def _read_result_ref(self, kind: FileKind, game: str, path: Path) -> FileRef | None:
+    def _build_result_file_ref(self, kind: FileKind, game: str, path: Path) -> FileRef | None:
         return self._compute_ref(kind, game, path, CHUNK_BYTES) if STEM.fullmatch(path.stem) else None
 
     def _compute_ref(self, kind: FileKind, game: str, path: Path, chunk_bytes: int) -> FileRef | None:
@@ -214,5 +214,5 @@ def _build_snapshot(folders: Iterable[ScannedFolder], shards: Iterable[FileRef])
     """Keep one reference for each digest."""
     found = {ref.sha256: (ref, scanned.folder / name) for scanned in folders for name, ref in scanned}
     listed = (ref for ref, _ in found.values() if ref.kind != "part")  # the state names the nodes that have parts
-    refs = tuple(sorted((*shards, *listed), key=lambda ref: ref.sort_key))
+    refs = tuple(sorted((*shards, *listed), key=lambda ref: ref.newest_first_key))
     return CatalogueSnapshot(refs, {sha256: path for sha256, (_, path) in found.items()}, compute_root_digest(refs))

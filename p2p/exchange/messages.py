@@ -15,7 +15,7 @@ from pydantic import AfterValidator, Field
 
 from managers.cluster.heartbeats import CHAMPIONS_MAX
 from managers.cluster.net_reports import NetDownloadReceipt, PendingNetDownload
-from managers.files.file_ref import SIZE_MAX, FileRef, PeerMessage
+from managers.files.file_ref import SIZE_MAX, BasePeerMessage, FileRef
 from managers.state.printable_line import Line
 from managers.state.records.base import Digest, Game, Time
 from managers.state.records.tokens import GUEST_NAME
@@ -30,7 +30,7 @@ CURSOR = re.compile(r"(\d{1,12})-([0-9a-f]{64})")
 CHANGES_MAX = 256  # that are remembered: most come a second after the other
 
 
-class RunCopyRef(PeerMessage):
+class RunCopyRef(BasePeerMessage):
     """A copy of a training run that a node holds."""
 
     sha256: Digest
@@ -38,7 +38,7 @@ class RunCopyRef(PeerMessage):
     step: Annotated[int, Field(ge=1, lt=1 << 31)]  # of the saved state in it
 
 
-class GuestWithdrawal(PeerMessage):
+class GuestWithdrawal(BasePeerMessage):
     """The latest decision on a guest: its games are not used, or with an empty reason, they are used again."""
 
     at: Time
@@ -54,7 +54,7 @@ Withdrawals = Annotated[
 ]
 
 
-class ManifestPage(PeerMessage):
+class ManifestPage(BasePeerMessage):
     """A page of the files that a node holds, newest first; `root` is the digest over all of them.
 
     With `since` it has what is new since the list had that root, and the digests of what is gone.
@@ -74,7 +74,7 @@ class ManifestPage(PeerMessage):
     )
 
 
-class ChunkList(PeerMessage):
+class ChunkDigestList(BasePeerMessage):
     """The size of a file and the digests of its chunks."""
 
     size_bytes: Annotated[int, Field(ge=1, le=SIZE_MAX)]
@@ -82,7 +82,7 @@ class ChunkList(PeerMessage):
     chunk_bytes: Annotated[int, Field(ge=CHUNK_BYTES_MIN, le=CHUNK_BYTES)] = CHUNK_BYTES
 
     @property
-    def is_consistent(self) -> bool:
+    def chunk_count_fits_size(self) -> bool:
         """Whether the number of chunks fits the size."""
         return len(self.chunks) == -(-self.size_bytes // self.chunk_bytes)
 
@@ -110,7 +110,7 @@ def paginate_refs(
         found = CURSOR.fullmatch(cursor)
         if found is None:
             raise ValueError("invalid cursor for this list")
-        first = bisect_right(refs, (-int(found[1]), found[2]), key=lambda ref: ref.sort_key)
+        first = bisect_right(refs, (-int(found[1]), found[2]), key=lambda ref: ref.newest_first_key)
     page = tuple(refs[first : first + limit])
     more = first + limit < len(refs)
     return page, f"{page[-1].at}-{page[-1].sha256}" if more else None

@@ -1,11 +1,11 @@
-"""NodeFiles: what all file services share: this node's files, those of the others, and ways to fetch one."""
+"""FileExchangeContext: what all file services share: this node's files, those of the others, and ways to fetch one."""
 
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable
 
-from managers.audit.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
-from managers.deciders.audit.trust import trainer_node
+from managers.audit.guest_shard_rules import BUILT_IN_PLAYERS, SelfplayJobMatcher
+from managers.deciders.audit.trust import node_that_trained_net
 from managers.deciders.sync_strategy import choose_net_strategy
 from managers.files.file_ref import FileRef
 from managers.files.shard_table import ShardTable
@@ -13,7 +13,7 @@ from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState, is_large_cluster
 from managers.state.records.members import LEADER
 from p2p.exchange.audits.policy import AuditPolicySync
-from p2p.exchange.audits.withdrawn_guests import WithdrawnGuests
+from p2p.exchange.audits.withdrawn_guests import GuestGameBlocklist
 from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.exchange.peer_manifests import PeerManifestCache
 from p2p.exchange.replication.placement import LiveNodes
@@ -34,7 +34,7 @@ BROADCAST_RETRY_S = 1.0
 logger = logging.getLogger(__name__)
 
 
-class NodeFiles:
+class FileExchangeContext:
     """The files of a cluster, as one node sees them. It starts nothing."""
 
     def __init__(self, node: LocalNode, calls: SignedClient, admit: AdmitNet, monotonic: Callable[[], float]) -> None:
@@ -42,17 +42,17 @@ class NodeFiles:
         self.node = node
         self.calls = calls
         self.table = ShardTable(node.folder, monotonic)
-        self.withdrawn = WithdrawnGuests(node)
+        self.withdrawn = GuestGameBlocklist(node)
         self.policy = AuditPolicySync(node, calls, self.withdrawn)
         self.catalogue = FileCatalogue(
-            node.folder, self.table, monotonic, lambda: not self.policy.is_audited(node.name)
+            node.folder, self.table, monotonic, lambda: not self.policy.is_audited_guest(node.name)
         )
-        self._requested: RequestedSelfplay | None = None
+        self._requested: SelfplayJobMatcher | None = None
         self.peers = PeerManifestCache(
             calls,
             self.live_peers,
             self._is_guest,
-            node.membership.files_digest,
+            node.membership.peer_files_digest,
             lambda: champion_digests(node.state),
             self.withdrawn.merge,
         )
@@ -71,7 +71,9 @@ class NodeFiles:
         others = (it.node for it in members.values() if it.node not in silent)
         nodes = frozenset(others) | {node.name}
         # Nodes that gossip a digest of their files run an older release, and copy as in a small cluster.
-        on_ring = (it for it in nodes if not node.membership.files_digest(it)) if is_large_cluster(node.state) else ()
+        on_ring = (
+            (it for it in nodes if not node.membership.peer_files_digest(it)) if is_large_cluster(node.state) else ()
+        )
         known = [members[it] for it in nodes if it in members]
         return LiveNodes(
             node.name,
@@ -80,7 +82,7 @@ class NodeFiles:
             draining=frozenset(it.node for it in known if it.draining),
             guests=frozenset(filter(node.state.is_known_guest, nodes)),
             on_ring=frozenset(on_ring),
-            audited=frozenset(filter(self.policy.is_audited, nodes)),
+            audited=frozenset(filter(self.policy.is_audited_guest, nodes)),
         )
 
     def live_peers(self) -> frozenset[str]:
@@ -100,9 +102,13 @@ class NodeFiles:
             return
         strategy: SyncStrategyName = "ephemeral" if self.choose_sync_strategy(game, sha256) == "ephemeral" else "hybrid"
         state, others = self.node.state, self.live_peers()
-        likely = [holder or trainer_node(state, game, sha256), current_leader(state), *self.peers.holders(sha256)]
+        likely = [
+            holder or node_that_trained_net(state, game, sha256),
+            current_leader(state),
+            *self.peers.holders(sha256),
+        ]
         is_rented = state.is_rented(likely[0] or self.node.name)
-        if is_rented and (rented := choose_rented_sources(state, game, likely, others)):
+        if is_rented and (rented := choose_rented_net_sources(state, game, likely, others)):
             try:
                 await self.fetcher.fetch(sha256, "net", game, rented, strategy=strategy)
             except FetchError as error:
@@ -143,13 +149,13 @@ class NodeFiles:
             logger.warning("deleting %d shards from guest nodes whose games were withdrawn", len(unused))
         return [ref for ref in here if ref.guest not in self.withdrawn]
 
-    def requested_selfplay(self) -> RequestedSelfplay:
+    def requested_selfplay(self) -> SelfplayJobMatcher:
         """Return what the selfplay jobs in the state have requested."""
         if self._requested is None or self._requested.state is not self.node.state:
-            self._requested = RequestedSelfplay(self.node.state)
+            self._requested = SelfplayJobMatcher(self.node.state)
         return self._requested
 
-    async def fetch_shard_player(self, manifest: ShardManifest) -> str:
+    async def fetch_shard_player_net(self, manifest: ShardManifest) -> str:
         """Return the name or the net file of a shard's player, for the reader; FetchError if no node has the net."""
         sha256 = manifest.header.players[0].sha256
         if sha256 in BUILT_IN_PLAYERS:
@@ -180,7 +186,7 @@ def current_leader(state: ClusterState) -> str | None:
     return None if leadership is None else leadership.node
 
 
-def choose_rented_sources(
+def choose_rented_net_sources(
     state: ClusterState, game: str, likely: Iterable[str | None], alive: Collection[str]
 ) -> list[str]:
     """The live rented machines among the `likely` holders, then those with the game's oldest jobs. Pure."""

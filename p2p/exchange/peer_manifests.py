@@ -62,7 +62,7 @@ class PeerManifest:
         """Return the manifest with the newest files, `limit` of them."""
         if len(self.refs) <= limit:
             return self
-        newest = sorted(self.refs.values(), key=lambda ref: ref.sort_key)[:limit]
+        newest = sorted(self.refs.values(), key=lambda ref: ref.newest_first_key)[:limit]
         return replace(self, refs={ref.sha256: ref for ref in newest}, is_truncated=True)
 
     def apply_page(self, page: ManifestPage) -> "PeerManifest | None":
@@ -127,9 +127,9 @@ class PeerManifestCache:
         async with asyncio.TaskGroup() as group:
             for node, manifest in polled.items():
                 if manifest.champions != (self._receipts[node].champions if node in self._receipts else {}):
-                    group.create_task(self._fetch_receipts(node, manifest))
+                    group.create_task(self._fetch_download_receipts(node, manifest))
 
-    async def _fetch_receipts(self, node: str, manifest: PeerManifest) -> None:
+    async def _fetch_download_receipts(self, node: str, manifest: PeerManifest) -> None:
         """Receipts are requested once per champion, so that the regular responses stay short."""
         path = f"/manifest?unless={manifest.root}&since={manifest.root}&receipts=1"
         try:
@@ -141,7 +141,7 @@ class PeerManifestCache:
             self._receipts = {**self._receipts, node: page}  # a new dict, because the status reads it in a thread
 
     @property
-    def receipts(self) -> Mapping[str, Receipts]:
+    def download_receipts(self) -> Mapping[str, Receipts]:
         """How each neighbour has downloaded its champions."""
         return {node: page.receipts for node, page in self._receipts.items()}
 
@@ -171,7 +171,7 @@ class PeerManifestCache:
             self.version += 1
 
     @property
-    def champions(self) -> Mapping[str, Mapping[str, str]]:
+    def installed_champions(self) -> Mapping[str, Mapping[str, str]]:
         """The champions that each node has installed and verified, by node and configuration."""
         return {node: known.champions for node, known in self._manifests.items()}
 
@@ -192,7 +192,7 @@ class PeerManifestCache:
         """Return the nodes that report holding a file."""
         return tuple(node for node, known in tuple(self._manifests.items()) if sha256 in known.refs)
 
-    def holders_by_stem(self, stem: str) -> tuple[str, ...]:
+    def holders_of_digest_prefix(self, stem: str) -> tuple[str, ...]:
         """Return the nodes that report holding a file whose digest begins with `stem`."""
         return tuple(dict.fromkeys(node for node, ref in self._iter_peer_files() if ref.sha256.startswith(stem)))
 
@@ -206,7 +206,7 @@ class PeerManifestCache:
                 found.setdefault(ref.sha256, []).append((node, ref))
         return found
 
-    def find_by_stem(self, kind: FileKind, game: str, stem: str) -> tuple[FileRef, tuple[str, ...]] | None:
+    def find_by_digest_prefix(self, kind: FileKind, game: str, stem: str) -> tuple[FileRef, tuple[str, ...]] | None:
         """Find a file by the first digits of its digest; return it and the nodes that hold it."""
         for node, ref in self._iter_peer_files():
             if (ref.kind, ref.game) == (kind, game) and ref.sha256.startswith(stem):
@@ -243,11 +243,13 @@ class PeerManifestCache:
             except ValidationError:
                 logger.warning("the manifest of %s is invalid", node)
             else:
-                self._manifests[node] = await asyncio.to_thread(found.truncate, limit := self._files_max(node))
+                self._manifests[node] = await asyncio.to_thread(
+                    found.truncate, limit := self._file_limit_for_node(node)
+                )
                 if self._manifests[node].is_truncated and not known.is_truncated:
                     logger.warning("%s lists more than %d files: the oldest are ignored", node, limit)
 
-    def _files_max(self, node: str) -> int:
+    def _file_limit_for_node(self, node: str) -> int:
         limits = self._limits_for_node(node)
         alike = self._nodes_by_limits.get(limits, set()) - {node}
         known = _count_files(it for name, it in self._manifests.items() if name in alike)
@@ -273,7 +275,7 @@ class PeerManifestCache:
         """The whole list, page by page, and then what has changed since its first page."""
         refs: dict[str, FileRef] = {}
         cursor, page = "", await self._fetch_page(node, "/manifest")
-        root, limit = page.root, self._files_max(node)
+        root, limit = page.root, self._file_limit_for_node(node)
         for _ in range(limit // PAGE_MAX + 1):
             refs |= {ref.sha256: ref for ref in page.refs}
             if page.next is None or page.next == cursor:

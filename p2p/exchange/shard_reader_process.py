@@ -14,9 +14,9 @@ from pydantic import ValidationError
 from managers.jobs.local.environment import DEVICE_ORDER_VAR, DEVICES_VAR, THREAD_VARS
 from managers.jobs.local.process_group import OOM_SCORE
 from managers.runtime.service import Beat, Service
-from ringrift_core.config.environment import SECRETS, process_environment
+from ringrift_core.config.environment import SECRETS, copy_environment
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reader_protocol import ShardReadRequest, ShardReadResponse
+from ringrift_core.selfplay.reader_protocol import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.storage import UnreadableError
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay.reader")
@@ -38,7 +38,7 @@ class ShardReaderProcess:
         self._queried = asyncio.Event()
         self.service = Service(name="SHARD_READER", run=self._stop_when_idle)
 
-    async def query(self, query: ShardReadRequest) -> ShardReadResponse:
+    async def query(self, query: ShardCheckRequest) -> ShardCheckResponse:
         """Have files read; StorageError when the process or the disk fails, which says nothing about the files."""
         async with self._lock:
             self._queried.set()
@@ -70,19 +70,19 @@ class ShardReaderProcess:
         finally:
             await self._kill_process()
 
-    async def _send_query(self, query: ShardReadRequest) -> ShardReadResponse:
+    async def _send_query(self, query: ShardCheckRequest) -> ShardCheckResponse:
         process = self._process = self._process or await self._start_process()
         assert process.stdin is not None, "it has pipes"
         assert process.stdout is not None, "it has pipes"
         process.stdin.write(query.model_dump_json().encode() + b"\n")
         await process.stdin.drain()
-        response = ShardReadResponse.model_validate_json(await process.stdout.readline())
+        response = ShardCheckResponse.model_validate_json(await process.stdout.readline())
         if response.is_unreadable:
             raise UnreadableError(response.problem)
         return response
 
     async def _start_process(self) -> asyncio.subprocess.Process:
-        inherited = {name: value for name, value in process_environment().items() if name not in SECRETS}
+        inherited = {name: value for name, value in copy_environment().items() if name not in SECRETS}
         devices = {DEVICES_VAR: self._gpu, DEVICE_ORDER_VAR: "PCI_BUS_ID"}
         process = await asyncio.create_subprocess_exec(
             *COMMAND,

@@ -5,20 +5,20 @@ from collections.abc import Callable, Iterator, Mapping, Set
 
 from managers.cluster.net_reports import PendingNetDownload, Receipts
 from managers.deciders.learning.transfer_budgets import should_install_champions
-from managers.jobs.game_counter import GameCounter
+from managers.jobs.game_counter import GameCountReporter
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition
 from p2p.exchange.audits.auditor import Auditor
-from p2p.exchange.audits.coordinator import AuditCoordinator
-from p2p.exchange.audits.guest_handover import GuestHandover
+from p2p.exchange.audits.coordinator import AuditDispatcher
+from p2p.exchange.audits.guest_handover import GuestResultHandover
 from p2p.exchange.audits.guest_replicator import GuestReplicator
 from p2p.exchange.audits.guest_shards import GuestShardSource
 from p2p.exchange.audits.verifying_fetcher import VerifyingShardFetcher
-from p2p.exchange.node_files import NodeFiles, champion_digests
+from p2p.exchange.node_files import FileExchangeContext, champion_digests
 from p2p.exchange.replication.drain_handover import DrainHandover
 from p2p.exchange.replication.gauntlet_parts import GauntletPartFetcher
 from p2p.exchange.replication.model_replicator import ChampionInstallMonitor, ModelReplicator
-from p2p.exchange.replication.new_shard_pusher import NewShardPusher
+from p2p.exchange.replication.new_shard_pusher import SpotNodeShardPusher
 from p2p.exchange.replication.shard_replicator import ShardReplicator
 from p2p.exchange.retention.net_retention import NetRetention
 from p2p.exchange.retention.shard_merger import ShardMerger
@@ -28,38 +28,38 @@ from p2p.exchange.transfer.blob_server import blob_handlers
 from p2p.exchange.transfer.download_installer import AdmitNet
 from p2p.file_services.job_inputs import JobInputFetcher
 from p2p.file_services.unfinished_games import UnfinishedGameTransfer
-from p2p.training.diloco_helper import DilocoHelper
+from p2p.training.diloco_helper import DilocoHelperRelay
 from p2p.training.run_replicator import RunReplicator
 from p2p.training.run_restorer import RunRestorer
-from p2p.training.shared_runs import SharedRunCoordinator
+from p2p.training.shared_runs import MultiNodeRunCoordinator
 from p2p.training.trusted_network import TrustedAddressReporter
 from p2p.transport.client.signed_calls import SignedClient
 from p2p.transport.server.json_io import Handlers
 
 
-class PeerFileExchange(NodeFiles):
+class PeerFileExchange(FileExchangeContext):
     """Serves the files of this node to others and fetches those that it should have."""
 
     def __init__(
         self, node: LocalNode, calls: SignedClient, admit: AdmitNet, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         super().__init__(node, calls, admit, monotonic)
-        self.counter = GameCounter(node.name, node.folder, self.table, self.policy.may_report_games)
+        self.game_counter = GameCountReporter(node.name, node.folder, self.table, self.policy.may_report_game_count)
         self.reader = ShardReaderProcess()
         self._source = source = VerifyingShardFetcher(self, self.reader)
-        self.guest_shards, self.replicator = GuestShardSource(self), GuestReplicator(self, self.counter)
+        self.guest_shards, self.replicator = GuestShardSource(self), GuestReplicator(self, self.game_counter)
         self.auditor = Auditor(self, self.guest_shards)
-        self.audits = AuditCoordinator(self, self.auditor)
+        self.audits = AuditDispatcher(self, self.auditor)
         self.shards = ShardReplicator(self, source, self.guest_shards)
-        self.new_shards = NewShardPusher(self, self.replicator.wake)
+        self.new_shards = SpotNodeShardPusher(self, self.replicator.wake)
         self.merger = ShardMerger(self, source, self.reader)
         self.models = ModelReplicator(self)
-        node.duties.add_observer(ChampionInstallMonitor(node, self.awaited_champions).record_progress)
+        node.duties.add_pre_poll_hook(ChampionInstallMonitor(node, self.awaited_champions).record_progress)
         self.parts = GauntletPartFetcher(self)
-        self.handover = DrainHandover(self, GuestHandover(self, self.guest_shards, self.replicator))
+        self.handover = DrainHandover(self, GuestResultHandover(self, self.guest_shards, self.replicator))
         self.runs = RunReplicator(self)
         self.inputs = JobInputFetcher(self, RunRestorer(self, self.runs.store), self.guest_shards)
-        self.shared_runs, self.helper = SharedRunCoordinator(self), DilocoHelper(self)
+        self.shared_runs, self.helper = MultiNodeRunCoordinator(self), DilocoHelperRelay(self)
         self.network = TrustedAddressReporter(node)
         self.unfinished = UnfinishedGameTransfer(self)
         self.replicators = self.shards, self.models  # whose passes people can request
@@ -78,7 +78,7 @@ class PeerFileExchange(NodeFiles):
             lambda: self.withdrawn.known,
             self.fetcher.incoming,
             self.speed,
-            self._get_receipts,
+            self._champion_receipts,
         )
 
     @property
@@ -94,31 +94,31 @@ class PeerFileExchange(NodeFiles):
         awaited = (sha256 for game, sha256 in champions.items() if installed.get(game) != sha256)
         return {sha256: self.models.download_progress(sha256) for sha256 in awaited}
 
-    def _get_receipts(self) -> Receipts:
+    def _champion_receipts(self) -> Receipts:
         receipts = self.fetcher.receipts
         return {sha256: receipts[sha256] for sha256 in self.node.installer.installed.values() if sha256 in receipts}
 
     # ---- for the pipeline: FileExchange ----
 
     @property
-    def accused(self) -> Mapping[str, str]:
+    def audit_failures(self) -> Mapping[str, str]:
         """Members whose games are withdrawn, with the reasons."""
-        return self.withdrawn.member_reasons
+        return self.withdrawn.withdrawn_member_reasons
 
     @property
-    def champions(self) -> Mapping[str, Mapping[str, str]]:
+    def peer_champions(self) -> Mapping[str, Mapping[str, str]]:
         """Digests of the champions that other nodes have installed, by node and configuration."""
-        return self.peers.champions
+        return self.peers.installed_champions
 
     @property
-    def awaited_nets(self) -> Mapping[str, Mapping[str, PendingNetDownload]]:
+    def awaited_champions_by_node(self) -> Mapping[str, Mapping[str, PendingNetDownload]]:
         """Champions that are not installed yet, by node and digest."""
         return {**self.peers.awaited_champions, self.node.name: self.awaited_champions()}
 
     @property
-    def all_receipts(self) -> Mapping[str, Receipts]:
+    def download_receipts(self) -> Mapping[str, Receipts]:
         """How this node and its neighbours have downloaded their champions, by node."""
-        return {self.node.name: self._get_receipts(), **self.peers.receipts}
+        return {self.node.name: self._champion_receipts(), **self.peers.download_receipts}
 
     @property
     def conditions(self) -> Iterator[Condition]:
@@ -129,8 +129,8 @@ class PeerFileExchange(NodeFiles):
     @property
     def lost(self) -> Set[str]:
         """Nets that no node can send."""
-        return self.models.lost_nets
+        return self.models.unfetchable_nets
 
-    def withdrawn_since(self) -> Mapping[str, float]:
+    def guest_withdrawal_times(self) -> Mapping[str, float]:
         """Guests whose results are no longer used, and since when."""
         return self.withdrawn.withdrawal_times

@@ -17,14 +17,14 @@ from managers.files.file_ref import FileRef
 from managers.files.shard_table import shard_path
 from managers.jobs.distillation import JOB_PREFIX as DISTILLATION
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX
-from managers.jobs.lost_training_data import GamesLostError, count_required_samples
+from managers.jobs.lost_training_data import GamesLostError, min_samples_to_start
 from managers.state.cluster_state import is_large_cluster
 from managers.state.ports import LaunchError
 from managers.state.records.jobs import Job
-from managers.state.records.learners import DataCount
-from managers.state.records.tasks import HelperTask, TrainingTask, effective_task, required_nets
+from managers.state.records.learners import SelfplayCount
+from managers.state.records.tasks import TrainingHelperTask, TrainingTask, effective_task, required_nets
 from p2p.exchange.audits.guest_shards import GuestShardSource
-from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.node_files import FileExchangeContext
 from p2p.exchange.replication.placement import Holders, holder_names
 from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError
@@ -33,7 +33,7 @@ from p2p.training.run_restorer import RunRestorer
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import UnreadableError
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
-from ringrift_core.training.run_files.folder import WINDOW_FILE, read_window_digests
+from ringrift_core.training.run_files.folder import WINDOW_FILE, read_window_shard_digests
 
 READY_S = 1800.0  # for all inputs of a job
 REFRESH_S = 5.0  # for the manifests of the other nodes
@@ -47,7 +47,7 @@ logger = logging.getLogger(__name__)
 class JobInputFetcher:
     """Implements JobInputs with the exchange."""
 
-    def __init__(self, files: NodeFiles, runs: RunRestorer, guest_shards: GuestShardSource) -> None:
+    def __init__(self, files: FileExchangeContext, runs: RunRestorer, guest_shards: GuestShardSource) -> None:
         self._files, self._node = files, files.node
         self._runs, self._guest_shards = runs, guest_shards
 
@@ -58,12 +58,12 @@ class JobInputFetcher:
             async with asyncio.timeout(READY_S):
                 for sha256 in () if is_alone else required_nets(job.task):
                     await self._fetch_job_net(job, sha256)
-                if isinstance(job.task, HelperTask) and job.task.engine == "ddp":
-                    await self._fetch_ddp_window(job, await fetch_invitation(self._files, job, job.task))
+                if isinstance(job.task, TrainingHelperTask) and job.task.engine == "ddp":
+                    await self._fetch_ddp_run_shards(job, await fetch_invitation(self._files, job, job.task))
                 elif isinstance(task := effective_task(job.task), TrainingTask):
                     if job.kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):  # only these runs are copied
                         await self._runs.restore_newest(job)
-                    if await self._prepare_resume(job):
+                    if await self._fetch_shards_for_resume(job):
                         return
                     if not is_alone:
                         await self._fetch_training_shards(task, await self._find_shard_holders(job.game, job.id))
@@ -87,7 +87,7 @@ class JobInputFetcher:
             await self._refresh_manifests(self._files.live_peers())
             await self.fetch_net(job.game, sha256)
 
-    async def _prepare_resume(self, job: Job) -> bool:
+    async def _fetch_shards_for_resume(self, job: Job) -> bool:
         """Fetch the shards in the window of a run that has begun; False if none has, or one is lost.
 
         Without all its shards a run cannot continue, so it is removed.
@@ -110,7 +110,7 @@ class JobInputFetcher:
             await self._runs.discard_run(job)
         return missing is not None and not lost
 
-    async def _fetch_ddp_window(self, job: Job, host: str) -> None:
+    async def _fetch_ddp_run_shards(self, job: Job, host: str) -> None:
         """Fetch all shards of the run that a DDP helper joins, preferably from its node, which is nearby."""
         missing = await asyncio.to_thread(self._list_missing_shards, self._node.folder.run(job.id), job.game)
         if not missing:
@@ -124,7 +124,7 @@ class JobInputFetcher:
 
     def _list_missing_shards(self, run: Path, game: str) -> list[str] | None:
         """Return the shards that a run reads and that are not here; None if no run has begun in this folder."""
-        named = dict.fromkeys(it for path in run.rglob(WINDOW_FILE) for it in read_window_digests(path.parent))
+        named = dict.fromkeys(it for path in run.rglob(WINDOW_FILE) for it in read_window_shard_digests(path.parent))
         return [it for it in named if find_local_file(self._node.folder, it, "shard", game) is None] if named else None
 
     async def _find_shard_holders(self, game: str, job_id: str = "") -> Holders:
@@ -162,7 +162,7 @@ class JobInputFetcher:
 
     async def _require_enough_games(self, job: Job, task: TrainingTask) -> None:
         """Raise GamesLostError if too few of the games that a new run was queued for are here."""
-        if required := count_required_samples(self._node.state, job):
+        if required := min_samples_to_start(self._node.state, job):
             refs = await self._files.table.list_shards(at_once=True)
             available = await asyncio.to_thread(self._count_local_games, task, refs)
             if available.rows < required:
@@ -170,14 +170,14 @@ class JobInputFetcher:
                     raise StorageError(errors[0])
                 raise GamesLostError(available)
 
-    def _count_local_games(self, task: TrainingTask, refs: Iterable[FileRef]) -> DataCount:
+    def _count_local_games(self, task: TrainingTask, refs: Iterable[FileRef]) -> SelfplayCount:
         def exists(ref: FileRef) -> bool:  # the table notices only that a manifest is deleted
             return shard_path(self._node.folder, ref.game, ref.stem).exists()
 
         selector = ShardSelector.from_run(task)
         ordered = selector.order_by_priority([ref for ref in refs if ref.game == task.game])
         chosen = selector.select_shards(ordered, exists)
-        return DataCount(games=sum(ref.games for ref in chosen), rows=sum(ref.rows for ref in chosen))
+        return SelfplayCount(games=sum(ref.games for ref in chosen), rows=sum(ref.rows for ref in chosen))
 
     async def _refresh_manifests(self, nodes: Collection[str]) -> None:
         """Poll the manifests of nodes; a slow one does not delay a training: its last manifest is used."""
@@ -195,7 +195,7 @@ class JobInputFetcher:
             holders, ref = holder_names(found), found[0][1] if found else None
             async with by_holder[holders[0] if holders else ""], slots:
                 try:
-                    if ref is not None and self._files.policy.is_audited(holders[0]):
+                    if ref is not None and self._files.policy.is_audited_guest(holders[0]):
                         await self._guest_shards.fetch(ref, holders)
                     else:
                         await self._files.fetcher.fetch(sha256, "shard", game, holders, ref)

@@ -18,7 +18,7 @@ from managers.runtime.service import Service
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
 from managers.state.records.members import LEADER
-from p2p.consensus.nonvoter.replica import NodeRequester
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import StorageError
@@ -72,7 +72,7 @@ class LogShipper:
     def __init__(
         self,
         local: LocalNode,
-        calls: NodeRequester,
+        calls: SignedRequestSender,
         store: LogTailStore,
         secrets: Callable[[], Iterable[str]],
         monotonic: Callable[[], float] = time.monotonic,
@@ -106,7 +106,7 @@ class LogShipper:
         """Send the tails that are due."""
         now = self._monotonic()
         failures = [failure for failure in self._failures if failure.retry_at <= now]
-        jobs = self._take_due_jobs(now)
+        jobs = self._take_jobs_due_to_ship(now)
         if not failures and not jobs:
             return
         holders = rank_log_holders(self._local.state, self._local.silent_nodes)[:COPIES]
@@ -116,7 +116,7 @@ class LogShipper:
             *(self._ship_running_log(job, others) for job in jobs if others),
         )
 
-    def _take_due_jobs(self, now: float) -> list[Job]:
+    def _take_jobs_due_to_ship(self, now: float) -> list[Job]:
         running = {run.job.fence: run.job for run in self._local.jobs.running.values() if run.child and not run.ended}
         self._due_at = {fence: at for fence, at in self._due_at.items() if fence in running}
         self._sent_bytes = {fence: size for fence, size in self._sent_bytes.items() if fence in running}

@@ -7,9 +7,9 @@ import asyncio
 import hashlib
 from collections.abc import Sequence
 
-from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.node_files import FileExchangeContext
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.unfinished_files import BYTES_MAX, list_unfinished, store_unfinished
+from ringrift_core.selfplay.unfinished_files import BYTES_MAX, list_unfinished, store_unfinished_file
 
 OFFER_S = 10.0
 DOWNLOAD_S = 8.0
@@ -19,7 +19,7 @@ OFFERS_MAX = 3  # nodes, one after the other: the machine will soon be gone
 class UnfinishedGameTransfer:
     """The unfinished games of one node."""
 
-    def __init__(self, files: NodeFiles) -> None:
+    def __init__(self, files: FileExchangeContext) -> None:
         self._files = files
         self._folder = files.node.folder.unfinished
 
@@ -30,7 +30,7 @@ class UnfinishedGameTransfer:
                 sha256 = hashlib.sha256(await asyncio.to_thread(path.read_bytes)).hexdigest()
             except OSError:  # a job has just taken it
                 continue
-            self._files.catalogue.serve_unlisted(sha256, path)
+            self._files.catalogue.add_unlisted_file(sha256, path)
             route = f"/cluster/games/{sha256}"
             if await self._files.offer_file("unfinished games", nodes[:OFFERS_MAX], route, b"", OFFER_S):
                 await asyncio.to_thread(path.unlink, missing_ok=True)
@@ -41,4 +41,4 @@ class UnfinishedGameTransfer:
         content = await self._files.calls.request(node, "GET", path, timeout_s=DOWNLOAD_S, bytes_max=BYTES_MAX)
         if hashlib.sha256(content).hexdigest() != sha256:
             raise StorageError("the downloaded file does not match the SHA-256 that was announced")
-        await asyncio.to_thread(store_unfinished, self._folder, content)
+        await asyncio.to_thread(store_unfinished_file, self._folder, content)

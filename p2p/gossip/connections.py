@@ -77,7 +77,7 @@ class GossipLinks:
         self._flushing = False
         self.refresh_neighbours()
 
-    def adapt_profile(self) -> None:
+    def adapt_timing_profile(self) -> None:
         """Choose the profile by the most distant peer; it stays while no connection has enough samples."""
         round_trips_s = [min(link.samples_s) for link in self.open.values() if len(link.samples_s) == SAMPLES]
         if round_trips_s:
@@ -107,7 +107,7 @@ class GossipLinks:
             if peer not in self.neighbours:
                 self.disconnect(peer)
 
-    def close_stale_links(self) -> None:
+    def close_unresponsive_links(self) -> None:
         """Close connections to neighbours that missed a probe: NAT may have dropped them, or an address has changed.
 
         Also the oldest to other members, while a node tries one after the other: all carry the same updates.
@@ -185,7 +185,7 @@ class GossipLinks:
         if peer in self.open:
             self.effects.append(SendFrame(peer, frame))
 
-    def broadcast(self, node: str, *, with_record: bool, but: str = "") -> None:
+    def broadcast_status(self, node: str, *, with_record: bool, but: str = "") -> None:
         """Send a member's status to all connected members soon, except to `but`, which it came from."""
         for peer in self.open:
             if peer != but and not (with_record and peer == node):

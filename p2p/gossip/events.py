@@ -41,7 +41,7 @@ class FrameReceived:
 
 
 @dataclass(frozen=True, slots=True)
-class MetadataChanged:
+class OwnMetadataChanged:
     """This node's metadata has changed: its addresses, health or files, for example."""
 
     metadata: NodeMetadata
@@ -53,7 +53,7 @@ class LeaveRequested:
 
 
 GossipEvent: TypeAlias = (
-    TimerTick | PeerConnected | PeerDisconnected | DialFailed | FrameReceived | MetadataChanged | LeaveRequested
+    TimerTick | PeerConnected | PeerDisconnected | DialFailed | FrameReceived | OwnMetadataChanged | LeaveRequested
 )
 
 
@@ -97,7 +97,7 @@ class IsolationChanged:
 
 
 @dataclass(frozen=True, slots=True)
-class SessionSuperseded:
+class OwnSessionSuperseded:
     """Another run of this node has a higher epoch: there is a second process, or the clock was set back.
 
     Other members ignore the present run. It must end, or start again with an epoch above this one.
@@ -115,5 +115,5 @@ class FrameRejected:
 
 
 GossipEffect: TypeAlias = (
-    SendFrame | DialPeer | DisconnectPeer | MemberChanged | IsolationChanged | SessionSuperseded | FrameRejected
+    SendFrame | DialPeer | DisconnectPeer | MemberChanged | IsolationChanged | OwnSessionSuperseded | FrameRejected
 )

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from p2p.gossip.connections import GossipLinks
-from p2p.gossip.messages import Ack, Ping, PingReq, PingReqResult, encode_probe
+from p2p.gossip.messages import Ack, Ping, PingReq, PingReqResult, encode_flat_message
 
 PROBES_MAX = 256  # under way; further requests of other members are dropped
 NACK_SHARE = 0.8  # of the time that a helper has: then it reports that it got no ack
@@ -43,7 +43,7 @@ class Prober:
         self._idle_rounds = 0  # rounds since the latest probe
         self.score = 0
 
-    def adjust_health_score(self, points: int) -> None:
+    def adjust_local_health(self, points: int) -> None:
         """Change the health score; it is higher the more this node itself seems to be the slow one."""
         self.score = max(0, min(self._links.profile.score_max, self.score + points))
 
@@ -79,7 +79,7 @@ class Prober:
 
     def _send_ping(self, number: int, probe: PendingProbe) -> None:
         probe.sent_at = self._timers.now
-        self._links.send(probe.target, encode_probe(Ping(number, self._view.digest)))
+        self._links.send(probe.target, encode_flat_message(Ping(number, self._view.digest)))
         if probe.target in self._view.suspicions:  # so it can refute that
             self._links.queue_update(probe.target, probe.target, with_record=False)
 
@@ -90,12 +90,12 @@ class Prober:
             return
         if probe.requester is not None:
             self._finish_probe(number)
-            self._links.send(probe.requester[0], encode_probe(PingReqResult(probe.requester[1], reached=False)))
+            self._links.send(probe.requester[0], encode_flat_message(PingReqResult(probe.requester[1], reached=False)))
             return
         probe.helpers = dict.fromkeys(self._choose_indirect_probers(probe.target), False)
         for helper in probe.helpers:
             if helper in self._links.open:
-                self._links.send(helper, encode_probe(PingReq(number, probe.target)))
+                self._links.send(helper, encode_flat_message(PingReq(number, probe.target)))
             else:
                 self._links.dial(helper)
         self._timers.call_later(self._links.profile.indirect_s * (self.score + 1), self._on_indirect_timeout, number)
@@ -117,7 +117,7 @@ class Prober:
             return
         self._finish_probe(number)
         nacked = [helper for helper, is_nack in (probe.helpers or {}).items() if is_nack]
-        self.adjust_health_score(len(probe.helpers) - len(nacked) if probe.helpers else 1)
+        self.adjust_local_health(len(probe.helpers) - len(nacked) if probe.helpers else 1)
         self._links.record_missed_probe(probe.target)
         self._suspect(probe.target, nacked)
 
@@ -132,7 +132,7 @@ class Prober:
             if probe.target == peer:
                 self._send_ping(number, probe)
             elif probe.helpers and probe.helpers.get(peer) is False:
-                self._links.send(peer, encode_probe(PingReq(number, probe.target)))
+                self._links.send(peer, encode_flat_message(PingReq(number, probe.target)))
 
     def on_dial_failed(self, peer: str) -> None:
         """Continue the probes that waited for a connection to this member: there will be none."""
@@ -149,9 +149,9 @@ class Prober:
             return
         self._finish_probe(ack.number)
         if probe.requester is not None:
-            self._links.send(probe.requester[0], encode_probe(PingReqResult(probe.requester[1], reached=True)))
+            self._links.send(probe.requester[0], encode_flat_message(PingReqResult(probe.requester[1], reached=True)))
             return
-        self.adjust_health_score(-1)
+        self.adjust_local_health(-1)
         self._links.open[peer].record_round_trip(self._timers.now - probe.sent_at)
 
     def handle_ping_req_result(self, peer: str, result: PingReqResult) -> None:
@@ -211,7 +211,7 @@ class IsolationDetector:
             return self._timers.now >= self._grace_until
         return self._timers.now - self._since >= self._links.profile.isolation_s
 
-    def record_death(self, node: str, suspected_at: float) -> bool:
+    def record_expired_suspicion(self, node: str, suspected_at: float) -> bool:
         """Record that a suspicion has run out; return whether the member counts as dead.
 
         False if this node has received no frame since the suspicion began: then the member is only presumed dead.

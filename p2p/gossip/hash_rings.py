@@ -25,7 +25,7 @@ def ring_positions(node: str) -> tuple[int, ...]:
     return tuple(int.from_bytes(hashed[at : at + POSITION_BYTES]) for at in range(0, len(hashed), POSITION_BYTES))
 
 
-def ring_key(node: str) -> int:
+def first_ring_position(node: str) -> int:
     """A short name for a node: its position on the first ring."""
     return ring_positions(node)[0]
 
@@ -49,37 +49,37 @@ class HashRings:
 
     def add(self, node: str, reach: Dialability) -> None:
         """Add a node that is not on the rings."""
-        for ring, position in self._locate_node(node, reach):
+        for ring, position in self._ring_slots(node, reach):
             insort(ring, (position, node))
 
     def remove(self, node: str, reach: Dialability) -> None:
         """Remove a node that was added with this reach."""
-        for ring, position in self._locate_node(node, reach):
+        for ring, position in self._ring_slots(node, reach):
             del ring[bisect_left(ring, (position, node))]
 
-    def _locate_node(self, node: str, reach: Dialability) -> list[tuple[list[tuple[int, str]], int]]:
+    def _ring_slots(self, node: str, reach: Dialability) -> list[tuple[list[tuple[int, str]], int]]:
         if reach is Dialability.OUTBOUND:
-            return [(self._outbound, ring_key(node))]
+            return [(self._outbound, first_ring_position(node))]
         return list(zip(self._dialable, ring_positions(node), strict=True))
 
     def neighbours(self, node: str, reach: Dialability) -> tuple[str, ...]:
         """The neighbours of a node, sorted by name; the node itself need not be on the rings."""
         if reach is Dialability.OUTBOUND:
             first = self._dialable[0]
-            start = bisect_right(first, (ring_key(node), node))
+            start = bisect_right(first, (first_ring_position(node), node))
             found = {first[(start + step) % len(first)][1] for step in range(min(ANCHORS, len(first)))}
         else:
-            found = set(self._find_anchored_nodes(node))
+            found = set(self._undialable_neighbours(node))
             for ring, position in zip(self._dialable, ring_positions(node), strict=True):
                 if ring:
                     found.add(ring[bisect_left(ring, (position, node)) - 1][1])
                     found.add(ring[bisect_right(ring, (position, node)) % len(ring)][1])
         return tuple(sorted(found - {node}))
 
-    def _find_anchored_nodes(self, node: str) -> list[str]:
+    def _undialable_neighbours(self, node: str) -> list[str]:
         """Nodes that cannot be dialled and have this node among their anchors."""
         first, outbound = self._dialable[0], self._outbound
-        here = (ring_key(node), node)
+        here = (first_ring_position(node), node)
         at = bisect_left(first, here)
         others = len(first) - (first[at : at + 1] == [here])
         if others < ANCHORS:

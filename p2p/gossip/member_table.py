@@ -8,7 +8,7 @@ from hashlib import blake2b
 from itertools import groupby
 from typing import NamedTuple
 
-from p2p.gossip.hash_rings import POSITION_MAX, HashRings, ring_key
+from p2p.gossip.hash_rings import POSITION_MAX, HashRings, first_ring_position
 from p2p.gossip.member_record import MemberStatus, RecordVersion, SignedRecord
 from p2p.gossip.messages import BUCKET_BYTES, BUCKETS, MemberUpdate, MemberVersion
 from p2p.gossip.suspicion import SuspicionTimer
@@ -96,7 +96,9 @@ class MemberTable:
 
     def members_in_range(self, low: int, high: int) -> list[str]:
         """Members whose keys are in a range, in the order of their keys."""
-        return sorted((node for node in self.members if low <= ring_key(node) <= high), key=ring_key)
+        return sorted(
+            (node for node in self.members if low <= first_ring_position(node) <= high), key=first_ring_position
+        )
 
     @property
     def bucket_digests(self) -> Sequence[int]:
@@ -115,4 +117,4 @@ class MemberTable:
         content = f"{epoch} {incarnation} {member.status is MemberStatus.DEAD} {node}".encode()
         hashed = int.from_bytes(blake2b(content, digest_size=BUCKET_BYTES).digest())
         self.digest ^= hashed
-        self._buckets[ring_key(node) // BUCKET_WIDTH] ^= hashed
+        self._buckets[first_ring_position(node) // BUCKET_WIDTH] ^= hashed

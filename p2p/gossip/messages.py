@@ -8,7 +8,7 @@ from typing import NamedTuple, TypeAlias
 
 import msgpack
 
-from p2p.gossip.hash_rings import POSITION_MAX, ring_key
+from p2p.gossip.hash_rings import POSITION_MAX, first_ring_position
 from p2p.gossip.member_record import (
     NODE_BYTES_MAX,
     RECORD_BYTES_MAX,
@@ -89,7 +89,7 @@ class MemberVersion(NamedTuple):
     dead: bool
 
 
-class VersionRange(NamedTuple):
+class MemberVersionsInRange(NamedTuple):
     """All members that the sender knows from `low` to `high` on the first ring, or some, where low > high."""
 
     low: int
@@ -97,19 +97,19 @@ class VersionRange(NamedTuple):
     versions: tuple[MemberVersion, ...]
 
 
-Message: TypeAlias = Ping | Ack | PingReq | PingReqResult | UpdateBatch | BucketDigests | VersionRange
+Message: TypeAlias = Ping | Ack | PingReq | PingReqResult | UpdateBatch | BucketDigests | MemberVersionsInRange
 CODES: dict[type, int] = {Ping: 0, Ack: 1, PingReq: 2, PingReqResult: 3}  # as in `decode_frame`
 UPDATES, SUMMARY, VERSIONS = 4, 5, 6
 SHORT_ARRAY, LONG_ARRAY = 0x90, b"\xdc"  # of msgpack: up to 15 items, and up to 65,535 with the number in 2 bytes
 
 
-def encode_probe(message: Ping | Ack | PingReq | PingReqResult) -> bytes:
+def encode_flat_message(message: Ping | Ack | PingReq | PingReqResult) -> bytes:
     """Encode a message without a list."""
     packed: bytes = msgpack.packb((CODES[type(message)], *message))
     return packed
 
 
-def encode_summary(buckets: Iterable[int]) -> bytes:
+def encode_bucket_digests(buckets: Iterable[int]) -> bytes:
     """Encode a `BucketDigests`."""
     packed: bytes = msgpack.packb((SUMMARY, b"".join(it.to_bytes(BUCKET_BYTES) for it in buckets)))
     return packed
@@ -122,11 +122,11 @@ def encode_updates(updates: Iterable[MemberUpdate]) -> Iterator[bytes]:
 
 
 def encode_versions(low: int, high: int, versions: Sequence[MemberVersion]) -> Iterator[bytes]:
-    """Encode `VersionRange`s in frames that together cover the range; `versions` are in the order of the first ring."""
+    """Encode `MemberVersionsInRange`s in frames that together cover the range; `versions` are in the order of the first ring."""
     start, sent = low, 0
     for items in _split_into_frames(msgpack.packb((it.node, *it.identity, it.dead)) for it in versions):
         sent += len(items)
-        end = ring_key(versions[sent].node) - 1 if low <= high and sent < len(versions) else high
+        end = first_ring_position(versions[sent].node) - 1 if low <= high and sent < len(versions) else high
         yield _encode_list_frame(VERSIONS, (start, end), items)
         start = end + 1 if low <= high else low
     if not versions:
@@ -172,7 +172,7 @@ def decode_frame(frame: bytes) -> Message:
             return BucketDigests(tuple(int.from_bytes(packed[at : at + BUCKET_BYTES]) for at in starts))
         case (6, low, high, tuple(versions)):
             bounds = expect_uint(low, POSITION_MAX), expect_uint(high, POSITION_MAX)
-            return VersionRange(*bounds, tuple(map(_decode_version, versions)))
+            return MemberVersionsInRange(*bounds, tuple(map(_decode_version, versions)))
     raise FrameError("unknown message kind")
 
 

@@ -14,7 +14,7 @@ from p2p.gossip import events, messages
 from p2p.gossip.anti_entropy import AntiEntropy
 from p2p.gossip.connections import GossipLink, GossipLinks
 from p2p.gossip.failure_detector import IsolationDetector, Prober
-from p2p.gossip.hash_rings import ring_key
+from p2p.gossip.hash_rings import first_ring_position
 from p2p.gossip.member_record import (
     FrameError,
     MemberStatus,
@@ -37,7 +37,7 @@ SUSPECT_OR_DEAD = {MemberStatus.SUSPECT, MemberStatus.DEAD}
 
 
 @dataclass(frozen=True, slots=True)
-class RecordSigner:
+class RecordSignerVerifier:
     """Signs with the key of this node, and verifies by the keys that the cluster knows.
 
     Both add to the content what it is for and the cluster's id, so no signature is valid elsewhere.
@@ -48,12 +48,12 @@ class RecordSigner:
 
 
 class GossipProtocol:
-    """One run of a node. Call `step` with each event, and with a `TimerTick` when `due_at` has come."""
+    """One run of a node. Call `step` with each event, and with a `TimerTick` when `next_tick_at` has come."""
 
     def __init__(
         self,
         own: SignedRecord,
-        keys: RecordSigner,
+        keys: RecordSignerVerifier,
         now: float,
         rng: Random,
         profile: GossipProfile = LAN,
@@ -77,9 +77,9 @@ class GossipProtocol:
         self._timers.call_later(profile.reconnect_interval_s * rng.random(), self._reap_and_reconnect)
 
     @property
-    def due_at(self) -> float:
+    def next_tick_at(self) -> float:
         """When the next `TimerTick` is due, by the driver's clock."""
-        return self._timers.due_at
+        return self._timers.next_due_at
 
     @property
     def members(self) -> Mapping[str, MemberState]:
@@ -92,7 +92,7 @@ class GossipProtocol:
         return tuple(self._links.neighbours)
 
     @property
-    def profile(self) -> GossipProfile:
+    def timing_profile(self) -> GossipProfile:
         """The parameters in use."""
         return self._links.profile
 
@@ -104,7 +104,7 @@ class GossipProtocol:
     def step(self, now: float, event: events.GossipEvent) -> list[events.GossipEffect]:
         """Handle an event; return the effects to carry out, in this order. `now` never decreases."""
         if not self._timers.advance_clock(now):
-            self._prober.adjust_health_score(1)
+            self._prober.adjust_local_health(1)
         match event:
             case events.FrameReceived(peer, frame):
                 self._handle_frame(peer, frame)
@@ -118,7 +118,7 @@ class GossipProtocol:
             case events.DialFailed(peer):
                 self._links.on_dial_failed(peer)
                 self._prober.on_dial_failed(peer)
-            case events.MetadataChanged(metadata):
+            case events.OwnMetadataChanged(metadata):
                 if metadata != self._own.metadata and not self._own.left:
                     self._broadcast_own_record(metadata)
             case events.LeaveRequested():
@@ -136,7 +136,7 @@ class GossipProtocol:
         self._prober.on_connected(peer)
         self._links.queue_update(peer, self._own.node, with_record=True)
         if self._own.node < peer:  # one of the two begins to compare
-            self._links.send(peer, messages.encode_probe(messages.Ping(0, self._view.digest)))
+            self._links.send(peer, messages.encode_flat_message(messages.Ping(0, self._view.digest)))
 
     def _handle_frame(self, peer: str, frame: bytes) -> None:
         link = self._links.open.get(peer)
@@ -159,7 +159,7 @@ class GossipProtocol:
     def _handle_message(self, peer: str, link: GossipLink, message: messages.Message) -> None:
         match message:
             case messages.Ping(number, digest):
-                self._links.send(peer, messages.encode_probe(messages.Ack(number, self._view.digest)))
+                self._links.send(peer, messages.encode_flat_message(messages.Ack(number, self._view.digest)))
             case messages.Ack(_, digest):
                 self._prober.handle_ack(peer, message)
                 self._anti_entropy.handle_digest(peer, link, digest)
@@ -171,8 +171,8 @@ class GossipProtocol:
             case messages.PingReqResult():
                 self._prober.handle_ping_req_result(peer, message)
             case messages.BucketDigests():
-                self._anti_entropy.handle_summary(peer, link, message)
-            case messages.VersionRange():
+                self._anti_entropy.handle_bucket_digests(peer, link, message)
+            case messages.MemberVersionsInRange():
                 self._anti_entropy.handle_versions(peer, message)
 
     # -- updates from other members
@@ -188,7 +188,7 @@ class GossipProtocol:
                 self._effects.append(events.FrameRejected(peer, str(error)))
                 return
             if own:
-                self._effects.append(events.SessionSuperseded(record.identity.epoch))
+                self._effects.append(events.OwnSessionSuperseded(record.identity.epoch))
                 return
             self._merge_record(record, update, but=peer)
         elif update.identity < known.record.identity:
@@ -224,7 +224,7 @@ class GossipProtocol:
         if update.status is MemberStatus.DEAD and record.node not in self._view.members:
             status = MemberStatus.DEAD  # long before this node heard of it
         self._update_member(MemberState(record, status, self._timers.driver_now - update.age_s))
-        self._links.broadcast(record.node, with_record=True, but=but)
+        self._links.broadcast_status(record.node, with_record=True, but=but)
 
     def _update_member(self, member: MemberState) -> None:
         if self._view.upsert(member):
@@ -235,7 +235,7 @@ class GossipProtocol:
 
     def _on_probe_failed(self, node: str, helpers: list[str]) -> None:
         """This node and these helpers have probed a neighbour without success."""
-        self._suspect_member(node, tuple(ring_key(it) for it in (self._own.node, *helpers)))
+        self._suspect_member(node, tuple(first_ring_position(it) for it in (self._own.node, *helpers)))
 
     def _suspect_member(
         self, node: str, suspecters: tuple[int, ...], *, declared_dead: bool = False, but: str = ""
@@ -253,7 +253,7 @@ class GossipProtocol:
             self._timers.call_later(shortest_s / 2, self._resend_suspicion, suspicion, node, shortest_s)
         before = suspicion.expires_at
         new |= suspicion.add_confirmations(suspecters)
-        if new and but and node in self._links.neighbours and not suspicion.is_confirmed:
+        if new and but and node in self._links.neighbours and not suspicion.has_max_confirmations:
             self._prober.start_probe(node)  # more confirmations are needed
         if declared_dead and not suspicion.declared_dead:
             suspicion.declared_dead = True
@@ -261,16 +261,18 @@ class GossipProtocol:
                 suspicion.began = self._timers.now  # this node could not hear a refutation before
         if new or suspicion.expires_at != before:
             # Not at once: after a stall old updates wait to be read, and a refutation may be among them.
-            pause_s = max(self.profile.gossip_interval_s, suspicion.expires_at - self._timers.now)
+            pause_s = max(self.timing_profile.gossip_interval_s, suspicion.expires_at - self._timers.now)
             self._timers.call_later(pause_s, self._expire_suspicion, suspicion, suspicion.expires_at, node)
         if new:
-            self._links.broadcast(node, with_record=False, but=but)
+            self._links.broadcast_status(node, with_record=False, but=but)
 
     def _create_suspicion(self, member: MemberState) -> SuspicionTimer:
-        shortest_s = self.profile.suspicion_timeout_s(len(self._view.rings))
+        shortest_s = self.timing_profile.suspicion_timeout_s(len(self._view.rings))
         observers = self._view.rings.neighbours(member.record.node, member.record.metadata.reach)
-        expected = max(0, min(self.profile.confirmations, len(observers) - 1))
-        return SuspicionTimer(self._timers.now, shortest_s, shortest_s * self.profile.suspicion_max_factor, expected)
+        expected = max(0, min(self.timing_profile.confirmations, len(observers) - 1))
+        return SuspicionTimer(
+            self._timers.now, shortest_s, shortest_s * self.timing_profile.suspicion_max_factor, expected
+        )
 
     def _resend_suspicion(self, suspicion: SuspicionTimer, node: str, pause_s: float) -> None:
         """Repeat a suspicion to the neighbours: a broken connection may have lost it, or the refutation.
@@ -290,8 +292,8 @@ class GossipProtocol:
             self._timers.call_later(suspicion.shortest_s, self._expire_suspicion, suspicion, ends_at, node)
             return
         self._update_member(self._view.members[node]._replace(status=MemberStatus.DEAD, since=self._timers.driver_now))
-        if self._isolation.record_death(node, suspicion.began):
-            self._links.broadcast(node, with_record=False)
+        if self._isolation.record_expired_suspicion(node, suspicion.began):
+            self._links.broadcast_status(node, with_record=False)
 
     def _revive_presumed_dead(self) -> None:
         """Another node is online after all, so forget which members this node presumed dead while it was alone."""
@@ -303,7 +305,7 @@ class GossipProtocol:
 
     def _refute_suspicion(self) -> None:
         if not self._own.left:
-            self._prober.adjust_health_score(1)
+            self._prober.adjust_local_health(1)
             self._broadcast_own_record(self._own.metadata)
 
     def _broadcast_own_record(self, metadata: NodeMetadata, *, left: bool = False) -> None:
@@ -312,17 +314,19 @@ class GossipProtocol:
         identity, status = RecordVersion(epoch, incarnation + 1), MemberStatus.LEFT if left else MemberStatus.ALIVE
         self._own = sign_record(self._own.node, identity, metadata, self._keys.sign, left=left)
         self._update_member(MemberState(self._own, status, self._timers.driver_now))
-        self._links.broadcast(self._own.node, with_record=True)
+        self._links.broadcast_status(self._own.node, with_record=True)
 
     # -- periodic work
 
     def _run_protocol_period(self) -> None:
         if self._is_adaptive:
-            self._links.adapt_profile()
-        self._timers.call_later(self.profile.probe_interval_s * self._rng.uniform(0.9, 1.1), self._run_protocol_period)
+            self._links.adapt_timing_profile()
+        self._timers.call_later(
+            self.timing_profile.probe_interval_s * self._rng.uniform(0.9, 1.1), self._run_protocol_period
+        )
         self._check_isolation()
         if self._isolation.is_isolated:
-            self._links.close_stale_links()
+            self._links.close_unresponsive_links()
             self._dial_lost_member()
         self._links.maintain_connections()
         if not self._own.left:
@@ -333,11 +337,11 @@ class GossipProtocol:
             self._effects.append(events.IsolationChanged(self._isolation.is_isolated))
             if not self._isolation.is_isolated:  # lets other nodes refute before suspicions expire again
                 for node in self._view.suspicions:
-                    self._links.broadcast(node, with_record=False)
+                    self._links.broadcast_status(node, with_record=False)
 
     def _reap_and_reconnect(self) -> None:
         """Once per reconnect interval: forget long-gone members, and try to reach one of the others."""
-        self._timers.call_later(self.profile.reconnect_interval_s, self._reap_and_reconnect)
+        self._timers.call_later(self.timing_profile.reconnect_interval_s, self._reap_and_reconnect)
         now, gone = self._timers.driver_now, [it for it in self._view.members.values() if not it.is_alive_or_suspect]
         for member in gone:
             node = member.record.node

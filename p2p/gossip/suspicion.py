@@ -24,14 +24,14 @@ class SuspicionTimer:
         return bool(new)
 
     @property
-    def is_confirmed(self) -> bool:
+    def has_max_confirmations(self) -> bool:
         """Whether more suspecters would change nothing."""
         return self.declared_dead or self._confirmations >= self._expected
 
     @property
     def expires_at(self) -> float:
         """The time at which the member is declared dead, unless it refutes the suspicion before."""
-        if self.is_confirmed:
+        if self.has_max_confirmations:
             return self.began + self.shortest_s
         spared = log(self._confirmations + 1) / log(self._expected + 1)
         return self.began + self._longest_s - (self._longest_s - self.shortest_s) * spared

@@ -3,11 +3,11 @@
 from collections.abc import Callable
 from heapq import heappop, heappush
 
-ROUNDING_S = 1e-6  # a timer is due at `due_at`, whatever the difference between two clocks was rounded to
+ROUNDING_S = 1e-6  # a timer is due at `next_due_at`, whatever the difference between two clocks was rounded to
 
 
 class TimerQueue:
-    """Actions and when they are due. `now` is the node's own clock; `driver_now` and `due_at` are by the driver's."""
+    """Actions and when they are due. `now` is the node's own clock; `driver_now` and `next_due_at` are by the driver's."""
 
     def __init__(self, now: float, lag_s: float) -> None:
         self.now = self.driver_now = now
@@ -23,7 +23,7 @@ class TimerQueue:
         heappush(self._timers, (self.now + delay_s, self._count, action, arguments))
 
     @property
-    def due_at(self) -> float:
+    def next_due_at(self) -> float:
         """When the next action is due."""
         return self._timers[0][0] + self._paused_s
 
@@ -34,7 +34,7 @@ class TimerQueue:
         meantime and are waiting to be read are not late. Each timer is postponed only once: a node that is always late
         still makes progress.
         """
-        late_s = now - self.due_at if self._timers else 0.0
+        late_s = now - self.next_due_at if self._timers else 0.0
         in_time = late_s <= self._lag_s
         if not in_time:
             missed = self._timers[0][1]

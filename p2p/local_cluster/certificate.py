@@ -17,7 +17,7 @@ DAYS = 3650
 ADDRESSES = ("::1", *(f"127.0.0.{number + 1}" for number in range(NODES_MAX)))  # enough for the largest cluster
 
 
-def make_certificate(cert: Path, key: Path, now: datetime.datetime) -> None:
+def ensure_certificate_files(cert: Path, key: Path, now: datetime.datetime) -> None:
     """Create a certificate and a key that only this user can read, unless both exist; StorageError if it fails."""
     if cert.exists() and key.exists():
         return

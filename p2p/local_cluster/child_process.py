@@ -26,7 +26,7 @@ class ProcessExitedError(RingriftError):
     """A process ended unexpectedly."""
 
 
-class ClusterProcess:
+class LoggedChildProcess:
     """Runs a Python module as a process and writes its output to a log."""
 
     def __init__(

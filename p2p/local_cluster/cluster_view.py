@@ -9,16 +9,16 @@ from dataclasses import dataclass
 
 from managers.events.transition_text import ActivityLine, short_digest
 from managers.report.status_records import JobStatusRow, NodeStatus
-from p2p.local_cluster.plan import NodePlan
+from p2p.local_cluster.plan import NodeLaunchPlan
 
 STARTUP_S = 60.0  # for all nodes to start and elect a leader, on a busy machine
 
 
 @dataclass(frozen=True, slots=True)
-class NodeView:
+class LocalNodeSnapshot:
     """The state of one node."""
 
-    plan: NodePlan
+    plan: NodeLaunchPlan
     process: str  # state of its process: starting, running, starts again, ...
     pid: int | None
     restarts: int
@@ -32,10 +32,10 @@ class NodeView:
 
 
 @dataclass(frozen=True, slots=True)
-class LocalClusterView:
+class LocalClusterSnapshot:
     """The state of all nodes."""
 
-    nodes: tuple[NodeView, ...]
+    nodes: tuple[LocalNodeSnapshot, ...]
     games: tuple[str, ...]  # configurations that are trained
     uptime_s: float
     goal: str = ""  # what the cluster runs until; "": no goal
@@ -68,7 +68,7 @@ class LocalClusterView:
         rates = [it.games_per_h for it in games if it.games_per_h is not None]
         return sum(rates) / 3600 if rates else None
 
-    def games_per_h(self, node: NodeView) -> float | None:
+    def games_per_h(self, node: LocalNodeSnapshot) -> float | None:
         """Selfplay games per hour of a node; None if not measured yet. Only the other nodes' statuses list a node."""
         if len(self.nodes) == 1:
             return None if self.games_per_s is None else 3600 * self.games_per_s
@@ -77,7 +77,7 @@ class LocalClusterView:
         return next((row.games_per_h for row in rows if row.node_id == node.plan.name), None)
 
 
-class OutcomeDeduplicator:
+class ActivityLineDeduplicator:
     """Picks the new outcomes out of the leader's statuses, so that each is shown once, even when the leader changes."""
 
     def __init__(self) -> None:
@@ -91,7 +91,7 @@ class OutcomeDeduplicator:
         return [it for it in status.recent if it not in before]
 
 
-def describe_missing_champions(view: LocalClusterView) -> Iterator[str]:
+def describe_missing_champions(view: LocalClusterSnapshot) -> Iterator[str]:
     """What is missing until every game has a champion that every node has installed."""
     leading = view.leader_status
     if leading is None:
@@ -107,7 +107,7 @@ def describe_missing_champions(view: LocalClusterView) -> Iterator[str]:
             yield f"the {game} champion {short_digest(champion.sha256)} is not installed on {', '.join(late)}"
 
 
-def installed_champion(node: NodeView, game: str) -> str | None:
+def installed_champion(node: LocalNodeSnapshot, game: str) -> str | None:
     """The digest of the champion if a node reports that it has installed it; None if it has none, or an older one."""
     status = node.status
     champion = None if status is None else status.champions.get(game)
@@ -117,7 +117,7 @@ def installed_champion(node: NodeView, game: str) -> str | None:
     return champion.sha256 if where is not None and node.plan.name in where.nodes else None
 
 
-def running_jobs(node: NodeView) -> Sequence[JobStatusRow]:
+def running_jobs(node: LocalNodeSnapshot) -> Sequence[JobStatusRow]:
     """The jobs that run on a node, from its own status: only that has their latest progress."""
     status = node.status
     return () if status is None else [it for it in status.jobs if it.node == node.plan.name and it.status == "running"]

@@ -32,7 +32,7 @@ PER_NODE_SETTINGS = (  # settings that the plan sets for each node, with the opt
 
 
 @dataclass(frozen=True, slots=True)
-class NodePlan:
+class NodeLaunchPlan:
     """One node of the cluster."""
 
     name: str
@@ -64,7 +64,7 @@ class NodePlan:
 
 
 @dataclass(frozen=True, slots=True)
-class SharedOptions:
+class SharedNodeOptions:
     """Options of `up` that are passed on to every node."""
 
     profile: str | None = None
@@ -75,7 +75,7 @@ class SharedOptions:
 
 def plan_nodes(
     node: NodeSettings, nodes: int, cores: int, *, many_hosts: bool, tls: bool = False
-) -> tuple[NodePlan, ...]:
+) -> tuple[NodeLaunchPlan, ...]:
     """Plan the nodes of a cluster in the folder `node.data_dir`, which share `cores`.
 
     `many_hosts`: all of 127.0.0.0/8 is this machine, as on Linux; then each node has its own address, and all use the
@@ -94,7 +94,7 @@ def plan_nodes(
     peers = tuple(f"{host}:{port}" for host, port in addresses)
     share, more = divmod(cores, nodes)
     return tuple(
-        NodePlan(
+        NodeLaunchPlan(
             name=f"node-{number + 1}",
             host=host,
             port=port,
@@ -111,7 +111,7 @@ def plan_nodes(
     )
 
 
-def build_node_arguments(plan: NodePlan, shared: SharedOptions) -> list[str]:
+def build_node_arguments(plan: NodeLaunchPlan, shared: SharedNodeOptions) -> list[str]:
     """The arguments of `ringrift-p2p` for a node."""
     options = {
         "--node-id": plan.name,
@@ -140,7 +140,7 @@ def build_node_arguments(plan: NodePlan, shared: SharedOptions) -> list[str]:
     return argv + [arg for path, value in sets.items() for arg in ("--set", f"{path}={value}")]
 
 
-def parse_set_options(texts: Sequence[str]) -> dict[str, str]:
+def parse_setting_overrides(texts: Sequence[str]) -> dict[str, str]:
     """Split the assignments of `--set` into values by path; ConfigError for settings that the plan sets itself."""
     found = {}
     for text in texts:

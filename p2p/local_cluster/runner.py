@@ -21,9 +21,14 @@ from managers.events.transition_text import ActivityLine
 from managers.runtime.every import every
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus
 from managers.runtime.supervisor import Supervisor
-from p2p.local_cluster.child_process import ClusterProcess, ProcessExitedError, describe_exit_code
-from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, OutcomeDeduplicator, describe_missing_champions
-from p2p.local_cluster.plan import NodePlan
+from p2p.local_cluster.child_process import LoggedChildProcess, ProcessExitedError, describe_exit_code
+from p2p.local_cluster.cluster_view import (
+    ActivityLineDeduplicator,
+    LocalClusterSnapshot,
+    LocalNodeSnapshot,
+    describe_missing_champions,
+)
+from p2p.local_cluster.plan import NodeLaunchPlan
 from p2p.local_cluster.status_poller import POLL_S, TIMEOUT_S, StatusPoller
 from p2p.node.shutdown_signals import ShutdownState, handle_stop_signals
 from p2p.transport.client.http_client import HttpClient
@@ -52,7 +57,7 @@ class ClusterDisplay(Protocol):
     def show_outcome(self, outcome: ActivityLine) -> None:
         """Show something that has happened."""
 
-    def show(self, view: LocalClusterView, /) -> None:
+    def show_status(self, view: LocalClusterSnapshot, /) -> None:
         """Show the present state of the cluster."""
 
     def show_message(self, text: str) -> None:
@@ -63,7 +68,7 @@ class ClusterDisplay(Protocol):
 class LocalClusterSpec:
     """What to run, and until when."""
 
-    plans: tuple[NodePlan, ...]
+    plans: tuple[NodeLaunchPlan, ...]
     arguments: Mapping[str, list[str]]  # by node
     environment: Mapping[str, str]
     games: tuple[str, ...]
@@ -82,7 +87,7 @@ class LocalClusterResult:
     code: int  # exit code
     reached: bool  # whether the goal of `until_champion` was reached
     seconds: float
-    view: LocalClusterView
+    view: LocalClusterSnapshot
 
 
 async def run_cluster(spec: LocalClusterSpec, display: ClusterDisplay) -> LocalClusterResult:
@@ -104,23 +109,23 @@ class LocalCluster:
         self._reached = asyncio.Event()
         self._all_failed = asyncio.Event()
         self._has_started = False
-        self._outcomes = OutcomeDeduplicator()
+        self._outcomes = ActivityLineDeduplicator()
         self._given_up: set[str] = set()
         self._supervisor: Supervisor | None = None
         self._pollers = {plan.name: StatusPoller(plan, http) for plan in spec.plans}
         self._children = {plan.name: self._create_node_process(plan) for plan in spec.plans}
-        self._kernels = None if spec.kernels_log is None else self._create_compiler_process(spec.kernels_log)
+        self._kernels = None if spec.kernels_log is None else self._create_kernel_compiler(spec.kernels_log)
 
     async def run(self, stop: ShutdownState) -> LocalClusterResult:
         """Start everything, watch it until the cluster should end, and stop it."""
         stop.kill_now = self._kill_now.set
         services, rng = list(self._build_services()), np.random.default_rng()
-        async with Supervisor(services, rng, on_change=self._on_service_status) as self._supervisor:
-            await self._wait_for_any(stop.requested, self._reached, self._all_failed, minutes=self._spec.minutes)
+        async with Supervisor(services, rng, on_change=self._report_node_failures) as self._supervisor:
+            await self._wait_for_any_event(stop.requested, self._reached, self._all_failed, minutes=self._spec.minutes)
             if self._spec.stays and self._reached.is_set() and not stop.requested.is_set():
                 self._display.show_message(self._champion_ready_text)
-                await self._wait_for_any(stop.requested, self._all_failed)
-            view, reached = self.view(), self._reached.is_set()
+                await self._wait_for_any_event(stop.requested, self._all_failed)
+            view, reached = self.build_snapshot(), self._reached.is_set()
             if not stop.requested.is_set():
                 self._display.show_message(self._describe_stop_reason(view))
         code = stop.exit_code if stop.requested.is_set() and not (self._spec.stays and reached) else 0
@@ -130,12 +135,12 @@ class LocalCluster:
             code = NOT_REACHED
         return LocalClusterResult(code, reached, time.monotonic() - self._began, view)
 
-    def view(self) -> LocalClusterView:
+    def build_snapshot(self) -> LocalClusterSnapshot:
         """The present state of the cluster."""
         states = {} if self._supervisor is None else self._supervisor.status()
         compiling = KERNELS in states and states[KERNELS].state is ServiceState.RUNNING
         is_ready = self._spec.stays and self._reached.is_set()
-        return LocalClusterView(
+        return LocalClusterSnapshot(
             nodes=tuple(self._build_node_view(plan, states.get(plan.name)) for plan in self._spec.plans),
             games=self._spec.games,
             uptime_s=time.monotonic() - self._began,
@@ -157,7 +162,7 @@ class LocalCluster:
         if self._kernels is not None:
             yield Service(name=KERNELS, run=partial(self._compile_kernels, self._kernels), once=True)
 
-    async def _run_node(self, plan: NodePlan, _beat: Beat) -> None:
+    async def _run_node(self, plan: NodeLaunchPlan, _beat: Beat) -> None:
         """Run a node process once; ProcessExitedError when it exits on its own, so that the Supervisor restarts it."""
         child, poller = self._children[plan.name], self._pollers[plan.name]
         poller.clear_status("starting")
@@ -168,7 +173,7 @@ class LocalCluster:
         last = f": {child.last_output_line}" if child.last_output_line else ""
         raise ProcessExitedError(f"ended with {describe_exit_code(code)}{last} ({plan.log_path})")
 
-    async def _poll_node_status(self, plan: NodePlan, beat: Beat) -> None:
+    async def _poll_node_status(self, plan: NodeLaunchPlan, beat: Beat) -> None:
         poller, child = self._pollers[plan.name], self._children[plan.name]
 
         async def poll() -> None:
@@ -179,17 +184,17 @@ class LocalCluster:
 
     async def _refresh_display(self, beat: Beat) -> None:
         async def draw() -> None:
-            view = self.view()
+            view = self.build_snapshot()
             self._has_started = not view.is_starting
             for outcome in self._outcomes.filter_new(view.leader_status):
                 self._display.show_outcome(outcome)
-            self._display.show(view)
+            self._display.show_status(view)
             if self._spec.until_champion and self._has_started and next(describe_missing_champions(view), None) is None:
                 self._reached.set()
 
         await every(POLL_S, draw, timeout_s=POLL_S, beat=beat)
 
-    async def _compile_kernels(self, child: ClusterProcess, _beat: Beat) -> None:
+    async def _compile_kernels(self, child: LoggedChildProcess, _beat: Beat) -> None:
         """Compile the kernels while the nodes find each other; their first jobs wait for that."""
         if code := await child.run(lambda: None):
             raise ProcessExitedError(f"compiling ended with {describe_exit_code(code)}: {child.last_output_line}")
@@ -201,7 +206,7 @@ class LocalCluster:
         address = f"{self._spec.plans[0].url}/dashboard#games/new/against/{self._spec.games[0]}/champion"
         return f"Your champion is ready: play it at {address} (training continues until you press Ctrl-C)"
 
-    async def _wait_for_any(self, *events: asyncio.Event, minutes: float | None = None) -> None:
+    async def _wait_for_any_event(self, *events: asyncio.Event, minutes: float | None = None) -> None:
         tasks = [asyncio.create_task(event.wait()) for event in events]
         try:
             timeout_s = None if minutes is None else 60 * minutes
@@ -210,7 +215,7 @@ class LocalCluster:
             for task in tasks:
                 task.cancel()
 
-    def _describe_stop_reason(self, view: LocalClusterView) -> str:
+    def _describe_stop_reason(self, view: LocalClusterSnapshot) -> str:
         if self._all_failed.is_set():
             return "all nodes have failed too many times; stopping"
         if self._reached.is_set():
@@ -220,11 +225,11 @@ class LocalCluster:
 
     # ---- state and messages ----
 
-    def _build_node_view(self, plan: NodePlan, service: ServiceStatus | None) -> NodeView:
+    def _build_node_view(self, plan: NodeLaunchPlan, service: ServiceStatus | None) -> LocalNodeSnapshot:
         poller, child = self._pollers[plan.name], self._children[plan.name]
         running = service is not None and service.state is ServiceState.RUNNING and child.pid is not None
         label = "starting" if service is None else STATE_LABELS.get(service.state, "starting")
-        return NodeView(
+        return LocalNodeSnapshot(
             plan=plan,
             process="running" if running else label,
             pid=child.pid,
@@ -233,7 +238,7 @@ class LocalCluster:
             silence_reason=poller.silence_reason,
         )
 
-    def _on_service_status(self, status: ServiceStatus) -> None:
+    def _report_node_failures(self, status: ServiceStatus) -> None:
         """Show messages about nodes that died or were given up on; stop the cluster when all were."""
         if status.name not in self._children:
             if status.state in {ServiceState.FAILED, ServiceState.BACKOFF}:
@@ -251,8 +256,8 @@ class LocalCluster:
         if len(self._given_up) == len(self._children):
             self._all_failed.set()
 
-    def _create_node_process(self, plan: NodePlan) -> ClusterProcess:
-        return ClusterProcess(
+    def _create_node_process(self, plan: NodeLaunchPlan) -> LoggedChildProcess:
+        return LoggedChildProcess(
             "p2p",
             self._spec.arguments[plan.name],
             log=plan.log_path,
@@ -261,6 +266,8 @@ class LocalCluster:
             kill_now=self._kill_now,
         )
 
-    def _create_compiler_process(self, log: Path) -> ClusterProcess:
+    def _create_kernel_compiler(self, log: Path) -> LoggedChildProcess:
         env, kill_now = self._spec.environment, self._kill_now
-        return ClusterProcess(KERNELS_MODULE, [], log=log, environment=env, grace_s=KERNELS_GRACE_S, kill_now=kill_now)
+        return LoggedChildProcess(
+            KERNELS_MODULE, [], log=log, environment=env, grace_s=KERNELS_GRACE_S, kill_now=kill_now
+        )

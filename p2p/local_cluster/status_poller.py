@@ -6,7 +6,7 @@ import aiohttp
 from pydantic import ValidationError
 
 from managers.report.status_records import NodeStatus
-from p2p.local_cluster.plan import NodePlan
+from p2p.local_cluster.plan import NodeLaunchPlan
 from p2p.transport.client.failure_reasons import describe_client_error
 from p2p.transport.client.http_client import BodyTooLargeError, HttpClient
 
@@ -19,7 +19,7 @@ RESPONSE_BYTES_MAX = 1 << 20
 class StatusPoller:
     """Polls one node and keeps its latest status."""
 
-    def __init__(self, plan: NodePlan, http: HttpClient) -> None:
+    def __init__(self, plan: NodeLaunchPlan, http: HttpClient) -> None:
         self._address = plan.address
         self._name = plan.name
         self._http = http

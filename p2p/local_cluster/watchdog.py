@@ -82,7 +82,7 @@ class WatchedNodeProcess:
                 *self._command, env=self._environment, stdin=asyncio.subprocess.PIPE, start_new_session=True
             )
             ended = asyncio.create_task(process.wait())
-            silent = asyncio.create_task(self._wait_for_silence(reports))
+            silent = asyncio.create_task(self._wait_for_missed_pings(reports))
             stopping = asyncio.create_task(stop.requested.wait())
             try:
                 await asyncio.wait((ended, silent, stopping), return_when=asyncio.FIRST_COMPLETED)
@@ -99,7 +99,7 @@ class WatchedNodeProcess:
                 code = await ended
         return code
 
-    async def _wait_for_silence(self, reports: socket.socket) -> float:
+    async def _wait_for_missed_pings(self, reports: socket.socket) -> float:
         """Wait until the node has not reported for too long; returns for how many seconds."""
         loop, limit_s = asyncio.get_running_loop(), self._timeouts.start_s
         while True:

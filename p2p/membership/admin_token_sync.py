@@ -23,7 +23,7 @@ POLL_TIMEOUT_S = 60.0
 logger = logging.getLogger(__name__)
 
 
-def plan_token_commands(
+def plan_admin_token_commands(
     state: ClusterState, node: str, own_digest: str | None, *, leads: bool
 ) -> tuple[CommandPayload, ...]:
     """What a voter writes to the state; `own_digest` is that of its admin token, None if it has no token."""
@@ -50,18 +50,18 @@ class AdminTokenSync:
 
     @property
     def service(self) -> Service:
-        """The service that calls `sync_token` periodically."""
+        """The service that calls `sync_token_digest` periodically."""
         return Service(name="ADMIN_TOKEN", run=self._sync_loop, progress_s=2 * POLL_TIMEOUT_S)
 
     async def _sync_loop(self, beat: Beat) -> None:
-        await every(POLL_S, self.sync_token, timeout_s=POLL_TIMEOUT_S, beat=beat)
+        await every(POLL_S, self.sync_token_digest, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
-    async def sync_token(self) -> None:
+    async def sync_token_digest(self) -> None:
         """Write what has changed."""
         if not self._voters.is_voter or (self._node.state.admin_token is None and not self._node.is_leader):
             return
-        digest = await self._tokens.hash_own_token()
-        for payload in plan_token_commands(self._node.state, self._node.name, digest, leads=self._node.is_leader):
+        digest = await self._tokens.hash_own_admin_token()
+        for payload in plan_admin_token_commands(self._node.state, self._node.name, digest, leads=self._node.is_leader):
             try:
                 result = await self._node.proposer("ADMIN_TOKEN").propose_once(payload)
             except StorageError:

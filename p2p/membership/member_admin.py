@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Annotated
 
 from pydantic import Field
 
-from managers.deciders.voter_policy import can_vote
+from managers.deciders.voter_policy import is_eligible_voter
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import CommandPayload, Drain, Leave, SetVoters
+from managers.state.commands import CommandPayload, Drain, RemoveMember, SetVoters
 from managers.state.records.base import Name, StateRecord, Text
 from managers.state.records.members import Member
-from managers.state.records.tokens import PendingGuest
-from p2p.consensus.nonvoter.replica import NodeRequester
+from managers.state.records.tokens import GuestInvitation
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from p2p.transport.server.error_responses import RequestError
 
@@ -34,13 +34,13 @@ JOBS_MAX = 5  # that a response names
 MB = 1e6
 
 
-class PauseRequest(StateRecord):
+class PauseDurationRequest(StateRecord):
     """How long a machine belongs to its owner; null: until it is resumed."""
 
     for_s: Annotated[float, Field(gt=0, le=PAUSE_S_MAX)] | None = None
 
 
-class SetPausedRequest(PauseRequest):
+class SetPausedRequest(PauseDurationRequest):
     """The leader's order to a node: to pause, or to end its pause."""
 
     paused: bool
@@ -52,7 +52,7 @@ class RemoveMemberRequest(StateRecord):
     with_results: bool = False
 
 
-class MemberResponse(StateRecord):
+class MemberActionProgress(StateRecord):
     """The progress of an order to a member; unless it is `done`, repeating the request continues it."""
 
     node: Name
@@ -65,77 +65,77 @@ class MemberAdmin:
     """Carries out admin requests about members; RequestError for one that is impossible says what to do instead."""
 
     def __init__(
-        self, local: "LocalNode", voters: "VoterMonitor", exchange: "PeerFileExchange", calls: NodeRequester
+        self, local: "LocalNode", voters: "VoterMonitor", exchange: "PeerFileExchange", calls: SignedRequestSender
     ) -> None:
         self._local = local
         self._voters = voters
         self._exchange = exchange
         self._calls = calls
 
-    async def drain(self, node: str) -> MemberResponse:
+    async def drain(self, node: str) -> MemberActionProgress:
         """Give a node no new jobs, let its jobs finish, and have other nodes copy what only it has."""
         member = self._require_member(node)
         self._check_quorum_survives(node)
         if not member.draining:
             await self._write_command(Drain(node=node))
         waits = [*self._describe_pending_jobs(node), *self._describe_vote_handover(node)]
-        waits = waits or await self._describe_pending_files(node)
+        waits = waits or await self._describe_uncopied_files(node)
         if waits:
-            return MemberResponse(node=node, done=False, text=f"{node} is draining", waits=tuple(waits))
-        text = f"{node} is drained: its machine can be switched off{self._describe_needed_voters(node)}"
-        return MemberResponse(node=node, done=True, text=text)
+            return MemberActionProgress(node=node, done=False, text=f"{node} is draining", waits=tuple(waits))
+        text = f"{node} is drained: its machine can be switched off{self._describe_must_stay_online(node)}"
+        return MemberActionProgress(node=node, done=True, text=text)
 
-    async def pause(self, node: str, for_s: float | None) -> MemberResponse:
+    async def pause(self, node: str, for_s: float | None) -> MemberActionProgress:
         """Have another node give back its jobs, so that its machine is free for its owner."""
         self._require_member(node)
         return await self._send_pause_request(node, SetPausedRequest(paused=True, for_s=for_s))
 
-    async def resume(self, node: str) -> MemberResponse:
+    async def resume(self, node: str) -> MemberActionProgress:
         """Give a node jobs again: ends a drain and a pause."""
         member = self._require_member(node)
         if member.draining:
             await self._write_command(Drain(node=node, draining=False))
         if (reason := self._local.silent_nodes.get(node)) is not None:
             text = f"{node} is {reason}; it will get jobs again when it is back, unless it is paused"
-            return MemberResponse(node=node, done=True, text=text)
+            return MemberActionProgress(node=node, done=True, text=text)
         return await self._send_pause_request(node, SetPausedRequest(paused=False))
 
-    async def remove(self, node: str, *, with_results: bool = False) -> MemberResponse:
+    async def remove(self, node: str, *, with_results: bool = False) -> MemberActionProgress:
         """Forget a node, with its key; a voter first gives its place to another node, if there is one.
 
         `with_results` also withdraws the games of a guest, which may have left before.
         """
         if with_results and node not in self._local.state.view_tokens:
-            return await self._remove_with_results(node)
+            return await self._remove_guest_and_games(node)
         state = self._local.state
         is_draining = node not in state.view_tokens and self._require_member(node).draining
         self._check_quorum_survives(node)
-        if node in {*state.voters, *self._voters.voting}:
+        if node in {*state.voters, *self._voters.current_voters}:
             if not is_draining:
                 await self._write_command(Drain(node=node))  # VoterPolicy gives its place to another node then
             elif node in state.voters and not self._replacement_voters(state):
                 await self._write_command(SetVoters(voters=self._other_voters(node)))
             waits = (f"{node} is handing over its vote",)
-            return MemberResponse(node=node, done=False, text=f"{node} is being removed", waits=waits)
-        await self._write_command(Leave(node=node))
-        return MemberResponse(node=node, done=True, text=f"{node} was removed; its name can be used again")
+            return MemberActionProgress(node=node, done=False, text=f"{node} is being removed", waits=waits)
+        await self._write_command(RemoveMember(node=node))
+        return MemberActionProgress(node=node, done=True, text=f"{node} was removed; its name can be used again")
 
-    async def _remove_with_results(self, node: str) -> MemberResponse:
+    async def _remove_guest_and_games(self, node: str) -> MemberActionProgress:
         state = self._local.state
         if not any(node in learner.data for learner in state.learners.values()):
             self._require_member(node)
         if not state.is_known_guest(node):
             raise RequestError(f"{node} is not a guest: only the games of guests can be deleted", 409, code="no_guest")
         if state.find_node(node) is not None:
-            await self._write_command(Leave(node=node))
+            await self._write_command(RemoveMember(node=node))
         reason = "it was removed manually, with its results"
         await asyncio.to_thread(self._exchange.withdrawn.set_withdrawal, node, reason)
         text = f"{node} was removed; all nodes will delete its games within a few minutes"
-        return MemberResponse(node=node, done=True, text=text)
+        return MemberActionProgress(node=node, done=True, text=text)
 
     # ---- checks and messages ----
 
-    def _require_member(self, node: str) -> Member | PendingGuest:
+    def _require_member(self, node: str) -> Member | GuestInvitation:
         state = self._local.state
         if (record := state.find_node(node)) is not None:
             return record
@@ -175,7 +175,7 @@ class MemberAdmin:
         silent = self._local.silent_nodes
         return [
             it.node for it in state.members.values()
-            if can_vote(it) and it.node not in state.voters and it.node not in silent
+            if is_eligible_voter(it) and it.node not in state.voters and it.node not in silent
         ]  # fmt: skip
 
     def _describe_pending_jobs(self, node: str) -> list[str]:
@@ -188,16 +188,16 @@ class MemberAdmin:
         state = self._local.state
         if node in state.voters:
             return [f"{it} is taking over its vote" for it in self._replacement_voters(state)[:1]]
-        return [f"{node} is handing over its vote"] if node in self._voters.voting else []
+        return [f"{node} is handing over its vote"] if node in self._voters.current_voters else []
 
-    def _describe_needed_voters(self, node: str) -> str:
+    def _describe_must_stay_online(self, node: str) -> str:
         """Which nodes must stay on while a drained voter that keeps its vote is off."""
         voters, silent = self._local.state.voters, self._local.silent_nodes
         online = [it for it in self._other_voters(node) if it not in silent]
         is_needed = node in voters and len(online) == len(voters) // 2 + 1
         return f"; it keeps its vote, so {' and '.join(online)} must stay online in the meantime" if is_needed else ""
 
-    async def _describe_pending_files(self, node: str) -> list[str]:
+    async def _describe_uncopied_files(self, node: str) -> list[str]:
         if (reason := self._local.silent_nodes.get(node)) is not None:
             return [f"{node} is {reason}: cannot copy the files that exist only on that node"]
         files = await self._exchange.handover.list_unreplicated(node)
@@ -207,7 +207,7 @@ class MemberAdmin:
         text = f"other nodes are copying {len(files)} files that exist nowhere else ({size_mb:.1f} MB)"
         return [text] if files else []
 
-    async def _send_pause_request(self, node: str, request: SetPausedRequest) -> MemberResponse:
+    async def _send_pause_request(self, node: str, request: SetPausedRequest) -> MemberActionProgress:
         body = request.model_dump_json().encode()
         here = f"ringrift-p2p nodes {'pause' if request.paused else 'resume'} {node}"
         try:
@@ -220,8 +220,8 @@ class MemberAdmin:
             if request.paused:
                 text = f"{node} runs an earlier version, which cannot pause: drain it instead"
                 raise RequestError(text, 409) from None
-            return MemberResponse(node=node, done=True, text=f"{node} is accepting jobs again")
-        return MemberResponse.model_validate_json(content)
+            return MemberActionProgress(node=node, done=True, text=f"{node} is accepting jobs again")
+        return MemberActionProgress.model_validate_json(content)
 
     async def _write_command(self, payload: CommandPayload) -> None:
         result = await self._local.write(payload)

@@ -1,4 +1,4 @@
-"""ClusterUpgrade: finds out which members support the newest state schema, and finalizes the upgrade.
+"""SchemaUpgrade: finds out which members support the newest state schema, and finalizes the upgrade.
 
 The check only spares operators a mistake. Safety does not depend on it: a node that is downgraded a moment later is
 locked out like any other (docs/design/upgrades.md).
@@ -15,7 +15,7 @@ from managers.local_node import LocalNode
 from managers.state.commands import FinalizeUpgrade
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.schema_fence import SCHEMA_TOO_OLD
-from p2p.consensus.nonvoter.replica import NodeRequester
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.membership.upgrade_status import (
     FinalizeResponse,
     SupportedSchema,
@@ -36,10 +36,10 @@ RESPONSE_BYTES_MAX = 1024
 CHECK_S = 5.0  # between two checks whether this node is too old
 
 
-class ClusterUpgrade:
+class SchemaUpgrade:
     """The upgrade of the cluster, as one node sees it."""
 
-    def __init__(self, local: LocalNode, calls: NodeRequester) -> None:
+    def __init__(self, local: LocalNode, calls: SignedRequestSender) -> None:
         self._local = local
         self._calls = calls
         self._support = local.membership.schemas
@@ -52,11 +52,11 @@ class ClusterUpgrade:
     async def status(self) -> UpgradeStatus:
         """The status of all members; queries those that have not called this node within a lease."""
         since = time.monotonic() - self._local.settings.jobs.lease_seconds
-        unknown = {node for node, schema in self._known_schemas(since).items() if schema is None}
+        unknown = {node for node, schema in self._member_schema_versions(since).items() if schema is None}
         await self._probe_schemas(unknown - self._local.silent_nodes.keys())
-        return build_upgrade_status(self._local.state.schema_version, self._known_schemas(since))
+        return build_upgrade_status(self._local.state.schema_version, self._member_schema_versions(since))
 
-    async def require_ready(self, *, ignore_offline: bool) -> UpgradeStatus:
+    async def require_members_ready(self, *, ignore_offline: bool) -> UpgradeStatus:
         """The status; RequestError, which names them, if members prevent finalizing."""
         status = await self.status()
         if blockers := describe_blockers(status.members, ignore_offline=ignore_offline):
@@ -67,7 +67,7 @@ class ClusterUpgrade:
         """Switch to the newest schema; idempotent. Only for the leader. StorageError if the outcome is unknown."""
         if self._local.state.schema_version >= SCHEMA_NEWEST:
             return build_finalize_response(changed=False)
-        status = await self.require_ready(ignore_offline=ignore_offline)
+        status = await self.require_members_ready(ignore_offline=ignore_offline)
         result = await self._local.write(FinalizeUpgrade(schema_version=SCHEMA_NEWEST))
         if self._local.state.schema_version < SCHEMA_NEWEST:
             raise RequestError(f"the upgrade was not finalized: {result.reason}", 409)
@@ -86,7 +86,7 @@ class ClusterUpgrade:
                     if SCHEMA_TOO_OLD in error.codes:
                         raise RingriftError(f"refused by {error}") from None
 
-    def _known_schemas(self, since: float) -> dict[str, int | None]:
+    def _member_schema_versions(self, since: float) -> dict[str, int | None]:
         state = self._local.state
         supported = {node: self._support.newest_supported(state, node, since) for node in state.members}
         return supported | {self._local.name: SCHEMA_NEWEST}

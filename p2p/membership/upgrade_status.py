@@ -18,7 +18,7 @@ class SupportedSchema(StateRecord):
     supported_schema: Annotated[int, Field(ge=1, le=999_999)]
 
 
-class MemberSchema(StateRecord):
+class MemberSchemaSupport(StateRecord):
     """Whether a member supports the newest state schema."""
 
     node: str
@@ -33,7 +33,7 @@ class UpgradeStatus(StateRecord):
     newest_schema: int  # that the responding node supports
     finalized: bool
     can_finalize: bool
-    members: tuple[MemberSchema, ...]
+    members: tuple[MemberSchemaSupport, ...]
     text: str  # for people
 
 
@@ -55,7 +55,7 @@ class FinalizeResponse(StateRecord):
 def build_upgrade_status(schema_version: int, supported: Mapping[str, int | None]) -> UpgradeStatus:
     """The status of a cluster; `supported` has each member's newest schema, or None if it is offline."""
     members = tuple(
-        MemberSchema(node=node, status=_classify_readiness(schema), supported_schema=schema)
+        MemberSchemaSupport(node=node, status=_classify_readiness(schema), supported_schema=schema)
         for node, schema in sorted(supported.items())
     )
     finalized, blockers = schema_version >= SCHEMA_NEWEST, describe_blockers(members)
@@ -85,12 +85,12 @@ def build_finalize_response(*, changed: bool, ignored: Sequence[str] = ()) -> Fi
     return FinalizeResponse(changed=changed, schema_version=SCHEMA_NEWEST, ignored=tuple(ignored), text=text)
 
 
-def members_with_status(members: Sequence[MemberSchema], status: Readiness) -> list[str]:
+def members_with_status(members: Sequence[MemberSchemaSupport], status: Readiness) -> list[str]:
     """The names of the members with a status."""
     return [member.node for member in members if member.status == status]
 
 
-def describe_blockers(members: Sequence[MemberSchema], *, ignore_offline: bool = False) -> str:
+def describe_blockers(members: Sequence[MemberSchemaSupport], *, ignore_offline: bool = False) -> str:
     """Which members prevent finalizing, and what to do about them; "" if none does."""
     sentences = []
     if too_old := members_with_status(members, "too_old"):

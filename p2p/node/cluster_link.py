@@ -27,10 +27,10 @@ from p2p.membership.addresses.reachability import is_member_at_address
 from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.membership.join.peer_client import KeyProofClient
 from p2p.membership.liveness.gossip_service import GossipService
-from p2p.node.data_folder import NodeContext, log_compaction_settings
+from p2p.node.data_folder import NodeStartupContext, log_compaction_settings
 from p2p.transport.client.signed_calls import CallerIdentity, SignedClient
 from p2p.transport.relay_client import RelayClient
-from p2p.transport.tls.certificate_files import ClientContext
+from p2p.transport.tls.certificate_files import RelayAwareClientContext
 from p2p.transport.tls.key_pins import KeyPin
 
 FAILURES = 3  # failed calls in a row after which a node is not called for BREAKER_RESET_S
@@ -51,7 +51,7 @@ class ClusterLink:
 
     def __init__(
         self,
-        basics: NodeContext,
+        basics: NodeStartupContext,
         create_engine: Callable[["ClusterLink"], ClusterEngine],
         cluster_id: str = "",
         contacts: Iterable[NodeContact] = (),
@@ -74,7 +74,7 @@ class ClusterLink:
             wall=wall_clock,
         )
         self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=CONTROL_RESET_S)
-        trust = basics.tls.relayed if isinstance(basics.tls, ClientContext) else None
+        trust = basics.tls.relayed if isinstance(basics.tls, RelayAwareClientContext) else None
         pace = BandwidthLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
         proof_calls = KeyProofClient(basics.tls, PROVE_S, self.find_pin_by_key)
         prove = partial(is_member_at_address, proof_calls)
@@ -83,7 +83,7 @@ class ClusterLink:
         create_calls = partial(
             SignedClient, caller, self.addresses_of,
             tls=basics.tls, dialler=self.relays, verify_address=proofs.verify_address, find_pin=self.find_tls_pin,
-            find_tls_failure=proof_calls.find_tls_failure,
+            find_tls_failure=proof_calls.last_tls_failure,
         )  # fmt: skip
         self.calls = create_calls(self.breaker, lane=Lane.CONTROL)
         file_breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=BREAKER_RESET_S)
@@ -103,7 +103,7 @@ class ClusterLink:
         self._gossip = GossipService(own, self.basics.key, self.consensus, self.calls)
         return self._gossip
 
-    def on_voter_status_change(self, listener: Callable[[], None]) -> None:
+    def add_voter_status_listener(self, listener: Callable[[], None]) -> None:
         """Call `listener` when this node's status as a voter changes, such as after an election."""
         self._listeners.append(listener)
 
@@ -152,7 +152,7 @@ class ClusterLink:
         known = (*([] if found is None else [found]), *self._gossiped_addresses(node))
         return tuple(dict.fromkeys((*known, *recorded, *self._learned.get(node, ()))))
 
-    def moved_addresses(self) -> Mapping[str, str]:
+    def changed_addresses(self) -> Mapping[str, str]:
         """The new addresses of nodes that have moved since their member records were written."""
         heard = ((it, self._gossiped_addresses(it.node)) for it in self.state.members.values())
         moved = {it.node: new[0] for it, new in heard if new and new[0] not in it.addresses}
@@ -175,7 +175,7 @@ class ClusterLink:
 
     # ---- kinds of consensus ----
 
-    def create_single_node(self) -> ClusterEngine:
+    def create_single_node_engine(self) -> ClusterEngine:
         """Create the consensus of a single-node cluster, over its own log."""
         log = DurableLog(DiskFolder(self.basics.folder.log))
         compaction = log_compaction_settings(self.basics.settings)
@@ -209,7 +209,7 @@ class ClusterLink:
         node, folder = self._node.node_id, self.basics.folder
         voter = VoterConfig(cluster_id=cluster_id, node=node, key_path=folder.key, store=folder.group, voters=voters)
         consensus = RaftConsensus(StateMachine(), voter, base=base, read_back=self.journal.read_back)
-        consensus.on_voter_status(lambda _: self._notify_voter_status())
+        consensus.add_status_listener(lambda _: self._notify_voter_status())
         return consensus
 
     def _notify_voter_status(self) -> None:

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from managers.log.durable_log import DurableLog
-from managers.log.local_consensus import LocalConsensus, LogSettings
+from managers.log.local_consensus import LocalConsensus, LogWriteLimits
 from managers.log.log_files import DiskFolder, FolderInUseError
-from managers.machine.format_versions import check_format_versions
+from managers.machine.format_versions import check_and_record_versions
 from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
 from managers.runtime.every import wait_for_tick
@@ -42,7 +42,7 @@ class ConsensusMode(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class NodeContext:
+class NodeStartupContext:
     """What a node has before it takes part in a cluster."""
 
     settings: Settings
@@ -56,7 +56,7 @@ class NodeContext:
 
 
 @asynccontextmanager
-async def open_stopped_state(settings: Settings) -> AsyncIterator[LocalConsensus[ClusterState, CommandResult]]:
+async def open_stopped_node_state(settings: Settings) -> AsyncIterator[LocalConsensus[ClusterState, CommandResult]]:
     """Open the replicated state in the folder of a single-node cluster that is not running.
 
     StorageError if another process uses the folder, or if it belongs to a node of a larger cluster.
@@ -82,7 +82,7 @@ async def lock_data_folder(folder: NodeFolder) -> AsyncIterator[None]:
     files = DiskFolder(folder.lock_folder)
     await asyncio.to_thread(files.lock)
     try:
-        await asyncio.to_thread(check_format_versions, folder)
+        await asyncio.to_thread(check_and_record_versions, folder)
         yield
     finally:
         files.unlock()
@@ -130,7 +130,7 @@ def has_raft_log(folder: NodeFolder) -> bool:
     except FolderInUseError:
         return True
     try:
-        return not store.is_empty
+        return not store.has_no_snapshot
     finally:
         store.close()
 
@@ -140,9 +140,9 @@ def has_single_node_log(folder: NodeFolder) -> bool:
     return exists(folder.log) and any(path.is_file() and path.name != "lock" for path in folder.log.iterdir())
 
 
-def log_compaction_settings(settings: Settings) -> LogSettings:
+def log_compaction_settings(settings: Settings) -> LogWriteLimits:
     """When the log of a single-node cluster is compacted."""
-    return LogSettings(compact_records=settings.log.snapshot_records, compact_bytes=settings.log.snapshot_bytes)
+    return LogWriteLimits(compact_records=settings.log.snapshot_records, compact_bytes=settings.log.snapshot_bytes)
 
 
 def apply_stored_node_id(settings: Settings, known: object) -> Settings:

@@ -14,7 +14,7 @@ class NodeDisplay(Protocol):
     def show_outcome(self, outcome: ActivityLine) -> None:
         """Show something that has happened."""
 
-    def show(self, status: NodeStatus) -> None:
+    def show_status(self, status: NodeStatus) -> None:
         """Show the latest status."""
 
     def show_message(self, text: str) -> None:
@@ -29,7 +29,7 @@ class NullDisplay:
     def show_outcome(self, outcome: ActivityLine) -> None:
         """Ignore an outcome."""
 
-    def show(self, status: NodeStatus) -> None:
+    def show_status(self, status: NodeStatus) -> None:
         """Ignore a status."""
 
     def show_message(self, text: str) -> None:

@@ -20,26 +20,26 @@ from managers.machine.gpu_probe import create_gpu_probe
 from managers.machine.resource_monitor import ResourceMonitor
 from managers.machine.state_manager import StateManager
 from managers.state.commands import Join
-from managers.state.records.members import NodeOrigin
+from managers.state.records.members import NodeTrustOrigin
 from p2p.api.admin.upgrade import schema_version_handlers
 from p2p.api.listener_security import ListenerSecurity
-from p2p.api.liveness_and_readiness import probe_handlers
+from p2p.api.liveness_and_readiness import livez_readyz_handlers
 from p2p.api.peer.join import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
-from p2p.api.server import ServerDependencies, open_listeners
+from p2p.api.server import ServerDependencies, serve_on_listeners
 from p2p.auth.envelope import NONCE_BYTES
 from p2p.auth.node_key import NodeKey
-from p2p.consensus.nonvoter.replica import NoVoterError
+from p2p.consensus.nonvoter.replica import NoVoterReachedError
 from p2p.membership.addresses import advertised
 from p2p.membership.addresses.monitor import unreachable_condition
-from p2p.membership.addresses.reachability import DialBackRequest, DialBackService, gather_reached_addresses
+from p2p.membership.addresses.reachability import DialBackRequest, DialBackService, merge_dial_back_results
 from p2p.membership.join import bootstrap, stored_membership
 from p2p.membership.join.peer_client import KeyProofClient, PreJoinClient
-from p2p.membership.join.service import JoiningNode, JoinService
+from p2p.membership.join.service import JoinDependencies, JoinService
 from p2p.membership.liveness.removal_detector import UNKNOWN, describe_removed_guest
 from p2p.membership.repair.stopped_node import NON_VOTER_FACT
 from p2p.node.cluster_link import ClusterEngine, ClusterLink
-from p2p.node.data_folder import ConsensusMode, NodeContext, has_single_node_log
+from p2p.node.data_folder import ConsensusMode, NodeStartupContext, has_single_node_log
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 
@@ -50,7 +50,7 @@ JoinCluster = Callable[
     [NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[bootstrap.BootstrapResult]
 ]
 ENGINE_FACTORIES: dict[ConsensusMode, Callable[[ClusterLink], ClusterEngine]] = {
-    ConsensusMode.ALONE: ClusterLink.create_single_node,
+    ConsensusMode.ALONE: ClusterLink.create_single_node_engine,
     ConsensusMode.VOTER: ClusterLink.create_resumed_voter,
     ConsensusMode.FOLLOWER: ClusterLink.create_non_voter,
 }
@@ -62,7 +62,7 @@ class JoinContext:
 
     node: NodeSettings
     access: ListenerSecurity
-    facts: stored_membership.FactStore
+    facts: stored_membership.NodeFactStore
     key: NodeKey
     record: Callable[[int], Awaitable[Join]]  # makes the node's member record for a session number
     wall: Callable[[], float]  # unix seconds
@@ -73,7 +73,7 @@ class JoinContext:
 
 @asynccontextmanager
 async def connect_to_cluster(
-    basics: NodeContext, kind: ConsensusMode, cluster_id: str, join: JoinCluster | None
+    basics: NodeStartupContext, kind: ConsensusMode, cluster_id: str, join: JoinCluster | None
 ) -> AsyncIterator[ClusterLink]:
     """Take part in the cluster until the block ends, after joining one if the node has to.
 
@@ -85,8 +85,8 @@ async def connect_to_cluster(
         while True:
             pending_join = join if await asyncio.to_thread(must_join, basics, kind, cluster_id) else None
             if pending_join is not None:
-                entry = await _join_and_record(basics, pending_join, last_failure)
-                kind = ConsensusMode.ALONE if entry.kind is bootstrap.BootstrapRole.FOUNDER else ConsensusMode.FOLLOWER
+                entry = await _join_and_save_membership(basics, pending_join, last_failure)
+                kind = ConsensusMode.ALONE if entry.kind is bootstrap.FoundOrJoin.FOUNDER else ConsensusMode.FOLLOWER
                 cluster_id, contacts = entry.cluster_id, entry.contacts
             if basics.settings.node.non_voter and kind is not ConsensusMode.FOLLOWER:
                 raise ConfigError(
@@ -97,38 +97,46 @@ async def connect_to_cluster(
             try:
                 await stack.enter_async_context(link.running())
                 break
-            except NoVoterError as error:
+            except NoVoterReachedError as error:
                 if basics.is_guest and UNKNOWN in error.codes:
                     message = describe_removed_guest(basics.settings.node.node_id, basics.folder.root)
-                    raise NoVoterError(message) from error
+                    raise NoVoterReachedError(message) from error
                 if pending_join is None:
                     raise
                 last_failure = str(error)
         yield link
 
 
-def must_join(basics: NodeContext, kind: ConsensusMode, cluster_id: str) -> bool:
+def must_join(basics: NodeStartupContext, kind: ConsensusMode, cluster_id: str) -> bool:
     """Whether a node has to join a cluster before it can start; reads the disk."""
     node = basics.settings.node
     new = kind is ConsensusMode.ALONE and not cluster_id and not has_single_node_log(basics.folder)
     is_non_voter = kind is ConsensusMode.FOLLOWER and not basics.is_guest
-    return is_non_voter or (new and bool(advertised.exclude_own_addresses(node.peers, advertised.own_addresses(node))))
+    return is_non_voter or (
+        new and bool(advertised.exclude_own_addresses(node.peers, advertised.own_address_aliases(node)))
+    )
 
 
-async def _join_and_record(basics: NodeContext, join: JoinCluster, last_failure: str) -> bootstrap.BootstrapResult:
+async def _join_and_save_membership(
+    basics: NodeStartupContext, join: JoinCluster, last_failure: str
+) -> bootstrap.BootstrapResult:
     settings, store = basics.settings, basics.store
     resources = ResourceMonitor(settings, basics.folder.root, create_gpu_probe())
 
     async def record(session: int) -> Join:
-        return await asyncio.to_thread(build_join_command, settings, resources, await build_own_record(basics, session))
+        return await asyncio.to_thread(
+            build_join_command, settings, resources, await build_own_member_record(basics, session)
+        )
 
     entry = await join(settings.node, store, basics.key, record, last_failure)
-    if entry.kind is not bootstrap.BootstrapRole.FOUNDER:
+    if entry.kind is not bootstrap.FoundOrJoin.FOUNDER:
         await store.save_state({stored_membership.CLUSTER_ID_FACT: entry.cluster_id, NON_VOTER_FACT: True})
     return entry
 
 
-async def build_own_record(basics: NodeContext, session: int, *, is_known_guest: bool = False) -> OwnMemberFields:
+async def build_own_member_record(
+    basics: NodeStartupContext, session: int, *, is_known_guest: bool = False
+) -> OwnMemberFields:
     """What this node reports of itself in a session; its addresses are those at which others have reached it."""
     node = basics.settings.node
     addresses = advertised.advertised_addresses(node, await stored_membership.load_own_addresses(basics.store))
@@ -140,7 +148,7 @@ async def build_own_record(basics: NodeContext, session: int, *, is_known_guest:
         spot=node.spot or basics.is_guest,
         protocol=OWN_VERSIONS.protocol,
         rules=OWN_VERSIONS.rules,
-        origin=NodeOrigin.INVITED if basics.is_guest or is_known_guest else NodeOrigin.OWN,
+        origin=NodeTrustOrigin.INVITED if basics.is_guest or is_known_guest else NodeTrustOrigin.OWN,
     )
 
 
@@ -148,7 +156,7 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
     """Wait until the node has joined or founded a cluster; `note` is called with what it waits for.
 
     A node without peers, and without contacts from an earlier run, founds a single-node cluster at once. Raises what
-    JoinService.run and `open_listeners` raise.
+    JoinService.run and `serve_on_listeners` raise.
     """
     node, facts, access = arrival.node, arrival.facts, arrival.access
     inputs = await _build_bootstrap_input(arrival)
@@ -156,27 +164,27 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
     metrics = RequestMetrics(auth.refusals.counts)
     async with PreJoinClient(access.credentials, arrival.tls) as peers:
         callbacks = await _build_join_callbacks(arrival, peers, note)
-        protocol = bootstrap.ClusterBootstrap(inputs, await stored_membership.load_adoption(facts))
+        protocol = bootstrap.ClusterBootstrap(inputs, await stored_membership.load_adopted_id(facts))
         service = JoinService(protocol, peers, callbacks, arrival.last_failure)
         if not (inputs.peers or inputs.contacts):
             return await service.run()
         dial_back = DialBackService(KeyProofClient(arrival.tls), lambda _key: node.peers, time.monotonic)
         handlers = {
-            **service.handlers(),
+            **service.build_http_handlers(),
             **reachability_handlers(arrival.key, dial_back),
             **schema_version_handlers(),
-            **probe_handlers(lambda: f"waiting {service.waits_for}"),
+            **livez_readyz_handlers(lambda: f"waiting {service.wait_reason}"),
         }
         dependencies = ServerDependencies(handlers, access, auth, metrics)
-        async with open_listeners(dependencies, node, note, must_listen=arrival.must_listen):
+        async with serve_on_listeners(dependencies, node, note, must_listen=arrival.must_listen):
             entry = await service.run()
-    note(f"{'founded' if entry.kind is bootstrap.BootstrapRole.FOUNDER else 'joined'} the cluster {entry.cluster_id}")
+    note(f"{'founded' if entry.kind is bootstrap.FoundOrJoin.FOUNDER else 'joined'} the cluster {entry.cluster_id}")
     return entry
 
 
 async def _build_bootstrap_input(context: JoinContext) -> bootstrap.BootstrapInput:
     node, contacts = context.node, await stored_membership.load_contacts(context.facts)
-    own = advertised.own_addresses(node)
+    own = advertised.own_address_aliases(node)
     return bootstrap.BootstrapInput(
         node=node.node_id,
         process_id=secrets.token_hex(bootstrap.PROCESS_ID_BYTES),
@@ -191,11 +199,11 @@ async def _build_bootstrap_input(context: JoinContext) -> bootstrap.BootstrapInp
 
 async def _build_join_callbacks(
     context: JoinContext, peers: PreJoinClient, notify: Callable[[str], None]
-) -> JoiningNode:
+) -> JoinDependencies:
     node, facts, key = context.node, context.facts, context.key
 
     async def save_adoption(adoption: bootstrap.AdoptedClusterId) -> None:
-        await stored_membership.save_adoption(facts, adoption)
+        await stored_membership.save_adopted_id(facts, adoption)
 
     async def save_admission(found: tuple[bootstrap.NodeContact, ...], session: int) -> None:
         await stored_membership.save_contacts(facts, found, session)
@@ -206,7 +214,7 @@ async def _build_join_callbacks(
         queried, reached = responsive[:PEERS_QUERIED_MAX] if node.port else (), None
         for pause_s in PAUSES_S:  # a peer may be too busy to try at first
             await asyncio.sleep(pause_s)
-            reached = await gather_reached_addresses(peers.check_reachability(address, request) for address in queried)
+            reached = await merge_dial_back_results(peers.request_dial_back(address, request) for address in queried)
             if reached or not queried or advertised.configured_address(node) is not None:
                 break
         await stored_membership.save_own_addresses(facts, reached)
@@ -214,8 +222,8 @@ async def _build_join_callbacks(
             notify(unreachable_condition(node, request.addresses).summary)
         return reached != ()
 
-    last_session = await stored_membership.load_last_session(facts)
-    return JoiningNode(
+    last_session = await stored_membership.load_last_session_number(facts)
+    return JoinDependencies(
         key=key,
         build_record=context.record,
         session=max(last_session + 1, int(1000 * context.wall())),  # its record may be newer

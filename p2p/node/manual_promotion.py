@@ -22,8 +22,8 @@ from managers.local_node import LocalNode
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import EVALUATION, REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.net_importer import version_path
-from managers.promotion.result import GauntletPlan, PromotionResult, dry_run_result, plan_gauntlet
+from managers.promotion.net_importer import model_path_for_digest
+from managers.promotion.result import DryRunGauntletPlan, PromotionResult, dry_run_result, plan_gauntlet
 from managers.promotion.tickets import PromotionRequest
 from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState, CommandResult
@@ -31,27 +31,27 @@ from managers.state.ports import JobMessage
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.node_http import NodeHttp
-from p2p.client.promotion_client import PromotionClient, ShowMessage, promotion_client
-from p2p.node.data_folder import open_stopped_state
+from p2p.client.promotion_client import PromotionClient, ShowMessage, make_promotion_client
+from p2p.node.data_folder import open_stopped_node_state
 from p2p.node.monitoring.coordination_log import log_to_folder
 from p2p.node.node_server import log_outcome
-from p2p.node.orchestrator import open_node
+from p2p.node.orchestrator import run_node_without_http
 from p2p.transport.client.errors import NodeRefusal
 from p2p.transport.client.local_node import NodeNotRunningError
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import EXPERT, expert_net_path, normalize_player, require_net_file
-from ringrift_core.registry.net_admission import admit_net, admit_verified
+from ringrift_core.players.names import EXPERT, expert_net_path, normalize_player_name, require_net_file
+from ringrift_core.registry.net_admission import admit_net, register_verified_net
 from ringrift_core.storage import make_folder
 
 CONFLICT = "conflict"  # error code for a request to distribute a net that is not champion
 T = TypeVar("T")
 
 
-def resolve_model_path(path: Path, key: ConfigKey, http: NodeHttp | None) -> Path:
+def resolve_model_argument(path: Path, key: ConfigKey, http: NodeHttp | None) -> Path:
     """The file that the argument of --model means; a node elsewhere, `http`, has its own file of the expert."""
-    if normalize_player(str(path)) != EXPERT:
+    if normalize_player_name(str(path)) != EXPERT:
         return path
     return expert_net_path(key) if http is None else Path(EXPERT)
 
@@ -63,10 +63,10 @@ async def promote(
     if http is None:
         request = await asyncio.to_thread(_register_requested_net, settings, request)
     with suppress(NodeNotRunningError):
-        return await promotion_client(http, settings.node.data_dir).promote(request, show_message)
+        return await make_promotion_client(http, settings.node.data_dir).promote(request, show_message)
     async with _temporary_node(settings, REQUESTED_PROMOTIONS) as pipeline:
         pipeline.node.report_listeners.append(lambda _job, report: _show_gauntlet_progress(show_message, report))
-        return await pipeline.promotion.promote(request)
+        return await pipeline.promotion.submit_and_wait(request)
 
 
 def dry_run_promotion(settings: Settings, request: PromotionRequest, show_message: ShowMessage) -> PromotionResult:
@@ -105,7 +105,7 @@ def dry_run_promotion(settings: Settings, request: PromotionRequest, show_messag
 async def rollback(settings: Settings, request: RollbackRequest, http: NodeHttp | None = None) -> RollbackResult:
     """Make an earlier version champion again and block the present champion."""
     with suppress(NodeNotRunningError):
-        return await promotion_client(http, settings.node.data_dir).roll_back(request)
+        return await make_promotion_client(http, settings.node.data_dir).roll_back(request)
     async with _temporary_node(settings, REQUESTED_PROMOTIONS) as node:
         return await node.rollback.rollback_model(request.game, request.to_version, request.reason, request.to_sha256)
 
@@ -113,16 +113,18 @@ async def rollback(settings: Settings, request: RollbackRequest, http: NodeHttp 
 async def games_with_champions(settings: Settings, http: NodeHttp | None = None) -> tuple[str, ...]:
     """The configurations that have a champion, which can be rolled back."""
     with suppress(NodeNotRunningError):
-        return await promotion_client(http, settings.node.data_dir).champions()
+        return await make_promotion_client(http, settings.node.data_dir).games_with_champion()
     learners = (await _load_stored_state(settings)).learners.values()
     return tuple(sorted(it.game for it in learners if it.champion is not None))
 
 
-async def wait_for_distribution(settings: Settings, key: ConfigKey, sha256: str, http: NodeHttp | None = None) -> str:
+async def wait_for_champion_install(
+    settings: Settings, key: ConfigKey, sha256: str, http: NodeHttp | None = None
+) -> str:
     """Wait until all online nodes have installed a champion, or time is up; returns a line that lists them."""
     timeout_s = settings.promotion.distribution_timeout_seconds
     try:
-        return await promotion_client(http, settings.node.data_dir).wait_until_installed(key, sha256, timeout_s)
+        return await make_promotion_client(http, settings.node.data_dir).wait_until_installed(key, sha256, timeout_s)
     except NodeNotRunningError:
         return "no node is running here, so the net is only in this folder"
     except (RequestError, NodeRefusal) as refusal:
@@ -139,7 +141,7 @@ async def run_or_watch_promotions(
     If a node is already running, it does that itself: then only print what it promotes, until it stops.
     """
     try:
-        await _print_node_promotions(promotion_client(http, settings.node.data_dir), interval_s, show_message)
+        await _watch_node_promotions(make_promotion_client(http, settings.node.data_dir), interval_s, show_message)
     except NodeNotRunningError:
         await _run_promotion_node(settings, interval_s, show_message)
 
@@ -164,7 +166,7 @@ def run_interruptible(work: Coroutine[Any, Any, T]) -> T:
 async def _temporary_node(settings: Settings, duty: frozenset[str]) -> AsyncIterator[Pipeline]:
     """Run a node for this command alone; it writes to the coordination log of the folder, as every node does."""
     log_file = log_to_folder(NodeFolder(settings.node.data_dir.absolute()).logs, debug=settings.monitoring.debug)
-    async with open_node(settings, duty=duty) as whole:
+    async with run_node_without_http(settings, duty=duty) as whole:
         node = whole.pipeline
         await asyncio.to_thread(log_file.__enter__)
         try:
@@ -183,25 +185,25 @@ def _register_requested_net(settings: Settings, request: PromotionRequest) -> Pr
     """Register the net of a request, which may be any file, in the node's folder; the request then names its digest."""
     folder = NodeFolder(settings.node.data_dir.absolute())
     arguments = folder.models, require_net_file(Path(request.model_path)), request.config_key, datetime.now(UTC)
-    net = admit_verified(*arguments) or admit_net(*arguments)
-    return request.model_copy(update={"model_path": version_path(net.sha256)})
+    net = register_verified_net(*arguments) or admit_net(*arguments)
+    return request.model_copy(update={"model_path": model_path_for_digest(net.sha256)})
 
 
-async def _plan_gauntlet(settings: Settings, request: PromotionRequest) -> GauntletPlan:
-    node = promotion_client(None, settings.node.data_dir)
+async def _plan_gauntlet(settings: Settings, request: PromotionRequest) -> DryRunGauntletPlan:
+    node = make_promotion_client(None, settings.node.data_dir)
     with suppress(NodeNotRunningError):
-        return await node.plan(request)
+        return await node.fetch_gauntlet_plan(request)
     state = await _load_stored_state(settings)
     effective = resolve_settings(settings, state, prefer_local=True)
     learner = state.learner(str(request.config_key))
-    return plan_gauntlet(learner, effective, request.gauntlet_games, state.search_version)
+    return plan_gauntlet(learner, effective, request.gauntlet_games, state.common_search_version)
 
 
 async def _load_stored_state(settings: Settings) -> ClusterState:
     """The state in a folder in which no node is running; an empty one if none has ever run there."""
     if not NodeFolder(settings.node.data_dir.absolute()).log.exists():
         return ClusterState()
-    async with open_stopped_state(settings) as consensus:
+    async with open_stopped_node_state(settings) as consensus:
         return consensus.state
 
 
@@ -210,7 +212,7 @@ def _show_gauntlet_progress(show_message: ShowMessage, report: JobMessage) -> No
         show_message(f"against {report.get('opponent')}: {report.get('wins')} of {report.get('games')} games won")
 
 
-async def _print_node_promotions(node: PromotionClient, interval_s: float, show_message: ShowMessage) -> None:
+async def _watch_node_promotions(node: PromotionClient, interval_s: float, show_message: ShowMessage) -> None:
     previous = await node.last_evaluation()
     show_message("a loop is running here and promotes nets that pass (promotion.auto_promote); watching it")
     while True:

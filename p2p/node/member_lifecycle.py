@@ -19,16 +19,16 @@ from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.membership.addresses import clone_check
-from p2p.membership.addresses.monitor import AddressMonitor
+from p2p.membership.addresses.monitor import OwnAddressMonitor
 from p2p.membership.join.peer_client import KeyProofClient
 from p2p.membership.liveness.heartbeat import HeartbeatSender
 from p2p.membership.liveness.removal_detector import (
     MembershipStatus,
-    RemovalDetector,
+    OwnRemovalDetector,
     describe_removed_guest,
     describe_removed_node,
 )
-from p2p.membership.member_admin import MemberResponse, SetPausedRequest
+from p2p.membership.member_admin import MemberActionProgress, SetPausedRequest
 from p2p.membership.repair.stopped_node import REMOVED_FACT
 from p2p.node.cluster_link import ClusterLink, wall_clock
 from p2p.transport.tls.key_pins import KeyPin
@@ -55,7 +55,7 @@ class MemberLifecycle:
         pipeline: Pipeline,
         exchange: PeerFileExchange,
         heartbeat: HeartbeatSender,
-        addresses: AddressMonitor,
+        addresses: OwnAddressMonitor,
     ) -> None:
         basics, is_spot = link.basics, pipeline.node.settings.node.spot
         self._store = basics.store
@@ -71,11 +71,11 @@ class MemberLifecycle:
         self._exchange = exchange
         self._heartbeat = heartbeat
         self._addresses = addresses
-        self._detector = RemovalDetector(
+        self._detector = OwnRemovalDetector(
             self.node, link.calls, lambda: forget_after_s(self._local.settings, spot=is_spot), wall_clock
         )
         if basics.is_guest and self._local.state.find_node(self.node) is not None:
-            self._detector.record_contact()  # it may be removed before the first check
+            self._detector.mark_known_to_cluster()  # it may be removed before the first check
         self._must_exit = asyncio.Event()
         self._exit_reason = ""
 
@@ -87,12 +87,12 @@ class MemberLifecycle:
     # ---- this node ----
 
     @property
-    def draining(self) -> bool:
+    def is_draining(self) -> bool:
         """Whether this node is draining."""
         member = self._local.state.members.get(self.node)
         return member is not None and member.draining
 
-    async def apply_pause_request(self, request: SetPausedRequest) -> MemberResponse:
+    async def apply_pause_request(self, request: SetPausedRequest) -> MemberActionProgress:
         """Pause this node or end its pause; returns when the machine is free, or after FREE_S."""
         pause, node = self._local.machine.pause, self.node
         if request.paused:
@@ -101,25 +101,25 @@ class MemberLifecycle:
             await pause.resume(self._store)
         self._on_pause_changed()
         if not request.paused:
-            return MemberResponse(node=node, done=True, text=f"{node} is accepting jobs again")
+            return MemberActionProgress(node=node, done=True, text=f"{node} is accepting jobs again")
         with suppress(TimeoutError):
             async with asyncio.timeout(FREE_S):
                 await self._wait_until_idle()
         busy = tuple(f"{job} must stop" for job in self._running_job_names())
-        return MemberResponse(node=node, done=not busy, text=f"{node} is {pause.reason}", waits=busy)
+        return MemberActionProgress(node=node, done=not busy, text=f"{node} is {pause.reason}", waits=busy)
 
-    async def hand_over_work(self, at_once: asyncio.Event) -> None:
+    async def hand_over_on_preemption(self, at_once: asyncio.Event) -> None:
         """Give everything to other nodes, because this machine is taken away; ends early when `at_once` is set."""
         logger.warning("this machine is being reclaimed: its jobs and files are moving to other nodes")
         self._local.machine.pause.mark_preempted()
         self._on_pause_changed()
-        ends = {asyncio.ensure_future(self._evacuate()), asyncio.ensure_future(at_once.wait())}
+        ends = {asyncio.ensure_future(self._move_work_to_peers()), asyncio.ensure_future(at_once.wait())}
         await asyncio.wait(ends, timeout=HANDOVER_S, return_when=asyncio.FIRST_COMPLETED)
         for task in ends:
             task.cancel()
         await asyncio.gather(*ends, return_exceptions=True)
 
-    async def _evacuate(self) -> None:
+    async def _move_work_to_peers(self) -> None:
         await self._wait_until_idle()
         others, jobs = self._exchange.live_peers(), self._local.state.jobs.active.values()
         playing = [it.node for it in jobs if it.kind == "selfplay" and it.node in others]
@@ -158,7 +158,9 @@ class MemberLifecycle:
     async def _run(self, beat: Beat) -> None:
         facts = await self._store.load_state()
         stored_at = time.monotonic()
-        silence = SilenceAccumulator(self._local.live_settings, stored_at, _parse_stored_silences(facts.get(SILENCES)))
+        silence = SilenceAccumulator(
+            self._local.live_settings, stored_at, _parse_silence_durations(facts.get(SILENCES))
+        )
         former = clone_check.last_run_addresses(facts)
         await self._store.save_state({clone_check.ADDRESSES_FACT: [*self._local.own_record.addresses]})
 
@@ -166,9 +168,9 @@ class MemberLifecycle:
             nonlocal stored_at
             state, at = self._local.state, time.monotonic()
             status = await self._detector.check_membership(state, self._local.consensus.write_problem)
-            await self._handle_membership_status(status)
-            await self._detect_duplicate_node(state, former)
-            silence.update(self._local.membership.silent_s(state, at), state.epoch, at)
+            await self._rejoin_or_exit_if_removed(status)
+            await self._resolve_duplicate_node(state, former)
+            silence.update(self._local.membership.silent_nodes_s(state, at), state.epoch, at)
             await self._remove_silent_members(silence.silent_s)
             if at - stored_at >= STORE_S:
                 stored_at = at
@@ -177,14 +179,14 @@ class MemberLifecycle:
 
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
-    async def _handle_membership_status(self, status: MembershipStatus) -> None:
+    async def _rejoin_or_exit_if_removed(self, status: MembershipStatus) -> None:
         if status is MembershipStatus.FORGOTTEN:
             self._addresses.moved.set()  # it joins again, in a new session
         elif status is MembershipStatus.REMOVED and not self._must_exit.is_set():
             await self._store.save_state({REMOVED_FACT: True})
             self._request_exit(self._describe_removal(self.node, self._local.folder.root))
 
-    async def _detect_duplicate_node(self, state: ClusterState, former: Iterable[str]) -> None:
+    async def _resolve_duplicate_node(self, state: ClusterState, former: Iterable[str]) -> None:
         """End this node if it is the later one of two with the same key; if it is the earlier one, join again then.
 
         `former` are the addresses of its last run.
@@ -196,7 +198,7 @@ class MemberLifecycle:
         member, membership = state.members.get(self.node), self._local.membership
         if clone_check.CLONE_CODE in self._heartbeat.refusals:
             self._request_exit(f"{self._heartbeat.trouble}; {clone_check.CLONE_ADVICE}")
-        elif member is not None and membership.is_replaced(member, self._local.session):
+        elif member is not None and membership.is_newer_session_gone(member, self._local.session):
             self._addresses.moved.set()  # it joins again, in a new session
 
     def _request_exit(self, reason: str) -> None:
@@ -215,5 +217,5 @@ class MemberLifecycle:
                 logger.info("removed a node that had been silent for a long time: %s %s", payload, result.reason)
 
 
-def _parse_stored_silences(fact: Json) -> dict[str, float]:
+def _parse_silence_durations(fact: Json) -> dict[str, float]:
     return {node: for_s for node, for_s in fact.items() if isinstance(for_s, float)} if isinstance(fact, dict) else {}

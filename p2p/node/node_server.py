@@ -1,4 +1,4 @@
-"""NodeServer: serves a node over HTTP, keeps its status, and runs the services that need the server."""
+"""NodeHttpServer: serves a node over HTTP, keeps its status, and runs the services that need the server."""
 
 import logging
 import secrets
@@ -10,60 +10,65 @@ from managers.events.transition_text import ActivityLine
 from managers.jobs.log_tail_store import LogTailStore
 from managers.report.status_cache import StatusCache
 from managers.runtime.every import every
-from managers.runtime.redaction import find_secrets
+from managers.runtime.redaction import list_secret_settings
 from managers.runtime.service import Beat, Service
 from managers.serving.move_workers import MoveWorkerPool
 from managers.serving.play_process import create_play_client
 from managers.state.machine import StateMachine
 from p2p.api.admin.experiments import ExperimentsApi
 from p2p.api.admin.halt_and_daemons import halt_and_daemon_handlers
-from p2p.api.admin.manual_steps import scheduling_handlers, shard_export_handlers, sync_handlers, training_handlers
-from p2p.api.admin.members import handle_own_pause_locally, member_handlers, token_handlers
+from p2p.api.admin.manual_steps import (
+    file_sync_handlers,
+    manual_job_handlers,
+    shard_export_handlers,
+    start_training_handlers,
+)
+from p2p.api.admin.members import access_token_handlers, member_admin_handlers, with_local_self_pause
 from p2p.api.admin.net_path_translator import NetPathTranslator
 from p2p.api.admin.nets import NetsApi
-from p2p.api.admin.notifications import notify_handlers
-from p2p.api.admin.promotions import distribution_handlers, promotion_handlers
-from p2p.api.admin.settings import SettingsApi, settings_error_translations
-from p2p.api.admin.upgrade import schema_version_handlers, upgrade_error_translations, upgrade_handlers
+from p2p.api.admin.notifications import notify_test_sync_handlers
+from p2p.api.admin.promotions import distribute_champion_handlers, promote_rollback_handlers
+from p2p.api.admin.settings import SettingsApi, settings_old_leader_errors
+from p2p.api.admin.upgrade import schema_upgrade_handlers, schema_version_handlers, upgrade_old_leader_errors
 from p2p.api.admin.uploads import UploadsApi
-from p2p.api.auth_middleware import AuthContext
-from p2p.api.dashboard_api import dashboard_handlers
+from p2p.api.auth_middleware import AuthDependencies
+from p2p.api.dashboard_api import dashboard_file_handlers
 from p2p.api.event_streams import EventStreams
 from p2p.api.leader_forwarder import LeaderForwarder, add_leader_forwarding
 from p2p.api.listener_security import ListenerSecurity
-from p2p.api.liveness_and_readiness import probe_handlers
+from p2p.api.liveness_and_readiness import livez_readyz_handlers
 from p2p.api.node_facade import NodeFacade
-from p2p.api.peer.consensus import non_voter_handlers, voter_status_handlers
+from p2p.api.peer.consensus import voter_status_handlers, watch_and_propose_handlers
 from p2p.api.peer.file_exchange import (
-    download_parent_handlers,
+    chain_parent_handlers,
+    game_handover_handlers,
     guest_audit_handlers,
     shard_copy_handlers,
-    unfinished_games_handlers,
 )
 from p2p.api.peer.heartbeat_and_gossip import gossip_handlers, heartbeat_handlers
 from p2p.api.peer.join import join_handlers, reachability_handlers
 from p2p.api.peer.relay import relay_handlers
-from p2p.api.peer.training_runs import ddp_group_handlers, run_helper_handlers, run_replica_handlers
-from p2p.api.peer_queries import PeerQueries
+from p2p.api.peer.training_runs import checkpoint_copy_handlers, ddp_rendezvous_handlers, diloco_helper_handlers
+from p2p.api.peer_queries import PeerQueryForwarder
 from p2p.api.public.elo_and_config import elo_and_config_handlers
 from p2p.api.public.events import event_handlers
-from p2p.api.public.games import GamesApi
+from p2p.api.public.games import GameLookupApi
 from p2p.api.public.jobs import job_handlers
 from p2p.api.public.learning_curves import curves_handlers
 from p2p.api.public.logs import LogsApi
 from p2p.api.public.models import model_handlers
-from p2p.api.public.node_champions import NodeChampions
-from p2p.api.public.nodes import NodeRowCache, ResourceUsageApi, nodes_handlers
-from p2p.api.public.play import LessonsApi, PlayApi
-from p2p.api.public.sessions import session_handlers
+from p2p.api.public.node_champions import NodeChampionProvider
+from p2p.api.public.nodes import NodeRowCache, ResourceUsageApi, node_list_handlers
+from p2p.api.public.play import HumanPlayApi, LessonsReviewsApi
+from p2p.api.public.sessions import login_session_handlers
 from p2p.api.public.status import advice_handlers, status_handlers
 from p2p.api.request_metrics import RequestMetrics
-from p2p.api.server import ServerDependencies, open_listeners, openapi_handlers
+from p2p.api.server import ServerDependencies, openapi_handlers, serve_on_listeners
 from p2p.auth.cluster_tokens import ClusterTokenVerifier
 from p2p.auth.envelope import RequestVerifier
 from p2p.auth.expiry_warnings import check_token_expiry
 from p2p.auth.member_keys import MemberKeys
-from p2p.auth.schema_fence import SchemaFence
+from p2p.auth.schema_fence import OutdatedNodeFence
 from p2p.client.attached import attach, detach
 from p2p.consensus.nonvoter.watch_feed import WatchFeed
 from p2p.file_services.log_shipper import LogShipper
@@ -73,14 +78,14 @@ from p2p.membership.join.peer_client import KeyProofClient, PreJoinClient
 from p2p.membership.liveness.heartbeat import Clocks
 from p2p.node.cluster_link import wall_clock
 from p2p.node.display import NodeDisplay
-from p2p.node.monitoring.health_services import build_health_services
-from p2p.node.monitoring.http_monitor import HttpServerMonitor
+from p2p.node.monitoring.health_services import build_saver_and_peer_probe
+from p2p.node.monitoring.http_monitor import LoopLagAndRefusalMonitor
 from p2p.node.monitoring.incident_monitor import IncidentMonitor
 from p2p.node.orchestrator import Node
-from p2p.rental.costs_api import costs_handlers
+from p2p.rental.costs_api import build_rental_handlers
 from p2p.rental.spending_sync import SpendingSync
 from p2p.transport.server.json_io import Handlers
-from ringrift_core.config.environment import SECRETS, process_environment, read_secret
+from ringrift_core.config.environment import SECRETS, copy_environment, read_secret
 from ringrift_core.config.node_section import NodeSettings
 
 REFRESH_S = 5.0  # between two updates of the status that nobody requests
@@ -91,7 +96,7 @@ CALLS = {"gauntlet": "run_gauntlet", "training": "run_training", "selfplay": "ru
 logger = logging.getLogger(__name__)
 
 
-class NodeServer:
+class NodeHttpServer:
     """Connects a node with its users and with the requests of other nodes."""
 
     def __init__(
@@ -100,43 +105,43 @@ class NodeServer:
         """`provenance` says where each setting comes from, by path."""
         self.node, self._access, self._display = node, access, display
         self._local = local = node.local
-        self.board = StatusCache(node.pipeline, node, self._on_outcome, time.monotonic)
+        self.board = StatusCache(node.pipeline, node, self._log_and_show_outcome, time.monotonic)
         self.incidents = IncidentMonitor(node, self.board, self._public_url)
         self._facade = NodeFacade(node.pipeline, self.board, provenance)
         self._tokens = ClusterTokenVerifier(access.credentials, local.name, local, wall_clock)
         self._forwarder = LeaderForwarder(local, node.voters, node.link.calls.tls, access.credentials, self._tokens)
         self._streams = EventStreams(local.router.journal)
         self._feed = WatchFeed(node.link.consensus, StateMachine().dump)
-        self._queries = PeerQueries(local.name, node.link.file_calls)
+        self._queries = PeerQueryForwarder(local.name, node.link.file_calls)
         self._usage = ResourceUsageApi(self._facade, self._queries, node.link.basics.store.samples)
         self._uploads = UploadsApi(self._facade, time.monotonic)
         self._spending = SpendingSync(local, node.renting, node.link.file_calls)
         self._log_tails = LogTailStore(local.folder.log_tails)
-        self._log_shipper = LogShipper(local, node.link.file_calls, self._log_tails, self._list_secrets)
+        self._log_shipper = LogShipper(local, node.link.file_calls, self._log_tails, self._secrets_to_redact)
         local.jobs.failure_listeners.append(self._log_shipper.queue_failure_log)
         self.play = create_play_client(local.settings, local.folder)
         self.moves = MoveWorkerPool(1, log=local.folder.logs / "moves.log", on_demand=True)
-        local.conditions.add_source(lambda: access.conditions(local.name, wall_clock()))
+        local.conditions.add_source(lambda: access.tls_and_reload_problems(local.name, wall_clock()))
         if not node.link.basics.is_guest:
             local.conditions.add_source(lambda: check_token_expiry(local.state, wall_clock()))
 
     @asynccontextmanager
     async def serving(self, ports: NodeSettings, *, must_listen: bool = False) -> AsyncIterator[None]:
         """Serve HTTP and keep the status up to date until the block ends; accessors of `p2p.client` use this node."""
-        node, link, auth = self.node, self.node.link, self.create_request_gate()
+        node, link, auth = self.node, self.node.link, self.create_auth_context()
         metrics = RequestMetrics(auth.refusals.counts, lambda: link.relays.relay.bytes)
         try:
             services = await self._build_services(auth, metrics)
             handlers = self.build_handlers(auth, metrics)
             parts = ServerDependencies(
                 handlers, self._access, auth, metrics, self._streams, link.accept_raft_connection, link.relays,
-                members=lambda: link.state.used_name_count,
+                members=lambda: link.state.member_and_token_count,
             )  # fmt: skip
             async with (
-                self.incidents.persist_history(),
+                self.incidents.restore_and_save_history(),
                 self._forwarder,
                 node.renting,
-                open_listeners(parts, ports, self._show_notice, must_listen=must_listen) as found,
+                serve_on_listeners(parts, ports, self._show_notice, must_listen=must_listen) as found,
             ):
                 self.board.addresses = found.addresses
                 self._local.conditions.add_source(lambda: found.conditions)
@@ -154,12 +159,12 @@ class NodeServer:
             auth.refusals.flush()
             self.board.close()
 
-    def create_request_gate(self) -> AuthContext:
+    def create_auth_context(self) -> AuthDependencies:
         """Create what authenticates requests: signed calls are accepted from members whose keys are in the state."""
         local, cluster = self._local, self._local.state.cluster_id
         keys = MemberKeys(lambda: local.state, local.name)
         verifier = RequestVerifier(cluster, local.name, keys, since=wall_clock()) if cluster else None
-        fence = SchemaFence(lambda: local.state.schema_version, self.node.upgrade.record_node_schema)
+        fence = OutdatedNodeFence(lambda: local.state.schema_version, self.node.upgrade.record_node_schema)
         return self._access.build_auth_context(
             wall_clock,
             time.monotonic,
@@ -169,57 +174,59 @@ class NodeServer:
             fence=fence,
         )
 
-    def build_handlers(self, auth: AuthContext, metrics: RequestMetrics) -> Handlers:
+    def build_handlers(self, auth: AuthDependencies, metrics: RequestMetrics) -> Handlers:
         """The handlers of all routes, by route; those that only the leader can handle are forwarded to it."""
         handlers = {**self._user_handlers(auth, metrics), **self._peer_handlers()}
         translations = {
-            **NetPathTranslator(self._facade, self.node.exchange.catalogue).by_route,
-            **upgrade_error_translations(self.node.upgrade),
-            **settings_error_translations(self._facade),
+            **NetPathTranslator(self._facade, self.node.exchange.catalogue).translations_by_route,
+            **upgrade_old_leader_errors(self.node.upgrade),
+            **settings_old_leader_errors(self._facade),
         }
         forwarded = add_leader_forwarding(handlers, self._forwarder, translations)
-        return handle_own_pause_locally(forwarded, self.node.lifecycle)
+        return with_local_self_pause(forwarded, self.node.lifecycle)
 
-    def _user_handlers(self, auth: AuthContext, metrics: RequestMetrics) -> Handlers:
+    def _user_handlers(self, auth: AuthDependencies, metrics: RequestMetrics) -> Handlers:
         node, facade = self.node, self._facade
         queries, machines = self._queries, NodeRowCache(facade, time.monotonic)
-        games = GamesApi(self.play, node.exchange, facade)
+        games = GameLookupApi(self.play, node.exchange, facade)
         settings_api = SettingsApi(facade, node.settings_sync)
         return {
             **status_handlers(facade, metrics),
-            **probe_handlers(self._get_unready_reason),
+            **livez_readyz_handlers(self._get_unready_reason),
             **event_handlers(facade.journal, node.local.router, self._streams),
             **elo_and_config_handlers(facade, time.monotonic),
-            **nodes_handlers(facade, queries, machines),
+            **node_list_handlers(facade, queries, machines),
             **curves_handlers(facade),
             **job_handlers(facade, queries),
-            **LogsApi(facade, queries, self._streams, self._log_tails, self._list_secrets).handlers,
+            **LogsApi(facade, queries, self._streams, self._log_tails, self._secrets_to_redact).handlers,
             **self._usage.handlers,
             **model_handlers(facade, queries, node.exchange.peers, time.monotonic),
             **self._uploads.handlers,
             **NetsApi(facade, node.exchange, self._uploads.operations).handlers,
             **halt_and_daemon_handlers(facade),
-            **promotion_handlers(facade),
-            **distribution_handlers(facade),
-            **training_handlers(facade),
-            **scheduling_handlers(facade),
+            **promote_rollback_handlers(facade),
+            **distribute_champion_handlers(facade),
+            **start_training_handlers(facade),
+            **manual_job_handlers(facade),
             **shard_export_handlers(facade, node.exchange.inputs),
             **settings_api.handlers,
             **ExperimentsApi(facade, settings_api).handlers,
-            **notify_handlers(self.incidents.notifier),
-            **token_handlers(facade),
+            **notify_test_sync_handlers(self.incidents.notifier),
+            **access_token_handlers(facade),
             **advice_handlers(facade, self._forwarder.wrap_handler, machines.get_rows),
-            **PlayApi(facade, self.play, games).handlers,
-            **NodeChampions(facade).handlers(self.moves),
+            **HumanPlayApi(facade, self.play, games).handlers,
+            **NodeChampionProvider(facade).handlers(self.moves),
             **games.handlers,
-            **LessonsApi(self.play, games).handlers,
-            **member_handlers(node.member_admin, node.lifecycle),
-            **upgrade_handlers(node.upgrade, self._forwarder.wrap_handler, node.settings_sync.reconcile),
-            **sync_handlers(node.exchange),
-            **costs_handlers(node.renting, queries),
-            **session_handlers(auth, secrets.token_bytes),
+            **LessonsReviewsApi(self.play, games).handlers,
+            **member_admin_handlers(node.member_admin, node.lifecycle),
+            **schema_upgrade_handlers(
+                node.upgrade, self._forwarder.wrap_handler, node.settings_sync.push_local_settings
+            ),
+            **file_sync_handlers(node.exchange),
+            **build_rental_handlers(node.renting, queries),
+            **login_session_handlers(auth, secrets.token_bytes),
             **openapi_handlers(),
-            **dashboard_handlers(),
+            **dashboard_file_handlers(),
         }
 
     def _peer_handlers(self) -> Handlers:
@@ -230,32 +237,34 @@ class NodeServer:
             **join_handlers(node.admission),
             **reachability_handlers(link.basics.key, dial_back),
             **voter_status_handlers(node.voters, node.state_check),
-            **non_voter_handlers(self._facade, node.voters, self._feed, wall_clock, exchange.policy.may_report_games),
+            **watch_and_propose_handlers(
+                self._facade, node.voters, self._feed, wall_clock, exchange.policy.may_report_game_count
+            ),
             **heartbeat_handlers(self._facade, Clocks(wall_clock, time.monotonic)),
             **schema_version_handlers(),
             **self._spending.handlers,
             **gossip_handlers(node.gossip, node.event_broadcast),
             **relay_handlers(link.relays.relay),
             **exchange.handlers,
-            **download_parent_handlers(exchange.plans),
-            **unfinished_games_handlers(exchange.unfinished),
+            **chain_parent_handlers(exchange.plans),
+            **game_handover_handlers(exchange.unfinished),
             **guest_audit_handlers(exchange),
             **shard_copy_handlers(exchange.shards),
-            **run_replica_handlers(exchange.runs),
-            **run_helper_handlers(exchange.helper),
-            **ddp_group_handlers(exchange.shared_runs),
+            **checkpoint_copy_handlers(exchange.runs),
+            **diloco_helper_handlers(exchange.helper),
+            **ddp_rendezvous_handlers(exchange.shared_runs),
         }
 
-    async def _build_services(self, auth: AuthContext, metrics: RequestMetrics) -> list[Service]:
+    async def _build_services(self, auth: AuthDependencies, metrics: RequestMetrics) -> list[Service]:
         node, local = self.node, self._local
         services = [
             Service(name="STATUS_BOARD", run=self._refresh_status_loop, progress_s=10 * REFRESH_S),
             local.conditions.service,
-            *await build_health_services(local, node.link, self.board),
-            HttpServerMonitor(metrics, auth.refusals, node.link.basics.store).service,
+            *await build_saver_and_peer_probe(local, node.link, self.board),
+            LoopLagAndRefusalMonitor(metrics, auth.refusals, node.link.basics.store).service,
             self.play.service,
             self.moves.service,
-            self._usage.history_service,
+            self._usage.usage_recorder_service,
             self._uploads.service,
             self._spending.service,
             self._log_shipper.service,
@@ -264,7 +273,7 @@ class NodeServer:
             AdminTokenSync(local, node.voters, self._tokens).service,
         ]
         if local.settings.node.peers:
-            services.append(Service(name="PEERS", run=self._watch_peers, progress_s=10 * REFRESH_TIMEOUT_S))
+            services.append(Service(name="PEERS", run=self._watch_for_foreign_peers, progress_s=10 * REFRESH_TIMEOUT_S))
         return services
 
     def _get_unready_reason(self) -> str:
@@ -277,20 +286,20 @@ class NodeServer:
     async def _refresh_status_loop(self, beat: Beat) -> None:
         async def refresh_status() -> None:
             await self.board.refresh(0.0 if self._display.live else self.board.idle_refresh_s)
-            self._display.show(self.board.status)
+            self._display.show_status(self.board.status)
 
         interval_s = LIVE_REFRESH_S if self._display.live else REFRESH_S
         await every(interval_s, refresh_status, timeout_s=REFRESH_TIMEOUT_S, beat=beat)
 
-    async def _watch_peers(self, beat: Beat) -> None:
+    async def _watch_for_foreign_peers(self, beat: Beat) -> None:
         async with PreJoinClient(self._access.credentials, self._access.client_tls) as calls:
             await self.node.peer_watch.run(calls, beat)
 
-    def _list_secrets(self) -> list[str]:
+    def _secrets_to_redact(self) -> list[str]:
         """The values that no log may show when it leaves this node."""
-        environment = process_environment()
+        environment = copy_environment()
         variables = filter(None, (read_secret(name, environment) for name in SECRETS))
-        return [*self._access.credentials.secret_texts(), *variables, *find_secrets(self._local.settings)]
+        return [*self._access.credentials.secret_texts(), *variables, *list_secret_settings(self._local.settings)]
 
     def _public_url(self) -> str:
         """The URL at which people reach this node; "" if it has no port."""
@@ -300,12 +309,12 @@ class NodeServer:
         scheme = "http" if self._access.tls is None else "https"
         return "" if address is None else f"{scheme}://{address}/"
 
-    def _on_outcome(self, outcome: ActivityLine) -> None:
+    def _log_and_show_outcome(self, outcome: ActivityLine) -> None:
         log_outcome(outcome)
         self._display.show_outcome(outcome)
 
     def _show_notice(self, text: str) -> None:
-        self.board.add_note(text)
+        self.board.add_permanent_note(text)
         self._display.show_message(text)
 
 

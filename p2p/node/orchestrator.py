@@ -1,6 +1,6 @@
 """Puts a node together. Read it top down: each part is built from those above it.
 
-1. NodeContext (data_folder.py): the data folder, locked for this process, with the node's key and stored facts.
+1. NodeStartupContext (data_folder.py): the data folder, locked for this process, with the node's key and stored facts.
 2. ClusterLink (cluster_link.py): the replicated state, and calls to other nodes. A node without a state joins first.
 3. Node: all parts that work in the cluster, and their services.
 
@@ -17,7 +17,7 @@ from functools import partial
 
 from managers.deciders.audit.trust import is_trusted_net
 from managers.events.event_router import EventRouter
-from managers.jobs.local.launcher import LauncherSettings, LocalLauncher, job_command
+from managers.jobs.local.launcher import LocalLauncher, WatchdogAndLogSettings, job_command
 from managers.local_node import LocalNode, NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
@@ -37,18 +37,18 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.node_key import load_or_create_key
 from p2p.backup.scheduler import BackupScheduler
 from p2p.file_services.file_exchange import PeerFileExchange
-from p2p.membership.addresses.advertised import exclude_own_addresses, own_addresses
+from p2p.membership.addresses.advertised import exclude_own_addresses, own_address_aliases
 from p2p.membership.addresses.clone_check import last_run_addresses, require_no_running_clone
-from p2p.membership.addresses.monitor import POLL_S, POLL_TIMEOUT_S, AddressMonitor
+from p2p.membership.addresses.monitor import POLL_S, POLL_TIMEOUT_S, OwnAddressMonitor
 from p2p.membership.join.admission import JoinAdmission
 from p2p.membership.join.bootstrap import NodeContact, list_voter_contacts
 from p2p.membership.join.foreign_peers import ForeignPeerMonitor
-from p2p.membership.join.guest_tokens import collect_pins
+from p2p.membership.join.guest_tokens import collect_contact_keys
 from p2p.membership.join.peer_client import KeyProofClient
 from p2p.membership.join.stored_membership import (
     CLUSTER_ID_FACT,
     add_own_addresses,
-    load_or_found_cluster,
+    load_or_create_cluster_id,
     save_contacts,
 )
 from p2p.membership.liveness.event_broadcast import EventBroadcaster
@@ -57,14 +57,14 @@ from p2p.membership.liveness.heartbeat import Clocks, HeartbeatSender
 from p2p.membership.liveness.removal_detector import require_not_removed
 from p2p.membership.member_admin import MemberAdmin
 from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT, SCHEMA_FACT
-from p2p.membership.upgrade import ClusterUpgrade
+from p2p.membership.upgrade import SchemaUpgrade
 from p2p.membership.voters.demotion_detector import DemotionDetector
 from p2p.membership.voters.divergence_check import DivergenceChecker
 from p2p.membership.voters.monitor import VoterMonitor
 from p2p.membership.voters.state_risks import find_state_risks
 from p2p.node import data_folder
 from p2p.node.cluster_link import ClusterLink, wall_clock
-from p2p.node.joining import ID_BYTES, JoinCluster, build_own_record, connect_to_cluster
+from p2p.node.joining import ID_BYTES, JoinCluster, build_own_member_record, connect_to_cluster
 from p2p.node.member_lifecycle import MemberLifecycle
 from p2p.node.monitoring.path_mtu import PathMtuMonitor
 from p2p.node.monitoring.self_report import SelfReporter
@@ -77,8 +77,8 @@ from p2p.rental.providers.api_keys import read_api_keys
 from p2p.rental.rental_service import RentalService
 from p2p.transport.tls.key_pins import KeyPin
 from p2p.transport.tls.pin_file import load_pins, save_pins
-from ringrift_core.config.cluster_patch import explicit_values
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.cluster_patch import explicitly_set_values
+from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import make_writable_folder
@@ -89,7 +89,7 @@ CONTACTS_S = 10.0  # between two updates of the contacts that are stored for the
 
 
 @asynccontextmanager
-async def open_node(
+async def run_node_without_http(
     settings: Settings,
     *,
     duty: frozenset[str] = EVERYTHING,
@@ -121,7 +121,7 @@ async def open_node(
 @asynccontextmanager
 async def open_data_folder(
     settings: Settings, duty: frozenset[str], tls: ssl.SSLContext | None
-) -> AsyncIterator[tuple[data_folder.NodeContext, data_folder.ConsensusMode, str]]:
+) -> AsyncIterator[tuple[data_folder.NodeStartupContext, data_folder.ConsensusMode, str]]:
     """Lock the data folder until the block ends; also yields how the node last took part, and in which cluster."""
     folder = NodeFolder(settings.node.data_dir.absolute())
     await asyncio.to_thread(make_writable_folder, folder.root)
@@ -137,7 +137,7 @@ async def open_data_folder(
         await require_no_running_clone(last_run_addresses(known), key.text, prover, folder.root)
         pins = await asyncio.to_thread(load_pins, folder.root)
         schema = stored if isinstance(stored := known.get(SCHEMA_FACT), int) else 1
-        basics = data_folder.NodeContext(settings, folder, state_manager, key, tls, is_guest, pins, schema)
+        basics = data_folder.NodeStartupContext(settings, folder, state_manager, key, tls, is_guest, pins, schema)
         yield basics, kind, str(known.get(CLUSTER_ID_FACT) or "")
 
 
@@ -152,7 +152,7 @@ async def run_node_components(
     settings, folder, consensus = basics.settings, basics.folder, link.consensus
     name, state, clock = settings.node.node_id, consensus.state, SteadyClock(at_least=consensus.state.now)
     session = next_session(state.members, name, clock())
-    own = await build_own_record(basics, session, is_known_guest=state.is_known_guest(name))
+    own = await build_own_member_record(basics, session, is_known_guest=state.is_known_guest(name))
     link.journal.begin(state.seq)
     live = LiveSettings(settings, consensus, prefer_local=duty != EVERYTHING)
     async with (
@@ -160,7 +160,7 @@ async def run_node_components(
         LocalLauncher(
             folder.jobs,
             folder.job_logs,
-            LauncherSettings(stop_s=settings.jobs.stop_seconds),
+            WatchdogAndLogSettings(stop_s=settings.jobs.stop_seconds),
             command=job_command(settings),
             get_hang_s=lambda: live.for_own_jobs.jobs.hang_seconds,
         ) as launcher,
@@ -169,7 +169,7 @@ async def run_node_components(
             founder = Proposer(consensus, f"{name}/{own.session}/FOUND", clock)
             new_id = link.cluster_id or secrets.token_hex(ID_BYTES)
             schema = settings.node.initial_schema or SCHEMA_NEWEST
-            await load_or_found_cluster(consensus, basics.store, founder, folder, new_id, schema)
+            await load_or_create_cluster_id(consensus, basics.store, founder, folder, new_id, schema)
         await basics.store.save_state({NAME_FACT: name})
         node = Node(link, live, NodeSession(own, clock, router), launcher, duty, paths)
         node.local.machine.pause.load(await basics.store.load_state())
@@ -216,11 +216,11 @@ class Node:
         # members: how they join, where they are reached, how they pause and leave
         self.admission = JoinAdmission(local, self.voters, wall_clock, time.monotonic)
         save = partial(add_own_addresses, basics.store)
-        self.addresses = AddressMonitor(settings.node, basics.key.text, calls, local, save, link.relays)
+        self.addresses = OwnAddressMonitor(settings.node, basics.key.text, calls, local, save, link.relays)
         self.lifecycle = MemberLifecycle(link, pipeline, exchange, self._heartbeat, self.addresses)
         self.member_admin = MemberAdmin(local, self.voters, exchange, calls)
-        self.upgrade = ClusterUpgrade(local, calls)
-        self._peers = exclude_own_addresses(settings.node.peers, own_addresses(settings.node))
+        self.upgrade = SchemaUpgrade(local, calls)
+        self._peers = exclude_own_addresses(settings.node.peers, own_address_aliases(settings.node))
         self.peer_watch = ForeignPeerMonitor(name, self._peers, local)
 
         # voters: who votes, how they are, and whether the state here is theirs
@@ -236,33 +236,37 @@ class Node:
         self._settings_conflicts = SettingsConflictMonitor(local, self.settings_sync, link.file_calls, time.monotonic)
 
         # rented machines and backups
-        keys = read_api_keys(process_environment()) if duty == EVERYTHING else {}
+        keys = read_api_keys(copy_environment()) if duty == EVERYTHING else {}
         self.renting = RentalService(local, self.member_admin, keys, calls, exchange.withdrawn)
         self._backups = _build_backups(local, settings, run.clock)
-        self._connect_listeners()
+        self._register_listeners()
 
-    def _connect_listeners(self) -> None:
+    def _register_listeners(self) -> None:
         """Connect what must not wait for the next pass of a service."""
         link, consensus = self.link, self.link.consensus
         local, pipeline, exchange = self.local, self.pipeline, self.exchange
         for source in (self._network_conditions, self.settings_sync.conditions, self.renting.conditions):
             local.conditions.add_source(source)
-        local.conditions.add_source(partial(exchange.catalogue.list_conditions, local.name))
+        local.conditions.add_source(partial(exchange.catalogue.disk_error_conditions, local.name))
         for backup in self._backups:
-            local.conditions.add_source(partial(backup.list_conditions, local.name))
-        pipeline.start_hooks.append(self.settings_sync.reconcile)
-        link.on_voter_status_change(pipeline.wake_controllers)  # the winner of an election claims leadership
+            local.conditions.add_source(partial(backup.missing_drive_conditions, local.name))
+        pipeline.start_hooks.append(self.settings_sync.push_local_settings)
+        link.add_voter_status_listener(pipeline.wake_controllers)  # the winner of an election claims leadership
         consensus.on_applied(lambda _before, after, _result: local.observe_peer_time(after.now))
         consensus.on_snapshot(lambda _version, _before, after: local.observe_peer_time(after.now))
-        consensus.on_applied(lambda before, after, _result: exchange.models.on_state_change(before, after))
+        consensus.on_applied(lambda before, after, _result: exchange.models.wake_on_new_champion(before, after))
         exchange.models.wake_installer = pipeline.wake_controllers
-        self._report.on_gauntlet_progress(self._heartbeat.wake)
-        local.report_listeners += [exchange.runs.on_report, exchange.shared_runs.on_report, exchange.helper.on_report]
-        local.report_listeners.append(exchange.new_shards.on_report)
+        self._report.wake_on_gauntlet_progress(self._heartbeat.wake)
+        local.report_listeners += [
+            exchange.runs.on_checkpoint_report,
+            exchange.shared_runs.on_job_report,
+            exchange.helper.on_job_report,
+        ]
+        local.report_listeners.append(exchange.new_shards.queue_reported_shard)
 
     @property
     def services(self) -> tuple[Service, ...]:
-        """The services besides those of the pipeline; they need the node's HTTP server, so NodeServer runs them."""
+        """The services besides those of the pipeline; they need the node's HTTP server, so NodeHttpServer runs them."""
         gossip = Service(name="GOSSIP", run=partial(self.gossip.run, self._report.build_gossip_record))
         return (
             Service(name="VOTERS", run=self._reconcile_voters_loop, progress_s=2 * VOTING_TIMEOUT_S),
@@ -277,13 +281,13 @@ class Node:
             self._settings_conflicts.service,
             *self.exchange.services,
             *self.renting.services,
-            *orphan_watchdog_services(process_environment(), self.local, self.lifecycle.hand_over_work),
+            *orphan_watchdog_services(copy_environment(), self.local, self.lifecycle.hand_over_on_preemption),
             *(it.service for it in self._backups),
         )
 
     def _network_conditions(self) -> Iterator[Condition]:
         for part in (self.peer_watch, self.addresses, self.gossip):
-            yield from part.conditions
+            yield from part.health_conditions
         if self._paths is not None:
             yield from self._paths.conditions(self.local.name)
 
@@ -291,7 +295,7 @@ class Node:
         async def poll() -> None:
             local = self.local
             self.voters.update_disconnected()
-            self._voter_health.update_may_lead()
+            self._voter_health.update_leader_eligibility()
             risks = find_state_risks(local.state, local.name, self.voters.copy_holders, self._peers)
             local.status.state_risks = tuple(risks)
             await self._reconciler.reconcile()
@@ -305,7 +309,9 @@ class Node:
             found = tuple(it for it in list_voter_contacts(self.local.state) if it.node != self.local.name)
             if found and found != self._saved_contacts:
                 if self.link.basics.pins is not None:
-                    await asyncio.to_thread(save_pins, self.local.folder.root, collect_pins(self.local.state, found))
+                    await asyncio.to_thread(
+                        save_pins, self.local.folder.root, collect_contact_keys(self.local.state, found)
+                    )
                 await save_contacts(self.link.basics.store, found)
                 self._saved_contacts = found
             if (schema := self.local.state.schema_version) != self._stored_schema:
@@ -316,8 +322,8 @@ class Node:
 
     async def _check_reachability_loop(self, beat: Beat) -> None:
         async def poll() -> None:
-            await self.link.finder.locate_voters(self.voters.missing)
-            await self.addresses.check_addresses()
+            await self.link.finder.locate_voters(self.voters.unresponsive_voters)
+            await self.addresses.check_own_reachability()
             await self._voter_health.update_node_problems()
             await self.state_check.compare_with_voters()
 
@@ -336,7 +342,7 @@ def _build_settings_sync(local: LocalNode, link: ClusterLink, duty: frozenset[st
     """Guests never write settings, and neither does a node that runs only for one command."""
     return SettingsSync(
         local,
-        explicit_values(link.basics.settings),
+        explicitly_set_values(link.basics.settings),
         lambda: isinstance(link.consensus.engine, LocalConsensus),
         may_write=duty == EVERYTHING and not link.basics.is_guest,
     )

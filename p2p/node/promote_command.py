@@ -9,7 +9,7 @@ from pathlib import Path
 
 import typer
 
-from managers.promotion.net_importer import version_path
+from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.result import PromotionResult
 from managers.promotion.tickets import PromotionRequest
 from p2p.api.schemas.requests import RollbackRequest
@@ -22,7 +22,7 @@ from p2p.node.manual_promotion import (
     rollback,
     run_interruptible,
     run_or_watch_promotions,
-    wait_for_distribution,
+    wait_for_champion_install,
 )
 from ringrift_core.commands.progress import progress_display
 from ringrift_core.config.loading import load_settings
@@ -32,7 +32,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint_metadata import parse_description, parse_zip_comment
-from ringrift_core.players.names import EXPERT, normalize_player
+from ringrift_core.players.names import EXPERT, normalize_player_name
 from ringrift_core.registry.model_files import SIZE_MAX
 from ringrift_core.storage import read_bounded
 
@@ -71,7 +71,7 @@ def promote_net(
     with progress_display() as line:
         if dry and http is not None:
             client = NetClient(http, show_progress=line.show)
-            result = client.dry_run(request.model_path, str(request.config_key), request.gauntlet_games)
+            result = client.run_dry_gauntlet(request.model_path, str(request.config_key), request.gauntlet_games)
         elif dry:
             result = dry_run_promotion(settings, request, line.show)
         else:
@@ -80,33 +80,33 @@ def promote_net(
     if sync:
         where = "nothing was distributed"
         if not dry and result.sha256 is not None:
-            where = run_interruptible(wait_for_distribution(settings, request.config_key, result.sha256, http))
+            where = run_interruptible(wait_for_champion_install(settings, request.config_key, result.sha256, http))
         typer.echo(f"--sync-to-cluster: {where}", err=True)
     return 0 if result.succeeded else 1
 
 
-def ensure_net_on_node(http: NodeHttp, path: Path, key: ConfigKey, *, any_game: bool) -> tuple[Path, ConfigKey]:
+def ensure_net_on_remote_node(http: NodeHttp, path: Path, key: ConfigKey, *, any_game: bool) -> tuple[Path, ConfigKey]:
     """Make sure that a remote node can find the net of --model; returns its path there, and its game.
 
     A file on the node has priority over a local one, as in releases without uploads.
     """
-    if normalize_player(str(path)) == EXPERT:
+    if normalize_player_name(str(path)) == EXPERT:
         return path, key
     with progress_display() as line:
         client, game = NetClient(http, show_progress=line.show), None if any_game else str(key)
-        if client.has_file(str(path), key):
+        if client.node_has_net_file(str(path), key):
             if path.is_file():
                 line.print_warning(f"note: using {path} on the node; `ringrift-p2p models upload` sends the local file")
             return path, key
         if path.exists():
-            sent = client.send(path, game)
+            sent = client.upload_without_adding(path, game)
             return Path(str(sent.model_path)), ConfigKey.parse(str(sent.game))
         try:
             net = client.find(str(path), game)
         except RulesError as error:
             message = f"{path}: this file does not exist, here or in models/ on the node; {error}"
             raise InvalidArgumentError(message) from None
-        return Path(version_path(net.sha256)), ConfigKey.parse(game or net.game)
+        return Path(model_path_for_digest(net.sha256)), ConfigKey.parse(game or net.game)
 
 
 def choose_rollback_game(
@@ -164,7 +164,7 @@ def _format_version(number: int | None, sha256: str | None) -> str:
     return digits if number is None else f"version {number} ({digits})"
 
 
-def run_daemon(settings: Settings, interval_s: float, http: NodeHttp | None = None) -> int:
+def run_promotion_daemon(settings: Settings, interval_s: float, http: NodeHttp | None = None) -> int:
     """Evaluate and promote until a signal comes, or the running node that does so ends; returns the exit code."""
     run_interruptible(run_or_watch_promotions(settings, interval_s, typer.echo, http))
     return 0

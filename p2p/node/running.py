@@ -1,7 +1,7 @@
 """Runs a node with its HTTP server, in the foreground or beside other code.
 
     code = await run_node(settings, NodeRunOptions(minutes=30), display)
-    async with running_node(settings) as node: ...
+    async with run_embedded_node(settings) as node: ...
 
 `ringrift loop` and `ringrift-p2p` both use `run_node`. It shows what happens on a display, and stops on a signal or at
 a limit. After a first signal the jobs stop cleanly and return to the queue; a second one kills them.
@@ -21,21 +21,21 @@ from managers.state.ports import JobProcess
 from managers.state.reducers.lifetime_counts import count_promotions
 from p2p.api.listener_security import load_listener_security
 from p2p.auth.node_key import NodeKey
-from p2p.membership.addresses.advertised import exclude_own_addresses, own_addresses
+from p2p.membership.addresses.advertised import exclude_own_addresses, own_address_aliases
 from p2p.membership.join.bootstrap import BootstrapResult
-from p2p.membership.join.stored_membership import FactStore, load_contacts
+from p2p.membership.join.stored_membership import NodeFactStore, load_contacts
 from p2p.node.cluster_link import wall_clock
 from p2p.node.data_folder import raise_when_folder_lost
 from p2p.node.display import NodeDisplay, NullDisplay
 from p2p.node.joining import JoinContext, join_or_found_cluster
-from p2p.node.monitoring.coordination_log import hide_secrets
+from p2p.node.monitoring.coordination_log import add_log_secrets
 from p2p.node.monitoring.path_mtu import PathMtuMonitor
-from p2p.node.node_server import NodeServer
-from p2p.node.orchestrator import Node, open_node
+from p2p.node.node_server import NodeHttpServer
+from p2p.node.orchestrator import Node, run_node_without_http
 from p2p.node.shutdown_signals import ShutdownState, handle_stop_signals, preemption_signals
 from p2p.node.systemd import report_to_systemd
 from ringrift_core.config.catalog import all_settings, get_setting
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.loading import DEFAULT
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
@@ -88,7 +88,7 @@ async def run_node(
 
     `provenance` says where each setting comes from; without it only defaults are recognised.
     """
-    stop, environment = ShutdownState(), process_environment()
+    stop, environment = ShutdownState(), copy_environment()
     async with report_to_systemd(environment, screen) as shown:
         with handle_stop_signals(stop, shown, preemption_signals(environment)):
             await _run_until_stopped(stop, settings, wish, shown, provenance)
@@ -103,13 +103,15 @@ async def _run_until_stopped(
     provenance: Mapping[str, str] | None,
 ) -> None:
     """Run a node until it ends or should stop, again whenever its address has changed."""
-    access = await asyncio.to_thread(load_listener_security, settings.node, process_environment())
-    access.reloader.listeners.append(lambda: hide_secrets(access.credentials.secret_texts()))
+    access = await asyncio.to_thread(load_listener_security, settings.node, copy_environment())
+    access.reloader.listeners.append(lambda: add_log_secrets(access.credentials.secret_texts()))
     stop.reload = access.reloader.request_reload
-    paths = PathMtuMonitor(exclude_own_addresses(settings.node.peers, own_addresses(settings.node)), access.client_tls)
+    paths = PathMtuMonitor(
+        exclude_own_addresses(settings.node.peers, own_address_aliases(settings.node)), access.client_tls
+    )
 
     async def arrive(
-        node: NodeSettings, facts: FactStore, key: NodeKey, record: Record, last_failure: str
+        node: NodeSettings, facts: NodeFactStore, key: NodeKey, record: Record, last_failure: str
     ) -> BootstrapResult:
         paths.peers |= {it.address for it in await load_contacts(facts)}
         tls, must_listen = access.client_tls, limits.must_listen
@@ -121,34 +123,37 @@ async def _run_until_stopped(
     with suppress(StoppedBeforeJoinError):
         async with access.reloader.poll_in_background(), paths.running():
             while restart:
-                async with open_node(settings, arrive=arrive, tls=access.client_tls, paths=paths) as node:
+                async with run_node_without_http(settings, arrive=arrive, tls=access.client_tls, paths=paths) as node:
                     display.show_message(_format_start_message(node.local))
                     stop.kill_now = make_job_killer(node.local)
-                    server = NodeServer(node, access, display, sources)
+                    server = NodeHttpServer(node, access, display, sources)
                     restart = await serve_until_stopped(server, limits.after(time.monotonic() - began_s), stop)
 
 
 @asynccontextmanager
-async def running_node(settings: Settings, *, duty: frozenset[str] = EVERYTHING) -> AsyncIterator[Pipeline]:
+async def run_embedded_node(settings: Settings, *, duty: frozenset[str] = EVERYTHING) -> AsyncIterator[Pipeline]:
     """Run a node beside other code of this process until the block ends; it opens no port but its Unix socket.
 
-    With a new folder it is a single-node cluster. `duty`: see `open_node`. Raises the RingriftError with which the
+    With a new folder it is a single-node cluster. `duty`: see `run_node_without_http`. Raises the RingriftError with which the
     node or the block fails.
     """
-    access = await asyncio.to_thread(load_listener_security, settings.node, process_environment())
-    async with access.reloader.poll_in_background(), open_node(settings, duty=duty, tls=access.client_tls) as node:
-        server = NodeServer(node, access, NullDisplay(), infer_setting_sources(settings))
+    access = await asyncio.to_thread(load_listener_security, settings.node, copy_environment())
+    async with (
+        access.reloader.poll_in_background(),
+        run_node_without_http(settings, duty=duty, tls=access.client_tls) as node,
+    ):
+        server = NodeHttpServer(node, access, NullDisplay(), infer_setting_sources(settings))
         async with server.serving(node.local.settings.node.model_copy(update=NO_PORTS)):
             yield node.pipeline
 
 
-async def serve_until_stopped(server: NodeServer, limits: NodeRunOptions, stop: ShutdownState) -> bool:
+async def serve_until_stopped(server: NodeHttpServer, limits: NodeRunOptions, stop: ShutdownState) -> bool:
     """Serve a running node until it should stop; True if it should only restart."""
     node, settings = server.node, server.node.local.settings.node
     async with server.serving(settings, must_listen=limits.must_listen):
         restart = await _wait_for_stop(node, limits, stop)
         if stop.is_preempted(spot=settings.spot):
-            await node.lifecycle.hand_over_work(stop.at_once)
+            await node.lifecycle.hand_over_on_preemption(stop.at_once)
         return restart
 
 
@@ -166,7 +171,7 @@ async def _wait_for_stop(node: Node, limits: NodeRunOptions, stop: ShutdownState
         raise_when_folder_lost(node.local.folder),
     ]
     if limits.champions is not None:
-        ends.append(_wait_for_champions(node.local, limits.champions))
+        ends.append(_wait_for_champion_goal(node.local, limits.champions))
     tasks = [asyncio.ensure_future(end) for end in ends]
     moving = asyncio.ensure_future(node.addresses.moved.wait())
     try:
@@ -181,7 +186,7 @@ async def _wait_for_stop(node: Node, limits: NodeRunOptions, stop: ShutdownState
         await asyncio.gather(*tasks, moving, return_exceptions=True)
 
 
-async def _wait_for_champions(node: LocalNode, champions: int) -> None:
+async def _wait_for_champion_goal(node: LocalNode, champions: int) -> None:
     """Wait until every configuration has had so many champions and the last ones are installed here."""
     consensus = node.consensus
     while not all(count_promotions(consensus.state.learner(game)) >= champions for game in _champion_goal_games(node)):

@@ -23,7 +23,7 @@ from managers.state.records.settings import SettingValues
 from managers.state.schema import FINALIZE_COMMAND
 from p2p.api.schemas.responses import ConfigResponse
 from p2p.api.schemas.settings import ClusterConfig
-from p2p.consensus.nonvoter.replica import NodeRequester
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.node.settings_sync import SettingsSync
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.backoff import backoff_s
@@ -67,7 +67,7 @@ class SettingsConflictMonitor:
     """Keeps `local.status.settings_conflicts` up to date."""
 
     def __init__(
-        self, local: LocalNode, sync: SettingsSync, calls: NodeRequester, monotonic: Callable[[], float]
+        self, local: LocalNode, sync: SettingsSync, calls: SignedRequestSender, monotonic: Callable[[], float]
     ) -> None:
         self._local, self._sync, self._calls, self._monotonic = local, sync, calls, monotonic
         self._fetches: dict[tuple[str, int, bool], _SettingsFetchState] = {}  # by node, session and is_seeded
@@ -131,7 +131,7 @@ class SettingsConflictMonitor:
         for node, values in compared.items():
             relevant = values.with_defaults
             if node not in local.state.voters:
-                relevant = cluster_patch.find_ignored_values(values.explicit, in_force)
+                relevant = cluster_patch.find_overridden_values(values.explicit, in_force)
             if differences := cluster_patch.find_differences(relevant, in_force):
                 groups[cluster_patch.describe_differences(differences, in_force, owner)].append(node)
         for details, nodes in groups.items():

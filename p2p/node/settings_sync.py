@@ -13,19 +13,19 @@ from typing import Literal
 
 from pydantic import ValidationError
 
-from managers.deciders.settings_changes import plan_restart
+from managers.deciders.settings_changes import settings_patch_for_restart
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.state.commands import ChangeSettings
 from managers.state.records.base import Count, StateRecord
-from managers.state.records.settings import ChangeSource, ClusterSettings, SettingValues
+from managers.state.records.settings import ClusterSettings, SettingsChangeSource, SettingValues
 from ringrift_core.config.cluster_patch import (
     SettingsPatch,
     Values,
     effective_values,
-    find_ignored_values,
+    find_overridden_values,
     validate_patch,
 )
 from ringrift_core.config.environment import ConfigError
@@ -39,7 +39,7 @@ TIMEOUT_S = 120.0  # for a proposal and two writes to the disk
 logger = logging.getLogger(__name__)
 
 
-class PendingChange(StateRecord):
+class PendingSettingsChange(StateRecord):
     """Explicit values that take effect if this node writes the revision."""
 
     revision: Count
@@ -52,7 +52,7 @@ class LastStartSettings(StateRecord):
     version: Literal[1] = 1
     cluster_id: str
     values: SettingValues
-    pending: PendingChange | None = None
+    pending: PendingSettingsChange | None = None
 
     def applied_values(self, settings: ClusterSettings, node: str) -> Values:
         """The values that the cluster has already seen. A change that is older than the history is not repeated."""
@@ -80,9 +80,14 @@ class SettingsSync:
 
     @property
     def service(self) -> Service:
-        """Calls `reconcile` whenever it has work."""
+        """Calls `push_local_settings` whenever it has work."""
         return periodic_service(
-            "SETTINGS_SYNC", RETRY_S, self.reconcile, timeout_s=TIMEOUT_S, wake=self._wake, min_interval_s=RETRY_MIN_S
+            "SETTINGS_SYNC",
+            RETRY_S,
+            self.push_local_settings,
+            timeout_s=TIMEOUT_S,
+            wake=self._wake,
+            min_interval_s=RETRY_MIN_S,
         )
 
     def conditions(self) -> Iterator[Condition]:
@@ -90,7 +95,7 @@ class SettingsSync:
         settings = self._local.state.settings or ClusterSettings()
         if self._problem:
             reason, remedy = "WriteFailed", "check this node's disk and its connection to the leader; it keeps retrying"
-        elif self._rejection and find_ignored_values(self.explicit, effective_values(settings.values)):
+        elif self._rejection and find_overridden_values(self.explicit, effective_values(settings.values)):
             reason, remedy = "Rejected", "apply them with `ringrift-p2p config set`, or restart without them"
         else:
             return
@@ -103,10 +108,10 @@ class SettingsSync:
             node=self._local.name,
         )
 
-    async def reconcile(self) -> None:
+    async def push_local_settings(self) -> None:
         """Seed or change the cluster's settings if that is due; what cannot be written is left for the next call."""
         async with self._lock:
-            if not self._needs_reconcile():
+            if not self._is_push_due():
                 return
             try:
                 if self._may_write and not await self._propose_local_changes():
@@ -118,13 +123,13 @@ class SettingsSync:
                 return
             self._is_recorded, self._problem = True, ""
             if (settings := self._local.state.settings) is not None:
-                self.ignored = find_ignored_values(self.explicit, effective_values(settings.values))
+                self.ignored = find_overridden_values(self.explicit, effective_values(settings.values))
 
     def _wake_if_due(self) -> None:
-        if self._needs_reconcile():
+        if self._is_push_due():
             self._wake.set()
 
-    def _needs_reconcile(self) -> bool:
+    def _is_push_due(self) -> bool:
         local, state = self._local, self._local.state
         member = state.members.get(local.name)
         if self.ignored is not None or member is None or member.session < local.session:
@@ -138,14 +143,14 @@ class SettingsSync:
         local, path = self._local, self._local.folder.started_settings
         started = LastStartSettings(cluster_id=local.state.cluster_id, values=dict(self.explicit))
         try:
-            stored = await asyncio.to_thread(load_last_start, path)
+            stored = await asyncio.to_thread(load_last_start_settings, path)
             previous = self._previous_values(stored)
         except StorageError as error:
             logger.warning("%s; changed flags are not applied at this start: use `ringrift-p2p config set`", error)
             self._rejection = str(error)
             stored, previous = None, self.explicit
         if (command := self._build_change_command(previous)) is not None:
-            pending = PendingChange(revision=command.expected + 1, values=started.values)
+            pending = PendingSettingsChange(revision=command.expected + 1, values=started.values)
             stored = started.model_copy(update={"values": dict(previous), "pending": pending})
             await asyncio.to_thread(write_atomic, path, stored.model_dump_json().encode())
             result = await local.proposer("SETTINGS_SYNC").propose_once(command)
@@ -170,8 +175,8 @@ class SettingsSync:
         if state.settings is None:
             if state.schema_version < ClusterSettings.SINCE or not self._local.is_leader:
                 return None
-            return ChangeSettings(expected=0, values=dict(self.explicit), by=name, source=ChangeSource.SEED)
-        patch = plan_restart(state, name, previous, self.explicit)
+            return ChangeSettings(expected=0, values=dict(self.explicit), by=name, source=SettingsChangeSource.SEED)
+        patch = settings_patch_for_restart(state, name, previous, self.explicit)
         for key in sorted((previous.keys() - self.explicit.keys() - set(patch.unset)) & state.settings.values.keys()):
             logger.info("%s is no longer set here; the cluster keeps its value until `config unset %s`", key, key)
         if patch == SettingsPatch():
@@ -183,10 +188,12 @@ class SettingsSync:
             self._rejection = str(error)
             return None
         revision, values = state.settings.revision, dict(patch.values)
-        return ChangeSettings(expected=revision, values=values, unset=patch.unset, by=name, source=ChangeSource.RESTART)
+        return ChangeSettings(
+            expected=revision, values=values, unset=patch.unset, by=name, source=SettingsChangeSource.RESTART
+        )
 
 
-def load_last_start(path: Path) -> LastStartSettings | None:
+def load_last_start_settings(path: Path) -> LastStartSettings | None:
     """The record of the last start; None if there is none. StorageError if it cannot be used."""
     try:
         return LastStartSettings.model_validate_json(path.read_bytes())

@@ -74,7 +74,7 @@ def handle_stop_signals(
     for number in stopping:
         loop.add_signal_handler(number, stop.handle_signal, number, display)
     try:
-        with _block_for_children(more), handle_sighup(reload, hang_up):
+        with _mask_signals_for_children(more), handle_sighup(reload, hang_up):
             yield
     finally:
         for number in stopping:
@@ -102,7 +102,7 @@ def handle_sighup(reload: Callable[[], None], hang_up: Callable[[], None]) -> It
     loop.add_signal_handler(signal.SIGHUP, on_signal)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGHUP])  # a node under `guard` or `up` is such a child
     try:
-        with _block_for_children([signal.SIGHUP]):
+        with _mask_signals_for_children([signal.SIGHUP]):
             yield
     finally:
         loop.remove_signal_handler(signal.SIGHUP)
@@ -110,7 +110,7 @@ def handle_sighup(reload: Callable[[], None], hang_up: Callable[[], None]) -> It
 
 
 @contextmanager
-def _block_for_children(numbers: Sequence[signal.Signals]) -> Iterator[None]:
+def _mask_signals_for_children(numbers: Sequence[signal.Signals]) -> Iterator[None]:
     """Block signals in this thread, and so in the threads and processes that it starts; another thread receives them.
 
     Under srun a notice goes to all processes of a node, and would kill its jobs before they have saved their work.

@@ -1,6 +1,6 @@
 """Reports to systemd that the node has started and still works, if systemd has requested it (sd_notify).
 
-    async with report_to_systemd(process_environment(), display) as display: ...
+    async with report_to_systemd(copy_environment(), display) as display: ...
 
 The node is ready as soon as it runs, because it may wait for its cluster for hours. A node whose event loop is stalled
 reports nothing, so `WatchdogSec=` restarts it. `systemctl status` shows the first sentence of the dashboard.
@@ -39,7 +39,7 @@ class SystemdNotifier:
         """Change the text that `systemctl status` shows."""
         self.notify(f"STATUS={one_line(text)[:TEXT_MAX]}")
 
-    async def run_watchdog(self) -> None:
+    async def send_watchdog_pings(self) -> None:
         """Report that the event loop works, until cancelled."""
         while True:
             self.notify("WATCHDOG=1")
@@ -58,10 +58,10 @@ class SystemdDisplay:
         """Pass on an outcome."""
         self._display.show_outcome(outcome)
 
-    def show(self, status: NodeStatus) -> None:
+    def show_status(self, status: NodeStatus) -> None:
         """Pass on a status, and report its first sentence."""
         self._systemd.set_status(build_advice(status).headline.text)
-        self._display.show(status)
+        self._display.show_status(status)
 
     def show_message(self, text: str) -> None:
         """Pass on a message, and report it: until the node has a cluster, it says what the node is waiting for."""
@@ -77,7 +77,7 @@ async def report_to_systemd(environment: Mapping[str, str], display: NodeDisplay
         return
     systemd = SystemdNotifier(path, environment.get("WATCHDOG_USEC", ""))
     systemd.notify("READY=1")
-    alive = asyncio.create_task(systemd.run_watchdog())
+    alive = asyncio.create_task(systemd.send_watchdog_pings())
     try:
         yield SystemdDisplay(display, systemd)
     finally:

@@ -13,7 +13,7 @@ from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState, CommandResult
 from p2p.auth.envelope import SKEW_S
 from p2p.consensus.engine_switch import ConsensusSwitch
-from p2p.consensus.nonvoter.replica import NodeRequester, NonVoterConsensus
+from p2p.consensus.nonvoter.replica import NonVoterConsensus, SignedRequestSender
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.liveness.heartbeat import BEATS_PER_LEASE, HeartbeatSender
 from p2p.membership.voters.monitor import fetch_voter_reports
@@ -34,7 +34,7 @@ class VoterHealthMonitor:
     def __init__(
         self,
         local: LocalNode,
-        calls: NodeRequester,
+        calls: SignedRequestSender,
         consensus: ConsensusSwitch[ClusterState, CommandResult],
         heartbeat: HeartbeatSender,
         monotonic: Callable[[], float] = time.monotonic,
@@ -51,7 +51,7 @@ class VoterHealthMonitor:
         self._is_outvoted = False  # most nodes have another time than this leader
         self._polls = 0
 
-    def update_may_lead(self) -> None:
+    def update_leader_eligibility(self) -> None:
         """Decide whether this node should lead, and let Raft know; publish what Raft has found out about voters.
 
         After it has given up the leadership it should not until the next leader accepts its heartbeat.
@@ -60,7 +60,7 @@ class VoterHealthMonitor:
         if leads != (self._leads_since is not None):
             self._leads_since = self._monotonic() if leads else None
             self._others.problems, self._is_outvoted = {}, False
-        outdated = self._outdated_nodes()
+        outdated = self._recently_resynced_nodes()
         for node in outdated.keys() - self._published:
             self._local.events.publish_state_replaced(node, outdated[node])
         self._published = outdated.keys()
@@ -77,7 +77,7 @@ class VoterHealthMonitor:
         timeout_s = max(self._local.settings.jobs.lease_seconds, SILENCE_S)
         if self._leads_since is None or now - self._leads_since < timeout_s:
             return True
-        alive = connected | {node for node, it in self._others.gossip.observations().items() if it.is_alive}
+        alive = connected | {node for node, it in self._others.gossip.member_observations().items() if it.is_alive}
         heard = {node for node, it in self._others.sightings.latest.items() if now - it.at < timeout_s}
         return 2 * (1 + len(alive & heard)) > 1 + len(alive)
 
@@ -98,10 +98,10 @@ class VoterHealthMonitor:
             self._others.problems = await self._find_voter_problems()
         else:
             own = {self._node: f"its heartbeats are not reaching the leader: {problem}"}
-            found = own if problem else self._outdated_nodes()
+            found = own if problem else self._recently_resynced_nodes()
             self._others.problems = {node: text for node, text in found.items() if node == self._node}
 
-    def _outdated_nodes(self) -> dict[str, str]:
+    def _recently_resynced_nodes(self) -> dict[str, str]:
         """Nodes that had to be brought up to date recently, and why."""
         engine = self._consensus.engine
         return engine.outdated.reasons if isinstance(engine, RaftConsensus | NonVoterConsensus) else {}
@@ -120,11 +120,11 @@ class VoterHealthMonitor:
             return {self._node: SET_CLOCK}
         found = {node: describe_voter_problem(it, connected=node in connected) for node, it in responses.items()}
         found |= {node: SET_CLOCK for node, it in ahead_s.items() if abs(it) > SKEW_S}
-        return self._outdated_nodes() | {node: text for node, text in found.items() if text}
+        return self._recently_resynced_nodes() | {node: text for node, text in found.items() if text}
 
     def _choose_voters_to_poll(self, voters: Sequence[str], connected: Collection[str]) -> list[str]:
         """Those that may have a problem, and now and then one of the others in turn."""
-        observed, problems = self._others.gossip.observations(), self._others.problems
+        observed, problems = self._others.gossip.member_observations(), self._others.problems
         healthy = {node for node, it in observed.items() if it.is_alive and it.health == "ok"}
         suspect = [it for it in voters if it not in healthy or it not in connected or it in problems]
         rest = [it for it in voters if it not in suspect]

@@ -10,7 +10,7 @@ import logging
 import shutil
 from collections.abc import Mapping
 
-from managers.deciders.voter_policy import next_voters
+from managers.deciders.voter_policy import next_single_voter_change
 from managers.local_node import LocalNode
 from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
@@ -53,7 +53,7 @@ class VoterReconciler:
             elif self._local.is_leader:
                 await self._change_raft_membership(engine, state)
         elif state.voters and isinstance(engine, LocalConsensus):  # even if it is to leave the group at once
-            await self._found_raft_group()
+            await self._bootstrap_raft_group()
         elif chosen:
             await self._join_raft_group()
 
@@ -68,7 +68,7 @@ class VoterReconciler:
         known = () if engine.voter_status is None else engine.voter_status.voters
         leader = state.roles.get(LEADER)  # it may add this node to the group only to leave it then
         adding = () if leader is None else (leader.node,)
-        peers = build_raft_peers(state, {*known, *state.voters, *adding} - {self._node}, self._link.moved_addresses())
+        peers = build_raft_peers(state, {*known, *state.voters, *adding} - {self._node}, self._link.changed_addresses())
         if peers != self._sent_peers:
             engine.set_peers(peers)
             self._sent_peers = peers
@@ -80,7 +80,7 @@ class VoterReconciler:
         if engine.voter_status is None:
             return
         present, heard = {*engine.voter_status.voters}, {self._node, *engine.connected_peers}
-        after = next_voters(present, {*state.voters}, heard, self._node)
+        after = next_single_voter_change(present, {*state.voters}, heard, self._node)
         try:
             for node in after - present:
                 await engine.add_voter(node)
@@ -103,7 +103,7 @@ class VoterReconciler:
         else:
             await engine.transfer_leadership()  # a leader does not remove itself; the next leader does
 
-    async def _found_raft_group(self) -> None:
+    async def _bootstrap_raft_group(self) -> None:
         await asyncio.to_thread(delete_raft_log, self._folder)
         await self._consensus.switch_engine(self._link.create_founding_voter, self._delete_single_node_log)
         self._sent_peers = ()

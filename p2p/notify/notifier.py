@@ -15,13 +15,13 @@ from managers.report.diagnostics.notifications import (
     Notification,
     NotificationKind,
     NotificationLog,
-    merge_logs,
+    merge_notification_logs,
     plan_notifications,
 )
 from managers.runtime.condition import Condition, ConditionRegistry, ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from p2p.notify.schemas import Delivery, DeliveryReport, NotificationLogs
+from p2p.notify.schemas import NotificationTestReport, SentNotificationLogs, WebhookDeliveryResult
 from p2p.notify.webhook import Webhook
 
 POLL_S = 1.0
@@ -33,7 +33,7 @@ PASS_TIMEOUT_S = 300.0  # for one message per game, and two about incidents
 logger = logging.getLogger(__name__)
 
 
-class NotificationSender:
+class StandaloneSenderPolicy:
     """A process that notifies on its own, such as `serve`. A node overrides the methods to involve its cluster."""
 
     def __init__(self, name: str, link: Callable[[], str]) -> None:
@@ -48,7 +48,7 @@ class NotificationSender:
         """Whether no other process takes precedence."""
         return True
 
-    def delay_s(self, _condition: Condition, /) -> float | None:
+    def notify_after_s(self, _condition: Condition, /) -> float | None:
         """For how long a condition must hold before it is sent; None: it is never sent."""
         return NOTIFY_AFTER_S
 
@@ -79,7 +79,11 @@ class Notifier:
     """The notifications of one process."""
 
     def __init__(
-        self, urls: Mapping[str, str], sender: NotificationSender, tracker: IncidentTracker, clock: Callable[[], float]
+        self,
+        urls: Mapping[str, str],
+        sender: StandaloneSenderPolicy,
+        tracker: IncidentTracker,
+        clock: Callable[[], float],
     ) -> None:
         """`urls` are by the name of their setting; `clock` returns unix seconds."""
         self._receivers = [_ReceiverState(Webhook(name, url)) for name, url in urls.items()]
@@ -91,14 +95,14 @@ class Notifier:
         return Service(name="NOTIFY", run=self.run, progress_s=PASS_TIMEOUT_S)
 
     @property
-    def sent_logs(self) -> NotificationLogs:
+    def sent_logs(self) -> SentNotificationLogs:
         """What each receiver has been sent, as far as this process knows."""
-        return NotificationLogs(logs={receiver.webhook.digest: receiver.log for receiver in self._receivers})
+        return SentNotificationLogs(logs={receiver.webhook.digest: receiver.log for receiver in self._receivers})
 
-    def merge_sent_logs(self, other: NotificationLogs) -> None:
+    def merge_sent_logs(self, other: SentNotificationLogs) -> None:
         """Learn what another node, or an earlier run, has sent."""
         for receiver in self._receivers:
-            receiver.log = merge_logs(receiver.log, other.logs.get(receiver.webhook.digest, {}))
+            receiver.log = merge_notification_logs(receiver.log, other.logs.get(receiver.webhook.digest, {}))
 
     def conditions(self) -> Iterator[Condition]:
         """One condition for each receiver that keeps failing."""
@@ -113,11 +117,11 @@ class Notifier:
                     subject=receiver.webhook.name,
                 )
 
-    async def send_test(self) -> DeliveryReport:
+    async def send_test_notification(self) -> NotificationTestReport:
         """Post a test message to every receiver, once."""
         text = f"This is a test notification from RingRift on {self._sender.name}. No action is needed."
         deliveries = await asyncio.gather(*(self._post(receiver, "test", text) for receiver in self._receivers))
-        return DeliveryReport(node=self._sender.name, deliveries=tuple(deliveries))
+        return NotificationTestReport(node=self._sender.name, deliveries=tuple(deliveries))
 
     async def run(self, beat: Beat) -> None:
         """Run until cancelled; a slow receiver does not delay the others."""
@@ -150,10 +154,12 @@ class Notifier:
     def _due_notifications(self, receiver: _ReceiverState) -> list[Notification]:
         def delay_s(condition: Condition) -> float | None:
             is_own = condition.type is ConditionType.NOTIFICATION_FAILING and condition.subject == receiver.webhook.name
-            return None if is_own else self._sender.delay_s(condition)
+            return None if is_own else self._sender.notify_after_s(condition)
 
         log = receiver.log
-        due = [message for message in self._sender.announcements() if merge_logs(log, message.entries) != log]
+        due = [
+            message for message in self._sender.announcements() if merge_notification_logs(log, message.entries) != log
+        ]
         due += plan_notifications(self._clock(), self._tracker, log, delay_s)
         if not due and receiver.undelivered:
             return [Notification("trouble", f"Delayed, and possibly out of date: {receiver.undelivered}", {})]
@@ -162,7 +168,7 @@ class Notifier:
     async def _deliver(self, receiver: _ReceiverState, notification: Notification) -> bool:
         delivery = await self._post(receiver, notification.kind, notification.text)
         if delivery.delivered:
-            receiver.log = merge_logs(receiver.log, notification.entries)
+            receiver.log = merge_notification_logs(receiver.log, notification.entries)
             receiver.failures, receiver.undelivered = 0, ""
             return True
         if not receiver.failures:
@@ -171,14 +177,14 @@ class Notifier:
         receiver.failures, receiver.error = receiver.failures + 1, delivery.detail
         return False
 
-    async def _post(self, receiver: _ReceiverState, kind: NotificationKind, text: str) -> Delivery:
+    async def _post(self, receiver: _ReceiverState, kind: NotificationKind, text: str) -> WebhookDeliveryResult:
         sender = self._sender
         origin = {"cluster": sender.cluster_id(), "node": sender.name, "link": sender.link()}
         return await receiver.webhook.post({"at": self._clock(), "kind": kind, "text": text, **origin})
 
 
 def build_notify_service(
-    urls: Mapping[str, str], sender: NotificationSender, registry: ConditionRegistry, clock: Callable[[], float]
+    urls: Mapping[str, str], sender: StandaloneSenderPolicy, registry: ConditionRegistry, clock: Callable[[], float]
 ) -> Service:
     """A service that notifies about the conditions of a process that is not a node; the caller refreshes `registry`."""
     tracker = IncidentTracker()

@@ -12,7 +12,7 @@ LOGS_BYTES_MAX = 4 << 20  # a node that is down takes about 150 bytes per receiv
 RECEIVERS_MAX = 32
 
 
-class NotificationLogs(StateRecord):
+class SentNotificationLogs(StateRecord):
     """What has been sent to each of the receivers that a node is configured with, by the digest of its URL."""
 
     model_config = ConfigDict(extra="ignore")  # later releases may add fields
@@ -20,7 +20,7 @@ class NotificationLogs(StateRecord):
     logs: Annotated[dict[Name, NotificationLog], Field(max_length=RECEIVERS_MAX)]
 
 
-class Delivery(StateRecord):
+class WebhookDeliveryResult(StateRecord):
     """The result of posting to one URL."""
 
     receiver: Line  # the setting that holds the URL, which is a secret
@@ -28,8 +28,8 @@ class Delivery(StateRecord):
     detail: Line
 
 
-class DeliveryReport(StateRecord):
+class NotificationTestReport(StateRecord):
     """The results of a test notification; no deliveries if the node has no URL."""
 
     node: Line
-    deliveries: tuple[Delivery, ...]
+    deliveries: tuple[WebhookDeliveryResult, ...]

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import aiohttp
 
-from p2p.notify.schemas import Delivery
+from p2p.notify.schemas import WebhookDeliveryResult
 from p2p.transport.client.errors import describe_connect_error
 from p2p.transport.tls.contexts import create_client_context
 
@@ -22,7 +22,7 @@ class Webhook:
         self.digest = hashlib.sha256(url.encode()).hexdigest()[:16]
         self._url = url
 
-    async def post(self, payload: Mapping[str, object]) -> Delivery:
+    async def post(self, payload: Mapping[str, object]) -> WebhookDeliveryResult:
         """Make one attempt; redirects are not followed."""
         delivered = False
         try:
@@ -41,4 +41,4 @@ class Webhook:
             detail = f"cannot be reached: {describe_connect_error(error.os_error)}"
         except (aiohttp.ClientError, OSError, ValueError) as error:  # their messages may quote the URL
             detail = f"did not send a valid HTTP response ({type(error).__name__})"
-        return Delivery(receiver=self.name, delivered=delivered, detail=detail)
+        return WebhookDeliveryResult(receiver=self.name, delivered=delivered, detail=detail)

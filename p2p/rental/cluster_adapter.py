@@ -30,7 +30,7 @@ NO_SOURCE = "rented machines could not download RingRift from this node: {why}; 
 
 
 class LiveClusterAdapter:
-    """The cluster of one node; a `RentingCluster`."""
+    """The cluster of one node; a `RenterClusterProtocol`."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class LiveClusterAdapter:
         self._package = package
         self._observe = observe or (lambda: RenterObservations(silent=node.silent_nodes))
 
-    def may_rent(self) -> bool:
+    def holds_renter_role(self) -> bool:
         """Whether this node has the role, and will have it while an order is carried out."""
         role = self._node.state.roles.get(RENTER)
         return role is not None and role.node == self._node.name and role.until - self._node.clock() > ORDER_S
@@ -56,7 +56,7 @@ class LiveClusterAdapter:
         """The nodes of rented machines, and whether there is work for more."""
         return build_cluster_view(self._node.state, self._node.settings, self._observe(), self._find_join_problem())
 
-    async def invite(self, for_s: float) -> tuple[str, str]:
+    async def create_join_token(self, for_s: float) -> tuple[str, str]:
         """The name of a new node, and the token with which it can join."""
         if problem := self._find_join_problem():
             raise RingriftError(problem)
@@ -80,26 +80,26 @@ class LiveClusterAdapter:
             await self._admin.remove(node)
 
     @property
-    def source_url(self) -> str:
+    def package_download_url(self) -> str:
         """The URL from which rented machines download RingRift; "" if there is none."""
         if (chosen := self._node.settings.rental.source) is not None:
             return chosen
         own = self._node.state.members.get(self._node.name)
-        addresses = [it for it in (() if own is None else own.addresses) if is_reachable(it, self._apis)]
+        addresses = [it for it in (() if own is None else own.addresses) if is_reachable_from_provider(it, self._apis)]
         if not addresses or self._package is None:
             return ""
         return f"http://{addresses[0]}/package/{self._package.digest}#sha256={self._package.digest}"
 
     def _reachable_contacts(self) -> tuple[NodeContact, ...]:
         contacts = list_voter_contacts(self._node.state)
-        return tuple(it for it in contacts if is_reachable(it.address, self._apis))[:CONTACTS_MAX]
+        return tuple(it for it in contacts if is_reachable_from_provider(it.address, self._apis))[:CONTACTS_MAX]
 
     def _find_join_problem(self) -> str:
         """Why a new machine could not join; "" if nothing is known to prevent it."""
         if not self._reachable_contacts():
             known = ", ".join(it.address for it in list_voter_contacts(self._node.state))
             return f"no rented machine could reach this cluster{f' at {known}' if known else ''}: {ADVERTISE}"
-        if not self.source_url:
+        if not self.package_download_url:
             return NO_SOURCE.format(why="the node has no public address" if self._package else "see its log")
         return ""
 
@@ -109,16 +109,16 @@ class LiveClusterAdapter:
             raise RingriftError(f"{payload.kind} was refused: {result.reason}")
 
 
-def is_reachable(address: str, apis: Collection[str]) -> bool:
+def is_reachable_from_provider(address: str, apis: Collection[str]) -> bool:
     """Whether machines of the providers with these API URLs may reach HOST:PORT.
 
     A provider whose API is in a private network, or on this machine, is taken to have its machines there too.
     """
-    scope = _network_scope(address.rpartition(":")[0].strip("[]"))
-    return scope == "internet" or {_network_scope(urlsplit(it).hostname or "") for it in apis} == {scope}
+    scope = _classify_host_scope(address.rpartition(":")[0].strip("[]"))
+    return scope == "internet" or {_classify_host_scope(urlsplit(it).hostname or "") for it in apis} == {scope}
 
 
-def _network_scope(host: str) -> Literal["internet", "network", "machine"]:
+def _classify_host_scope(host: str) -> Literal["internet", "network", "machine"]:
     try:
         address = ip_address(host)
     except ValueError:

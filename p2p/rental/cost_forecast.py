@@ -22,7 +22,7 @@ from managers.state.records.base import StateRecord
 from p2p.auth.credentials import SecretToken
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
 from p2p.rental.providers import runpod, vast
-from p2p.rental.providers.accounts import open_account
+from p2p.rental.providers.accounts import open_provider_client
 from p2p.rental.renter import fetch_offers
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 
@@ -38,7 +38,7 @@ AUDITORS_MIN = 3  # with fewer machines, the owner audits too
 MBIT_BYTES = 125_000
 
 
-class LeaderLoad(StateRecord):
+class LeaderLoadEstimate(StateRecord):
     """The leader's average load when all its budgets are used up, without jobs of its own."""
 
     cores: float
@@ -58,11 +58,11 @@ class CostForecast(StateRecord):
     remaining_dollars: float
     dollars: float  # expected to be spent, with traffic
     hours: float | None  # that the average machine runs; null: nothing will be rented
-    owner: LeaderLoad
+    owner: LeaderLoadEstimate
     notes: tuple[str, ...]  # assumptions, and what limits the plan
 
 
-async def fetch_forecast(
+async def forecast_at_live_prices(
     settings: RentalSettings, games: int, keys: Mapping[str, SecretToken], costs: CostReport
 ) -> CostForecast:
     """The forecast at current offers; an entry whose offers cannot be read counts at its maximum price."""
@@ -71,7 +71,7 @@ async def fetch_forecast(
         pending, reason = [request for request in settings.machines if request.provider == name], "no API key is set"
         if name in keys:
             try:
-                async with open_account(name, keys[name], SteadyClock(), urls[name]) as provider:
+                async with open_provider_client(name, keys[name], SteadyClock(), urls[name]) as provider:
                     while pending:
                         async with asyncio.timeout(OFFERS_S):
                             choices += await fetch_offers(provider, pending[0])
@@ -79,11 +79,11 @@ async def fetch_forecast(
             except (ProviderError, TimeoutError) as error:
                 reason = str(error) or f"no response within {OFFERS_S:g} s"
         if pending:
-            choices += map(_max_price_offer, pending)
+            choices += map(_placeholder_max_price_offer, pending)
             notes.append(f"cannot read the offers of {name} ({reason}); assuming your maximum prices")
     listed = Counter(choice.request for choice in choices if choice.request.provider == vast.NAME)
     if cut := [request for request, count in listed.items() if vast.OFFERS_MAX <= count < settings.max_nodes]:
-        choices += map(_max_price_offer, cut)
+        choices += map(_placeholder_max_price_offer, cut)
         notes.append(f"only the cheapest {vast.OFFERS_MAX} offers were read; assuming your maximum price for the rest")
     return build_forecast(settings, games, [*_rented_as_offers(settings, costs), *choices], costs.dollars, notes)
 
@@ -93,7 +93,7 @@ def _rented_as_offers(settings: RentalSettings, costs: CostReport) -> Iterator[M
     for machine in costs.machines:
         requests = [request for request in settings.machines if request.provider == machine.provider]
         if requests and machine.phase in {RentalPhase.STARTING, RentalPhase.JOINED}:
-            choice = _max_price_offer(max(requests, key=lambda request: request.max_dollars_per_hour))
+            choice = _placeholder_max_price_offer(max(requests, key=lambda request: request.max_dollars_per_hour))
             yield replace(choice, offer=replace(choice.offer, dollars_per_hour=machine.dollars_per_hour, is_pool=False))
 
 
@@ -111,7 +111,7 @@ def build_forecast(
     if offers and remaining:
         reserve_s = shutdown_reserve_s(settings, len(offers)) + MINUTE_S * settings.drain_minutes
         dollars = remaining - (rate + traffic_rate) * reserve_s / HOUR_S
-        hours = (dollars - sum(offer.traffic_price.install_dollars for offer in offers)) / (rate + traffic_rate)
+        hours = (dollars - sum(offer.traffic_price.setup_download_dollars for offer in offers)) / (rate + traffic_rate)
     if not plan.machines:
         notes = (*notes, "rental.machines has no entries")
     elif reason:
@@ -133,12 +133,12 @@ def build_forecast(
     )
 
 
-def estimate_leader_load(machines: int, games: int) -> LeaderLoad:
+def estimate_leader_load(machines: int, games: int) -> LeaderLoadEstimate:
     """The load of a leader with this many rented machines, which train this many games."""
     control_bytes_s = BASE_BYTES_S + MACHINE_BYTES_S * machines
     download_bytes_s = control_bytes_s + ARCHIVE_BYTES_S + min(LEADER_BYTES_S, games * PLAYER_BYTES_S)
     verification = DUTY + NET_READING_CORES + (OWN_DUTY if machines < AUDITORS_MIN else 0.0)
-    return LeaderLoad(
+    return LeaderLoadEstimate(
         cores=BASE_CORES + MACHINE_CORES * machines + verification,
         download_mbit_per_s=download_bytes_s / MBIT_BYTES,
         upload_mbit_per_s=control_bytes_s / MBIT_BYTES,
@@ -146,7 +146,7 @@ def estimate_leader_load(machines: int, games: int) -> LeaderLoad:
     )
 
 
-def _max_price_offer(request: MachineRequest) -> MatchedOffer:
+def _placeholder_max_price_offer(request: MachineRequest) -> MatchedOffer:
     offer = MachineOffer(
         provider=request.provider, offer_id="", gpu=request.gpu, gpus=request.gpus, cores=1, spot=request.spot,
         dollars_per_hour=request.max_dollars_per_hour, host="", traffic_price=ASSUMED_TRAFFIC[request.provider],

@@ -13,8 +13,8 @@ import hmac
 from aiohttp import web
 from pydantic import ValidationError
 
-from managers.rental.cost_report import BudgetRequest, CostReport
-from p2p.api.peer_queries import PeerQueries
+from managers.rental.cost_report import BudgetChangeRequest, CostReport
+from p2p.api.peer_queries import PeerQueryForwarder
 from p2p.rental.rental_service import RentalService
 from p2p.rental.traffic_poller import read_network_counters
 from p2p.transport.server.error_responses import RequestError, parse_request_body
@@ -25,21 +25,21 @@ NO_KEY = (
 )
 
 
-def costs_handlers(renting: RentalService, elsewhere: PeerQueries) -> Handlers:
+def build_rental_handlers(renting: RentalService, elsewhere: PeerQueryForwarder) -> Handlers:
     """The handlers, by route."""
 
     async def show(request: web.Request) -> web.Response:
-        other = renting.remote_renter
-        if other is not None and elsewhere.should_query(request, other):
+        other = renting.other_renting_node
+        if other is not None and elsewhere.should_forward_to(request, other):
             return json_response(await elsewhere.fetch_record(other, "/costs", CostReport))
         return json_response(renting.cost_report())
 
     async def set_budget(request: web.Request) -> web.Response:
-        budget, other = await parse_request_body(request, BudgetRequest), renting.remote_renter
+        budget, other = await parse_request_body(request, BudgetChangeRequest), renting.other_renting_node
         if other is not None:
             message = f"{other} rents the machines for this cluster: send the request there"
             raise RequestError(message, 409, {"node": other}, code="not_renter")
-        if not renting.can_rent:
+        if not renting.has_provider_key:
             raise RequestError(NO_KEY, 409, code="no_key")
         try:
             await renting.set_budget(budget)

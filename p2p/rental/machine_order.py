@@ -7,7 +7,7 @@ token that is good for one node and expires.
 import inspect
 from collections.abc import Mapping, Sequence
 
-from managers.rental.provider import MachineOrder
+from managers.rental.provider import MachineLaunchSpec
 from p2p.rental import own_machine
 from ringrift_core.errors import InvalidArgumentError
 
@@ -53,7 +53,7 @@ fi
 """
 
 
-def build_machine_order(
+def build_launch_spec(
     name: str,
     token: str,
     source: str,
@@ -63,7 +63,7 @@ def build_machine_order(
     lost_minutes: int = 30,
     options: Sequence[str] = (),
     url: str = "",
-) -> MachineOrder:
+) -> MachineLaunchSpec:
     """Make the order for a machine that runs one node.
 
     `token`: of `ringrift-p2p tokens create`. `source`: URL of a tar archive of this repository; if it ends in
@@ -82,7 +82,7 @@ def build_machine_order(
         "RENTAL_OPTIONS": " ".join(options),
         own_machine.URL: url,
     }
-    return MachineOrder(
+    return MachineLaunchSpec(
         name=name,
         image=image,
         start=SCRIPT_PREFIX + inspect.getsource(own_machine) + SCRIPT_SUFFIX,

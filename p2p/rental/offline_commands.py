@@ -8,20 +8,20 @@ from managers.rental.cluster_view import ClusterView
 from managers.rental.cost_report import is_all_destroyed
 from managers.rental.ledger import Ledger
 from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
-from managers.rental.provider import MachineOrder
+from managers.rental.provider import MachineLaunchSpec
 from managers.runtime.steady_clock import SteadyClock
 from p2p.auth.credentials import SecretToken
 from p2p.rental.ledger_file import LedgerFile
-from p2p.rental.providers.accounts import open_account
+from p2p.rental.providers.accounts import open_provider_client
 from p2p.rental.renter import Renter
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
 
 
-class OfflineCluster:
-    """The cluster of a node that does not run; a `RentingCluster`."""
+class OfflineClusterStub:
+    """The cluster of a node that does not run; a `RenterClusterProtocol`."""
 
-    def may_rent(self) -> bool:
+    def holds_renter_role(self) -> bool:
         """No other node is renting."""
         return True
 
@@ -29,7 +29,7 @@ class OfflineCluster:
         """A cluster without nodes."""
         return ClusterView()
 
-    async def invite(self, for_s: float) -> tuple[str, str]:
+    async def create_join_token(self, for_s: float) -> tuple[str, str]:
         """Nothing is rented."""
         raise InvariantError(f"a machine is rented while all end ({for_s:.0f} s)")
 
@@ -44,7 +44,7 @@ class OfflineCluster:
         """Do nothing: the cluster forgets it when it runs again."""
 
 
-async def store_plan(file: LedgerFile, plan: RentalPlan) -> None:
+async def save_plan_for_next_start(file: LedgerFile, plan: RentalPlan) -> None:
     """Make the node use another plan when it starts, even after all machines were to be destroyed."""
     ledger = None
     with suppress(StorageError):  # the node reports what is wrong with it
@@ -65,7 +65,7 @@ async def destroy_all_machines(
         )
     async with AsyncExitStack() as stack:
         providers = {
-            name: await stack.enter_async_context(open_account(name, key, clock, settings.provider_urls[name]))
+            name: await stack.enter_async_context(open_provider_client(name, key, clock, settings.provider_urls[name]))
             for name, key in keys.items()
         }
         if missing := {it.provider for it in ledger.rentals.values()} - providers.keys():
@@ -75,13 +75,13 @@ async def destroy_all_machines(
         grant = RenterRoleGrant(ledger.node, ledger.grant, before=-1)  # another node may have rented since
         ledger = take_over_ledger(ledger, grant, settings.plan, clock(), settings.lag_seconds)
         ledger = ledger.model_copy(update={"end_all_at": clock()})
-        renter = Renter(settings, providers, OfflineCluster(), reject_order, file.write, clock, ledger)
+        renter = Renter(settings, providers, OfflineClusterStub(), order_builder_that_raises, file.write, clock, ledger)
         while not is_all_destroyed(renter.ledger, providers, settings.proof_seconds):
             await renter.manage_machines()
             show(renter.ledger)
             await asyncio.sleep(settings.proof_seconds / 2)
 
 
-def reject_order(request: MachineRequest, name: str, token: str) -> MachineOrder:
+def order_builder_that_raises(request: MachineRequest, name: str, token: str) -> MachineLaunchSpec:
     """Nothing is rented."""
     raise InvariantError(f"{name} is rented while all end ({request.label}, {len(token)})")

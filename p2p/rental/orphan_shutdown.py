@@ -61,11 +61,11 @@ class OrphanWatchdog:
 
     async def run(self, beat: Beat) -> None:
         """Run until cancelled."""
-        await every(POLL_S, self.check, timeout_s=POLL_TIMEOUT_S, beat=beat)
+        await every(POLL_S, self.shut_down_if_orphaned, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
-    async def check(self) -> None:
+    async def shut_down_if_orphaned(self) -> None:
         """Shut down the machine if it is time; after a failure the next check tries again."""
-        observed = self._node.membership.gossip.observations()  # empty if gossip is off
+        observed = self._node.membership.gossip.member_observations()  # empty if gossip is off
         gossip = any(it.is_alive and not self._node.state.is_guest(node) for node, it in observed.items())
         has_contact = gossip or not self._node.consensus.write_problem
         self._no_contact.update(self._monotonic(), hears=has_contact)

@@ -17,7 +17,7 @@ from pydantic import ValidationError
 from managers.local_node import LocalNode
 from managers.rental.cluster_view_builder import RenterObservations
 from managers.rental.cost_report import (
-    BudgetRequest,
+    BudgetChangeRequest,
     CostReport,
     apply_budget_request,
     build_cost_report,
@@ -25,8 +25,8 @@ from managers.rental.cost_report import (
 )
 from managers.rental.ledger import Ledger
 from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
-from managers.rental.pending_actions import find_upkeep_error
-from managers.rental.provider import MachineOrder, Provider
+from managers.rental.pending_actions import explain_runaway_cost_risk
+from managers.rental.provider import MachineLaunchSpec, Provider
 from managers.rental.traffic_costs import READING_S
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.duty import DutySpec
@@ -35,13 +35,13 @@ from managers.runtime.service import Beat, Service
 from managers.state.exclusive_role import ExclusiveRole
 from managers.state.records.members import RENTER, RoleLease
 from p2p.auth.credentials import SecretToken
-from p2p.consensus.nonvoter.replica import NodeRequester
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.membership.member_admin import MemberAdmin
 from p2p.rental.cluster_adapter import ORDER_S, LiveClusterAdapter
 from p2p.rental.ledger_file import BYTES_MAX, LedgerFile
-from p2p.rental.machine_order import build_machine_order
-from p2p.rental.providers.accounts import URLS, open_account
-from p2p.rental.rented_guest_check import confirm_rented_guests
+from p2p.rental.machine_order import build_launch_spec
+from p2p.rental.providers.accounts import URLS, open_provider_client
+from p2p.rental.rented_guest_check import demote_guests_not_in_ledger
 from p2p.rental.renter import Renter, poll_interval_s
 from p2p.rental.source_package import SourcePackage, build_source_package
 from p2p.rental.traffic_poller import TrafficPoller
@@ -73,7 +73,7 @@ class RentalService:
         node: LocalNode,
         orders: MemberAdmin,
         keys: Mapping[str, SecretToken],
-        calls: NodeRequester,
+        calls: SignedRequestSender,
         withdrawn: Container[str] = (),
     ) -> None:
         """`keys`: by provider; without one this node never rents. `withdrawn`: guests that failed verification."""
@@ -94,7 +94,7 @@ class RentalService:
         self.renter: Renter | None = None  # while this node has the role
         self.package: SourcePackage | None = None  # that rented machines download from this node
         self._duty = node.duties.register(
-            RENTAL, STEP_S, is_pending=lambda: bool(self.ledger.rentals) and self.remote_renter is None
+            RENTAL, STEP_S, is_pending=lambda: bool(self.ledger.rentals) and self.other_renting_node is None
         )
 
     async def __aenter__(self) -> Self:
@@ -106,7 +106,7 @@ class RentalService:
             except StorageError as error:
                 logger.warning("%s", error)
         for name, key in self._keys.items():
-            account = open_account(name, key, self._node.clock, self._provider_url(name))
+            account = open_provider_client(name, key, self._node.clock, self._provider_url(name))
             self._providers[name] = await self._stack.enter_async_context(account)
         return self
 
@@ -140,8 +140,8 @@ class RentalService:
         return run
 
     async def _run_role_step(self) -> None:
-        await self.maintain_role()
-        await confirm_rented_guests(self._node, self.ledger, self._keys)
+        await self.maintain_renter_role()
+        await demote_guests_not_in_ledger(self._node, self.ledger, self._keys)
 
     async def _scale_up(self) -> None:
         if self.renter is not None:
@@ -149,12 +149,12 @@ class RentalService:
 
     async def _manage_machines(self) -> None:
         if (renter := self.renter) is not None:
-            with self._duty.attempt():
+            with self._duty.track_attempt():
                 charged_at = renter.ledger.charged_at
                 await renter.manage_machines()
                 if renter.ledger.charged_at == charged_at:
                     self._duty.record_failure("this node could not renew its renter role")
-                elif error := find_upkeep_error(renter.ledger, self._node.clock()):
+                elif error := explain_runaway_cost_risk(renter.ledger, self._node.clock()):
                     self._duty.record_failure(error)
 
     async def _drain(self) -> None:
@@ -174,16 +174,16 @@ class RentalService:
     # ---- who rents ----
 
     @property
-    def remote_renter(self) -> str | None:
+    def other_renting_node(self) -> str | None:
         """The other node that rents now; None if there is none."""
         return self._role.other_holder
 
-    async def maintain_role(self) -> None:
+    async def maintain_renter_role(self) -> None:
         """Take or renew the role while there is something to rent or to end; else copy the ledger of who has it."""
-        other, ledger = self.remote_renter, self.ledger
+        other, ledger = self.other_renting_node, self.ledger
         if other is not None:
             self.renter = None
-            await self._copy_ledger(other)
+            await self._fetch_ledger_from_peer(other)
         elif ledger.rentals or ledger.plan.machines or self._settings.machines or ledger.end_all_at:
             await self._acquire_role()
 
@@ -209,12 +209,14 @@ class RentalService:
         order = partial(self._build_order, cluster)
         return Renter(settings, self._providers, cluster, order, self._save_ledger, self._node.clock, ledger)
 
-    def _build_order(self, cluster: LiveClusterAdapter, request: MachineRequest, name: str, token: str) -> MachineOrder:
+    def _build_order(
+        self, cluster: LiveClusterAdapter, request: MachineRequest, name: str, token: str
+    ) -> MachineLaunchSpec:
         settings, url = self._settings, self._provider_url(request.provider)
-        return build_machine_order(
+        return build_launch_spec(
             name,
             token,
-            cluster.source_url,
+            cluster.package_download_url,
             image=settings.image,
             disk_gb=request.disk_gb,
             lost_minutes=settings.lost_minutes,
@@ -245,7 +247,7 @@ class RentalService:
             changes = {"settings_plan": self._settings.plan, "end_all_at": self._node.clock()}
             return self._saved_ledger.model_copy(update=changes)
 
-    async def _copy_ledger(self, node: str) -> None:
+    async def _fetch_ledger_from_peer(self, node: str) -> None:
         try:
             content = await self._calls.request(node, "GET", LEDGER, timeout_s=COPY_S, bytes_max=BYTES_MAX)
             ledger = Ledger.model_validate_json(content, extra="ignore")
@@ -272,7 +274,7 @@ class RentalService:
             )
         yield from self.renter.conditions()
 
-    async def set_budget(self, request: BudgetRequest) -> None:
+    async def set_budget(self, request: BudgetChangeRequest) -> None:
         """Apply a user's request; it is on the disk when this returns. StorageError if that is impossible."""
         if self.renter is None:
             await self._acquire_role()
@@ -290,7 +292,7 @@ class RentalService:
             wake.set()
 
     @property
-    def can_rent(self) -> bool:
+    def has_provider_key(self) -> bool:
         """Whether this node has a key."""
         return bool(self._keys)
 

@@ -13,15 +13,15 @@ from typing import Protocol
 
 from managers.rental import ledger_updates, pending_actions
 from managers.rental.auto_scaling import CLOSED_S, AutoScaler, MatchedOffer, count_useful_machines
-from managers.rental.budget_limits import enforce_limits
+from managers.rental.budget_limits import release_over_limits
 from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import Ledger, Rental
-from managers.rental.machine_health import extend_deadlines, update_rental_phases
+from managers.rental.machine_health import extend_deadlines_after_pause, update_rental_phases
 from managers.rental.provider import (
     AccountBlockedError,
     BulkDestroyer,
-    MachineOrder,
-    OfferSearch,
+    MachineLaunchSpec,
+    OfferSearchCriteria,
     OrderRefusedError,
     Provider,
     ProviderError,
@@ -46,16 +46,16 @@ logger = logging.getLogger(__name__)
 Clock = Callable[[], float]  # unix seconds
 
 
-class RentingCluster(Protocol):
+class RenterClusterProtocol(Protocol):
     """What renting needs of the cluster; its methods raise a RingriftError when they cannot be carried out now."""
 
-    def may_rent(self) -> bool:
+    def holds_renter_role(self) -> bool:
         """Whether this node is the one that rents, and will be while an order is carried out."""
 
     def view(self) -> ClusterView:
         """The nodes of rented machines, and whether there is work for more."""
 
-    async def invite(self, for_s: float) -> tuple[str, str]:
+    async def create_join_token(self, for_s: float) -> tuple[str, str]:
         """The name of a new node, and the token with which it can join."""
 
     async def drain(self, node: str) -> bool:
@@ -75,7 +75,7 @@ def poll_interval_s(settings: RentalSettings) -> float:
 
 async def fetch_offers(provider: Provider, request: MachineRequest) -> list[MatchedOffer]:
     """The offers for an entry of the plan; ProviderError if they cannot be read."""
-    search = OfferSearch(request.gpu, request.gpus, request.disk_gb, request.spot, request.max_dollars_per_hour)
+    search = OfferSearchCriteria(request.gpu, request.gpus, request.disk_gb, request.spot, request.max_dollars_per_hour)
     return [MatchedOffer(request, offer) for offer in await provider.search_offers(search)]
 
 
@@ -86,8 +86,8 @@ class Renter:
         self,
         settings: RentalSettings,
         providers: Mapping[str, Provider],
-        cluster: RentingCluster,
-        order: Callable[[MachineRequest, str, str], MachineOrder],
+        cluster: RenterClusterProtocol,
+        order: Callable[[MachineRequest, str, str], MachineLaunchSpec],
         save: Callable[[Ledger], Awaitable[None]],
         clock: Clock,
         ledger: Ledger,
@@ -130,16 +130,18 @@ class Renter:
     async def scale_up(self) -> None:
         """Rent more machines if they are wanted and allowed; without a budget only say which."""
         self.would_rent = ()
-        if not self._cluster.may_rent():
+        if not self._cluster.holds_renter_role():
             return
         cluster, now = self._cluster.view(), self._clock()
-        await run_concurrently(self._scaling.machines_to_resume(self.ledger, cluster), self._resume_machine, NODE_CALLS)
+        await run_concurrently(
+            self._scaling.machines_to_resume(self.ledger, cluster), self._undrain_machine, NODE_CALLS
+        )
         count, self.waits = self._scaling.decide_scale_up(self.ledger, cluster, now)
         self.useful, self._refusals = count_useful_machines(self.ledger, cluster), 0
         self._error = cluster.join_problem if self.waits == cluster.join_problem else ""
         try:
             if count:
-                await self._refresh_machine_lists(age_s=2 * self.ledger.listing_time_s)
+                await self._refresh_machine_lists(age_s=2 * self.ledger.listing_allowance_s)
                 await self._rent_machines(count, now + ORDERING_S)
         except RingriftError as error:  # the next check tries again
             logger.warning("not renting a machine: %s", error)
@@ -179,7 +181,7 @@ class Renter:
         cluster, plan, ordered = self._cluster.view(), self.ledger.plan, 0
         self.useful = count_useful_machines(self.ledger, cluster)
         while ordered < count and self.ledger.plan == plan and self._may_order(deadline):
-            headroom, self.waits = self._scaling.headroom(self.ledger, cluster, self._clock())
+            headroom, self.waits = self._scaling.count_rentable_machines(self.ledger, cluster, self._clock())
             if not headroom:
                 break
             choice, self.waits = self._scaling.best_offer(self.ledger, choices, self._clock())
@@ -192,14 +194,14 @@ class Renter:
         return ordered
 
     def _may_order(self, deadline: float) -> bool:
-        return self._refusals < REFUSALS_MAX and self._clock() < deadline and self._cluster.may_rent()
+        return self._refusals < REFUSALS_MAX and self._clock() < deadline and self._cluster.holds_renter_role()
 
     async def _rent(self, choice: MatchedOffer) -> bool:
         """Rent one machine; False if there is surely none."""
-        node, token = await self._cluster.invite(INVITED_S + 60 * self._settings.start_minutes)
+        node, token = await self._cluster.create_join_token(INVITED_S + 60 * self._settings.start_minutes)
         name, offer = self.ledger.machine_name(node), choice.offer
         order = self._build_order(choice.request, name, token)
-        self.ledger = ledger_updates.record_planned_order(self.ledger, offer, choice.request, name, self._clock())
+        self.ledger = ledger_updates.record_order_intent(self.ledger, offer, choice.request, name, self._clock())
         try:
             machine_id = await self._send_order(choice, order)
         except (OrderRefusedError, StorageError) as error:
@@ -221,14 +223,14 @@ class Renter:
         await self.save_ledger()
         return True
 
-    async def _send_order(self, choice: MatchedOffer, order: MachineOrder) -> str:
+    async def _send_order(self, choice: MatchedOffer, order: MachineLaunchSpec) -> str:
         """Store the intent, then send the order; returns the id of the machine."""
         await self.save_ledger()
-        if not self._cluster.may_rent():
+        if not self._cluster.holds_renter_role():
             raise OrderRefusedError("another node may have taken over renting machines")
         return await self._providers[choice.offer.provider].rent(choice.offer, order)
 
-    async def _resume_machine(self, rental: Rental) -> None:
+    async def _undrain_machine(self, rental: Rental) -> None:
         try:
             await self._cluster.resume(rental.node_name)
         except RingriftError as error:
@@ -264,24 +266,27 @@ class Renter:
 
     async def manage_machines(self) -> None:
         """Read the lists of all machines, update their phases, and end those that are not wanted."""
-        if not self._cluster.may_rent():
+        if not self._cluster.holds_renter_role():
             return
         await self._refresh_machine_lists()
         before, now = self.ledger, self._clock()
-        pause_s = now - self._watched_at - 2 * poll_interval_s(self._settings) - before.listing_time_s
-        ledger, self._watched_at = extend_deadlines(ledger_updates.apply_charges(before, now), pause_s, now), now
+        pause_s = now - self._watched_at - 2 * poll_interval_s(self._settings) - before.listing_allowance_s
+        ledger, self._watched_at = (
+            extend_deadlines_after_pause(ledger_updates.accrue_running_costs(before, now), pause_s, now),
+            now,
+        )
         ledger = update_rental_phases(ledger, self._cluster.view(), self._settings, now)
-        self.ledger = enforce_limits(ledger, self._settings, now)
+        self.ledger = release_over_limits(ledger, self._settings, now)
         self._log_phase_changes(before)
         try:
             await self.save_ledger()
         except StorageError as error:  # machines must still be destroyed
             logger.error("%s", error)  # noqa: TRY400
-        if not self._cluster.may_rent():
+        if not self._cluster.holds_renter_role():
             return
         gone = [rental.node_name for name, rental in before.rentals.items() if name not in self.ledger.rentals]
         ending = pending_actions.machines_to_destroy(self.ledger, now, self._settings.proof_seconds)
-        keeping, until = pending_actions.machines_to_extend(self.ledger, now)
+        keeping, until = pending_actions.shutdowns_to_postpone(self.ledger, now)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(run_concurrently(gone, self._remove_node, NODE_CALLS, UPKEEP_S))
             for name, provider in self._providers.items():
@@ -296,7 +301,7 @@ class Renter:
         wants_some = bool(ledger.plan.machines) and not ledger.end_all_at
         async with asyncio.TaskGroup() as tasks:
             for name, provider in self._providers.items():
-                account = ledger.account(name)
+                account = ledger.account_status(name)
                 if account.listed_at > max(now - age_s, ledger.trusted_from):
                     continue
                 known_since = max(account.clean_since, ledger.trusted_from)  # lists before that prove nothing
@@ -312,7 +317,7 @@ class Renter:
             self.ledger = ledger_updates.record_listing_error(self.ledger, name, one_line(str(error)))
         else:
             lag_s = self._settings.lag_seconds
-            self.ledger = ledger_updates.apply_machine_list(self.ledger, name, machines, now, lag_s)
+            self.ledger = ledger_updates.reconcile_with_listing(self.ledger, name, machines, now, lag_s)
 
     async def _destroy_all(self, provider: Provider, rentals: Sequence[Rental]) -> None:
         """Destroy machines in bulk where possible; those that survive it are also destroyed one by one."""
@@ -346,7 +351,7 @@ class Renter:
         if current is None or current.phase is not rental.phase:  # it changed while waiting for its turn
             return
         try:
-            if self._cluster.may_rent() and await self._cluster.drain(rental.node_name):
+            if self._cluster.holds_renter_role() and await self._cluster.drain(rental.node_name):
                 self.ledger = pending_actions.mark_drained(self.ledger, rental, self._clock())
         except RingriftError as error:
             logger.warning("could not start draining rented machine %s yet: %s", rental.node_name, error)
@@ -357,7 +362,7 @@ class Renter:
         except ProviderError as error:
             logger.warning("could not postpone the shutdown of %s: %s", rental.name, error)
         else:
-            self.ledger = pending_actions.record_expiry(self.ledger, rental, until)
+            self.ledger = pending_actions.record_scheduled_shutdown(self.ledger, rental, until)
 
     async def _remove_node(self, node: str) -> None:
         try:

@@ -10,7 +10,7 @@ from pydantic import ValidationError
 from managers.local_node import LocalNode
 from managers.rental.spending_history import BYTES_MAX, SpendingHistory, read_spending, write_spending
 from managers.runtime.every import periodic_service
-from p2p.consensus.nonvoter.replica import NodeRequester
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.exchange.node_files import current_leader
 from p2p.rental.rental_service import COPY_S, RentalService
 from p2p.transport.client.signed_calls import CallError
@@ -26,7 +26,7 @@ logger = logging.getLogger(__name__)
 class SpendingSync:
     """Keeps this node's data/spending.json up to date."""
 
-    def __init__(self, node: LocalNode, renting: RentalService, calls: NodeRequester) -> None:
+    def __init__(self, node: LocalNode, renting: RentalService, calls: SignedRequestSender) -> None:
         self._node, self._renting, self._calls = node, renting, calls
         self._passes = count()
         self.service = periodic_service("SPENDING_SYNC", INTERVAL_S, self.sync, timeout_s=10 * INTERVAL_S)
@@ -34,14 +34,14 @@ class SpendingSync:
 
     async def sync(self) -> None:
         """Take over a newer copy, then add what this node's ledger has spent since."""
-        node, renter = self._node, self._renting.remote_renter
+        node, renter = self._node, self._renting.other_renting_node
         if node.state.is_guest(node.name):
             return
         stored = spending = await asyncio.to_thread(read_spending, node.folder)
         source = renter or (None if next(self._passes) % IDLE_PASSES else current_leader(node.state))
         if source and source != node.name and node.state.schema_version > 1:  # 0.3.0 lacks the route
-            spending = max(stored, await self._fetch(source), key=lambda copy: copy.dollars)
-        if renter is None and self._renting.can_rent:
+            spending = max(stored, await self._fetch(source), key=lambda copy: copy.total_dollars)
+        if renter is None and self._renting.has_provider_key:
             spending = spending.record(self._renting.ledger.cluster, self._renting.ledger.spent_dollars, node.clock())
         if spending != stored:
             await asyncio.to_thread(write_spending, node.folder, spending)

@@ -8,7 +8,7 @@ from pydantic import ValidationError
 
 from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.traffic_costs import FREE, READING_S, TrafficCounters, TrafficReading
-from p2p.consensus.nonvoter.replica import NodeRequester
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.rental.worker_pool import run_concurrently
 from p2p.transport.client.signed_calls import CallError
 
@@ -33,7 +33,7 @@ def read_network_counters() -> TrafficCounters:
 class TrafficPoller:
     """Keeps the latest reading of each machine whose traffic costs money."""
 
-    def __init__(self, calls: NodeRequester, clock: Callable[[], float]) -> None:
+    def __init__(self, calls: SignedRequestSender, clock: Callable[[], float]) -> None:
         self._calls = calls
         self._clock = clock
         self._polled_at: dict[str, float] = {}

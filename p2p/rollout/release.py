@@ -31,18 +31,18 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Release:
+class ReleaseArchive:
     """A version of RingRift that can be installed on a machine alongside the running one."""
 
     archive: bytes
     programs: str | None = None  # a folder on the machines that has this version already
 
     @staticmethod
-    def from_checkout(checkout: Path, programs: str | None = None) -> "Release":
+    def from_checkout(checkout: Path, programs: str | None = None) -> "ReleaseArchive":
         """The release that a checkout of the source makes; equal sources make equal archives."""
         paths = (path for part in PARTS for path in sorted([checkout / part, *(checkout / part).rglob("*")]))
         files = (path for path in paths if path.is_file() and not {OWN, ".env", "__pycache__"} & {*path.parts})
-        return Release(build_archive({str(path.relative_to(checkout)): path for path in files}), programs)
+        return ReleaseArchive(build_archive({str(path.relative_to(checkout)): path for path in files}), programs)
 
     @property
     def id(self) -> str:
@@ -51,11 +51,11 @@ class Release:
 
 
 @dataclass(frozen=True, slots=True)
-class SshMachine:
+class SshRolloutTarget:
     """A machine on which a release is installed, started or rolled back."""
 
     host: SshHost
-    release: Release
+    release: ReleaseArchive
     secrets: Mapping[str, str]  # the tokens of the cluster, by variable
 
     @property
@@ -78,7 +78,7 @@ class SshMachine:
         """The name of the leader, as the node there knows it; "" if none runs."""
         return await self._run_release_script("leader")
 
-    async def start(self, coordinator: str) -> None:
+    async def start_release(self, coordinator: str) -> None:
         """Run the release, and wait until its node is healthy; a new one joins at `coordinator` or founds a cluster."""
         await self._run_release_script("start", self.name, coordinator, limit_s=START_S)
 

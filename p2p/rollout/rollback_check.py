@@ -31,10 +31,10 @@ def read_needed_schema(root: Path) -> int:
         return int(json.loads(fetch_blocking(root, "GET", "/status")).get("schema_version", 1))
     folder = NodeFolder(root)
     logs = (read_log_folder(DiskFolder(path)) for path in (folder.log, folder.group) if exists(path))
-    return max([_read_last_schema(folder), *(log.tail.content.version for log in logs if log is not None)])
+    return max([_read_last_seen_schema(folder), *(log.tail.content.version for log in logs if log is not None)])
 
 
-def _read_last_schema(folder: NodeFolder) -> int:
+def _read_last_seen_schema(folder: NodeFolder) -> int:
     """The schema that a node has last seen; non-voters and guests have no log that shows it."""
     database = folder.node_state
     # A copy is read, because opening the database may migrate it, or leave files that belong to root

@@ -27,7 +27,7 @@ class RolloutTarget(Protocol):
     async def query_leader(self) -> str:
         """The name of the leader, "" if no node is running there."""
 
-    async def start(self, coordinator: str) -> None:
+    async def start_release(self, coordinator: str) -> None:
         """Run the release, and wait until its node is healthy."""
 
     async def roll_back(self) -> None:
@@ -82,7 +82,7 @@ def plan_restart_batches(machines: Sequence[RolloutTarget], leader: str, group: 
 
 
 async def _start_release(machine: RolloutTarget, coordinator: str) -> None:
-    await machine.start(coordinator)
+    await machine.start_release(coordinator)
 
 
 async def _run_on_machines(

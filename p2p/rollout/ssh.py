@@ -4,7 +4,7 @@ import shlex
 
 import asyncssh
 
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.readers.hosts_file import SshHost
 from ringrift_core.errors import RingriftError
 
@@ -27,7 +27,7 @@ async def run_as_root(host: SshHost, command: str, content: bytes = b"", limit_s
     the connection does not stop it.
     """
     is_locked = _has_passphrase(host)
-    if is_locked and "SSH_AUTH_SOCK" not in process_environment():
+    if is_locked and "SSH_AUTH_SOCK" not in copy_environment():
         raise SshCommandError(f"{host.name}: {_passphrase_advice(host)}")
     options = {
         "port": host.ssh_port,

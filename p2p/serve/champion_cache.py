@@ -15,7 +15,7 @@ from typing import Literal
 from pydantic import BaseModel, ValidationError
 
 from managers.runtime.condition import Condition, ConditionType
-from managers.serving.move_workers import ChampionFile, MoveWorkerPool
+from managers.serving.move_workers import ChampionCheckpoint, MoveWorkerPool
 from p2p.api.public.moves import LoadedChampion, unwrap_worker_response
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import StorageError
@@ -58,16 +58,16 @@ class ChampionCache:
         """The digest of each game's champion."""
         return {game: champion.file.sha256 for game, champion in self._champions.items()}
 
-    def describe_champion(self, game: str) -> ServedPlayer | None:
+    def get_champion_info(self, game: str) -> ServedPlayer | None:
         """The champion of a game; None if it has none."""
         champion = self._champions.get(game)
         if champion is None:
             return None
         return champion.player.model_copy(update={"elo": self.ratings.get(champion.file.sha256, champion.player.elo)})
 
-    async def load_champion(self, game: str) -> LoadedChampion | None:
+    async def get_loaded_champion(self, game: str) -> LoadedChampion | None:
         """The same with its net."""
-        player = self.describe_champion(game)
+        player = self.get_champion_info(game)
         return None if player is None else LoadedChampion(player, self._champions[game].file)
 
     def conditions(self) -> Iterator[Condition]:
@@ -81,7 +81,7 @@ class ChampionCache:
                 game=game,
             )
 
-    async def install(self, file: ChampionFile) -> None:
+    async def activate_champion(self, file: ChampionCheckpoint) -> None:
         """Make a net champion; RequestError if it is unusable, BusyError or StorageError if no worker responds."""
         player = ServedPlayer.model_validate_json(unwrap_worker_response(await self._workers.load_champion(file)))
         self._champions[file.game] = LoadedChampion(player, file)
@@ -94,7 +94,7 @@ class ChampionCache:
             path = self._cached_net_path(game)
             try:
                 if await asyncio.to_thread(path.exists):
-                    await self.install(file := await asyncio.to_thread(read_champion, game, path))
+                    await self.activate_champion(file := await asyncio.to_thread(read_champion_file, game, path))
                     self._saved[path] = file.content
             except (OSError, StorageError, RequestError) as error:
                 self._errors[game] = f"The saved champion of {game} cannot be loaded: {error}."
@@ -133,7 +133,7 @@ class ChampionCache:
         return ModelFiles(self.path).canonical_path(ConfigKey.parse(game))
 
 
-def read_champion(game: str, path: Path) -> ChampionFile:
+def read_champion_file(game: str, path: Path) -> ChampionCheckpoint:
     """Read the file of a net without parsing it; StorageError if it is unreadable or too large."""
     content = read_bounded(path, SIZE_MAX)
-    return ChampionFile(game, hashlib.sha256(content).hexdigest(), content)
+    return ChampionCheckpoint(game, hashlib.sha256(content).hexdigest(), content)

@@ -14,10 +14,10 @@ from pydantic import ValidationError
 from yarl import URL
 
 from managers.machine.node_folder import NodeFolder
-from managers.serving.move_workers import ChampionFile
+from managers.serving.move_workers import ChampionCheckpoint
 from p2p.auth.credentials import CLUSTER_VARIABLE, Credentials
-from p2p.node.settings_sync import load_last_start
-from p2p.serve.champion_cache import read_champion
+from p2p.node.settings_sync import load_last_start_settings
+from p2p.serve.champion_cache import read_champion_file
 from p2p.transport.client.failure_reasons import describe_request_error
 from p2p.transport.client.http_client import HttpClient
 from p2p.transport.tls.contexts import create_client_context
@@ -66,11 +66,11 @@ class ChampionUpstream(Protocol):
     async def list_champions(self) -> ChampionListing:
         """The current champions."""
 
-    async def fetch(self, game: str, sha256: str) -> ChampionFile:
+    async def fetch(self, game: str, sha256: str) -> ChampionCheckpoint:
         """The file of a listed champion."""
 
 
-class NodeSource:
+class NodeChampionSource:
     """A node, over HTTP."""
 
     def __init__(self, url: URL, credentials: Credentials | None, trust: ssl.SSLContext | None = None) -> None:
@@ -97,12 +97,12 @@ class NodeSource:
             response.stale,
         )
 
-    async def fetch(self, game: str, sha256: str) -> ChampionFile:
+    async def fetch(self, game: str, sha256: str) -> ChampionCheckpoint:
         """Download a champion and verify its digest."""
         content = await self._http_get(f"/champions/{sha256}", DOWNLOAD_S, SIZE_MAX)
         if (await asyncio.to_thread(hashlib.sha256, content)).hexdigest() != sha256:
             raise ChampionUpdateError(f"the file it sent does not match the digest {sha256[:12]}")
-        return ChampionFile(game, sha256, content)
+        return ChampionCheckpoint(game, sha256, content)
 
     async def _http_get(self, path: str, timeout_s: float, bytes_max: int) -> bytes:
         limits = aiohttp.ClientTimeout(total=timeout_s, sock_connect=STALL_S, sock_read=STALL_S)
@@ -126,7 +126,7 @@ class NodeSource:
         return response.content
 
 
-class FolderSource:
+class FolderChampionSource:
     """A folder with files such as `canonical_hex8_2p.pth`, or the data folder of a node."""
 
     def __init__(self, folder: Path) -> None:
@@ -143,10 +143,10 @@ class FolderSource:
         except StorageError as error:
             raise ChampionUpdateError(str(error), CHECK_FOLDER) from error
 
-    async def fetch(self, game: str, sha256: str) -> ChampionFile:  # noqa: ARG002 - a newer file is just as good
+    async def fetch(self, game: str, sha256: str) -> ChampionCheckpoint:  # noqa: ARG002 - a newer file is just as good
         """Read the file of a game."""
         try:
-            return await asyncio.to_thread(read_champion, game, self._files[game][0])
+            return await asyncio.to_thread(read_champion_file, game, self._files[game][0])
         except StorageError as error:
             raise ChampionUpdateError(str(error), "Replace the file with a net that this user can read.") from error
 
@@ -156,7 +156,7 @@ class FolderSource:
         paths = {str(key): path for key in CONFIG_KEYS if (path := self._find_champion_file(key)) is not None}
         self._files = {game: self._hash_if_changed(game, path) for game, path in paths.items()}
         path = self._folder.started_settings  # a server may have access to the nets alone
-        started = load_last_start(path) if os.access(path, os.R_OK) else None
+        started = load_last_start_settings(path) if os.access(path, os.R_OK) else None
         digests = {game: sha256 for game, (_, _, sha256) in self._files.items()}
         return ChampionListing(None if started is None else started.cluster_id, digests)
 
@@ -171,6 +171,6 @@ class FolderSource:
         if previous is not None and previous[1] == stamp and previous[2]:
             return previous
         try:
-            return path, stamp, read_champion(game, path).sha256
+            return path, stamp, read_champion_file(game, path).sha256
         except StorageError:  # must not hold up the other games
             return path, stamp, ""

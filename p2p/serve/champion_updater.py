@@ -77,7 +77,7 @@ class ChampionUpdater:
             message = "it is cut off from its cluster, so its champions may be out of date"
             errors.append(ChampionUpdateError(message, remedy))
         elif missing := sorted(champions.digests.keys() - listing.digests.keys()):
-            remedy = f"Restore the missing champion. To play without it, {self._reset_advice}"
+            remedy = f"Restore the missing champion. To play without it, {self._how_to_reset_cache}"
             errors.append(ChampionUpdateError(f"it no longer has a champion of {', '.join(missing)}", remedy))
         elif listing.cluster_id:
             champions.cluster_id = listing.cluster_id
@@ -97,11 +97,11 @@ class ChampionUpdater:
         if ours and theirs and ours != theirs and not self._champions.digests.items() <= listing.digests.items():
             raise ChampionUpdateError(
                 f"it now belongs to another cluster ({theirs!a}, not {ours!a}) that lacks this server's champions",
-                f"Restore the cluster from its backup. To follow the new cluster instead, {self._reset_advice}",
+                f"Restore the cluster from its backup. To follow the new cluster instead, {self._how_to_reset_cache}",
             )
 
     @property
-    def _reset_advice(self) -> str:
+    def _how_to_reset_cache(self) -> str:
         return f"delete {self._champions.path} and restart the server."
 
     async def _replace_champion(self, source: ChampionUpstream, game: str, sha256: str) -> None:
@@ -109,7 +109,7 @@ class ChampionUpdater:
         if refused != sha256 or time.monotonic() >= retry_at:
             file = await source.fetch(game, sha256)
             try:
-                await self._champions.install(file)
+                await self._champions.activate_champion(file)
             except (BusyError, StorageError) as error:
                 remedy = "Check the load and the memory of this server."
                 raise ChampionLoadError(f"no worker has loaded the new champion of {game}: {error}", remedy) from error

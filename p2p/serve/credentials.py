@@ -44,7 +44,7 @@ class ServeCredentials:
 
     def conditions(self, now: float) -> Iterator[Condition]:
         """Files that cannot be reloaded, and certificates that expire."""
-        yield from self.reloader.conditions()
+        yield from self.reloader.failure_conditions()
         if self._files is not None:
             yield from check_certificate_expiry(self._files.chain, now)
 

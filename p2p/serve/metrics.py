@@ -54,7 +54,7 @@ class ServeMetrics(Collector):
         if status == 200:
             self._seconds.labels(route).observe(seconds)
 
-    def count_null_move(self) -> None:
+    def count_unplayable_position(self) -> None:
         """Count a position that the web game has to play itself."""
         self._null_moves.inc()
 
@@ -73,7 +73,7 @@ class ServeMetrics(Collector):
             "ringrift_serve_champion_version", "Version of the champion.", labels=("game", "sha256")
         )
         for game in map(str, CONFIG_KEYS):
-            if (player := self._champions.describe_champion(game)) is not None:
+            if (player := self._champions.get_champion_info(game)) is not None:
                 versions.add_metric((game, player.sha256 or ""), player.version or 0)
         yield versions
         yield build_condition_gauge(self._conditions.active)

@@ -11,7 +11,7 @@ from yarl import URL
 
 from p2p.transport.tls.contexts import is_loopback_host
 from ringrift_core.config.addresses import parse_network, split_list
-from ringrift_core.config.environment import ConfigError, cache_dir, format_value
+from ringrift_core.config.environment import ConfigError, cache_dir, format_for_message
 
 ORIGIN = re.compile(r"\*|https?://[^/\s]+")
 WORKERS_USUAL_MAX = 8  # without --workers; the one process that speaks HTTP keeps about this many busy
@@ -45,16 +45,16 @@ class ServeOptions:
                 "allow anyone, or --allow-network for callers that cannot send a token"
             )
         if re.fullmatch(r"auto|cpu|cuda(:[0-9]+)?", self.device) is None:
-            raise ConfigError(f"unknown device {format_value(self.device)}; use auto, cpu, cuda or cuda:0")
+            raise ConfigError(f"unknown device {format_for_message(self.device)}; use auto, cpu, cuda or cuda:0")
         for origin in self.origins:
             if ORIGIN.fullmatch(origin) is None:
                 raise ConfigError(
-                    f"--allow-origin {format_value(origin)} is not a website origin; use a form such as "
+                    f"--allow-origin {format_for_message(origin)} is not a website origin; use a form such as "
                     "https://example.org"
                 )
         if self.follow and not self.node_urls and (len(self.follow) > 1 or not self._has_folder_or_cache()):
             raise ConfigError(
-                f"--follow {format_value(self.follow[0])}: use one existing folder, or URLs such as http://gpu-1:8770"
+                f"--follow {format_for_message(self.follow[0])}: use one existing folder, or URLs such as http://gpu-1:8770"
             )
 
     @property
@@ -80,12 +80,12 @@ def parse_networks(values: Iterable[str]) -> tuple[str, ...]:
         try:
             networks.append(str(parse_network(text)))
         except ValueError as error:
-            raise ConfigError(f"--allow-network {format_value(text)}: {error}") from None
+            raise ConfigError(f"--allow-network {format_for_message(text)}: {error}") from None
     return tuple(networks)
 
 
 def _parse_node_url(text: str) -> URL:
-    wrong = ConfigError(f"--follow {format_value(text)} is not the URL of a node, such as http://gpu-1:8770")
+    wrong = ConfigError(f"--follow {format_for_message(text)} is not the URL of a node, such as http://gpu-1:8770")
     try:
         url = URL(text)
     except ValueError:

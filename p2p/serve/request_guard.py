@@ -23,8 +23,8 @@ from p2p.auth.refusal import Refusal
 from p2p.serve.metrics import ServeMetrics
 from p2p.serve.options import ServeOptions
 from p2p.serve.web_game_api import reject_unsupported_route
-from p2p.transport.peer_address import identify_peer, is_loopback, rate_limit_key
-from p2p.transport.server.acceptor import mark_authenticated
+from p2p.transport.peer_address import classify_connection, is_loopback, rate_limit_key
+from p2p.transport.server.acceptor import record_connection_auth
 from p2p.transport.server.error_responses import CLIENT_GONE, CODES, Handler, RequestError, error_middleware
 from p2p.transport.server.json_io import read_body
 from p2p.transport.server.refusal_log import RateLimitBucket, RefusalLog
@@ -163,7 +163,7 @@ class ServeRequestGuard:
         with self._limits.admit_request(self._authenticate_caller(request), time.monotonic()):
             if route is not None:
                 await read_body(request, BODY_S, route.body_bytes_max)
-            mark_authenticated(request.transport, known=True, is_valid=always_valid)
+            record_connection_auth(request.transport, known=True, is_valid=always_valid)
             return await handler(request)
 
     def _is_origin_allowed(self, origin: str) -> bool:
@@ -171,7 +171,7 @@ class ServeRequestGuard:
 
     def _is_from_allowed_network(self, request: web.Request) -> bool:
         """A proxy inside the network must not admit everyone outside it. Without tokens, this machine is allowed."""
-        peer = identify_peer(request.transport, request.headers)
+        peer = classify_connection(request.transport, request.headers)
         is_listed = any(is_in_network(peer.address, network) for network in self._networks)
         return not peer.proxied and (is_listed or (self.tokens is None and is_loopback(peer.address)))
 

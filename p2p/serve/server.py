@@ -25,9 +25,9 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.runtime.supervisor import Supervisor
 from managers.serving.move_workers import PENDING_MAX, MoveWorkerPool
-from p2p.api.liveness_and_readiness import probe_handlers
+from p2p.api.liveness_and_readiness import livez_readyz_handlers
 from p2p.api.openapi import openapi_json
-from p2p.api.public.moves import move_handlers
+from p2p.api.public.moves import ai_move_handlers
 from p2p.api.public.routes import MOVE_ROUTES, PROBE_ROUTES
 from p2p.api.request_metrics import METRICS_TYPE
 from p2p.api.route import GAME_BYTES_MAX, get
@@ -36,9 +36,9 @@ from p2p.api.server import MONITORING_LIMITS, bind_tcp_socket, build_route_defs,
 from p2p.auth.principals import EVERYBODY
 from p2p.node.shutdown_signals import handle_sighup
 from p2p.node.systemd import SystemdNotifier
-from p2p.notify.notifier import NotificationSender, build_notify_service
+from p2p.notify.notifier import StandaloneSenderPolicy, build_notify_service
 from p2p.serve.champion_cache import ChampionCache
-from p2p.serve.champion_sources import DOWNLOAD_S, ChampionUpstream, FolderSource, NodeSource
+from p2p.serve.champion_sources import DOWNLOAD_S, ChampionUpstream, FolderChampionSource, NodeChampionSource
 from p2p.serve.champion_updater import FOLLOWING, ChampionUpdater
 from p2p.serve.credentials import ServeCredentials
 from p2p.serve.metrics import ServeMetrics
@@ -104,7 +104,7 @@ class MoveServer:
         self._conditions.add_source(self._champions.conditions)
         self.access = ServeCredentials(options, environment)
         self._conditions.add_source(lambda: self.access.conditions(self._clock()))
-        sources = _build_sources(options, self.access)
+        sources = _build_champion_sources(options, self.access)
         self._updater = ChampionUpdater(sources, self._champions, self._duties) if sources else None
         self._metrics = ServeMetrics(
             self._workers, self._champions, self._list_problems, self._conditions, self._duties
@@ -118,7 +118,7 @@ class MoveServer:
         self._tls = self.access.tls
         self._openapi = openapi_json(ROUTES, "RingRift moves")
         self._has_started = False
-        self.probes = probe_handlers(self._get_unready_reason)
+        self.probes = livez_readyz_handlers(self._get_unready_reason)
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[str]:
@@ -170,7 +170,7 @@ class MoveServer:
 
     def _build_app(self) -> web.Application:
         handlers = {
-            **move_handlers(self._workers, self._champions),
+            **ai_move_handlers(self._workers, self._champions),
             **self.probes,
             "GET /health": self._handle_health,
             "GET /metrics": self._handle_metrics,
@@ -266,7 +266,7 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
                 loop.add_signal_handler(number, stop.set)
             logger.info("serving moves at %s", url)
             systemd.notify("READY=1")
-            alive = asyncio.create_task(systemd.run_watchdog())
+            alive = asyncio.create_task(systemd.send_watchdog_pings())
             await stop.wait()
             alive.cancel()
             systemd.notify("STOPPING=1")
@@ -297,10 +297,10 @@ async def serve_health_probes(handlers: Handlers, host: str, port: int | None) -
         yield
 
 
-def _build_sources(options: ServeOptions, access: ServeCredentials) -> list[ChampionUpstream]:
+def _build_champion_sources(options: ServeOptions, access: ServeCredentials) -> list[ChampionUpstream]:
     if options.node_urls:
-        return [NodeSource(url, access.credentials, access.trust) for url in options.node_urls]
-    return [FolderSource(Path(folder)) for folder in options.follow]
+        return [NodeChampionSource(url, access.credentials, access.trust) for url in options.node_urls]
+    return [FolderChampionSource(Path(folder)) for folder in options.follow]
 
 
 def _build_notifiers(
@@ -314,7 +314,7 @@ def _build_notifiers(
     except ValidationError:  # its text would show the secret
         raise ConfigError(f"{NOTIFY_VARIABLE} is invalid; use http:// or https:// URLs, separated by commas") from None
     receivers = {f"{NOTIFY_VARIABLE}[{index}]": url for index, url in enumerate(urls)}
-    sender = NotificationSender(f"serve@{socket.gethostname()[:50]}:{options.port}", lambda: "")
+    sender = StandaloneSenderPolicy(f"serve@{socket.gethostname()[:50]}:{options.port}", lambda: "")
     return [build_notify_service(receivers, sender, conditions, clock)]
 
 

@@ -15,7 +15,7 @@ from managers.state.ports import BusyError
 from p2p.api.public.moves import ChampionProvider, LoadedChampion, cancel_on_disconnect, unwrap_worker_response
 from p2p.api.route import GAME_BYTES_MAX
 from p2p.serve.metrics import ServeMetrics
-from p2p.transport.server.acceptor import expect_large_body
+from p2p.transport.server.acceptor import enlarge_read_buffer
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, raw_json_response, read_body
 from p2p.transport.server.refusal_log import RateLimitBucket
@@ -64,8 +64,10 @@ class WebGameApi:
             "POST /ai/evaluate_position": self._evaluate_position,
             "POST /ai/evaluate": self._evaluate_seat,
             "POST /rules/evaluate_move": self._validate_move,
-            "GET /internal/ladder/health": self._handle_ladder_health,
-            **{f"POST /ai/choice/{name}": partial(self._handle_choice, name) for name in responses.CHOICE_SCORES},
+            "GET /internal/ladder/health": self._handle_ai_tier_health,
+            **{
+                f"POST /ai/choice/{name}": partial(self._handle_player_choice, name) for name in responses.CHOICE_SCORES
+            },
         }
 
     async def _handle_move(self, request: web.Request) -> web.Response:
@@ -78,7 +80,7 @@ class WebGameApi:
             result = await self._run_on_worker(request, task, body.game_state, champion)
         except RulesError as error:
             result, detail = WebTaskResult(), str(error)
-            self._metrics.count_null_move()
+            self._metrics.count_unplayable_position()
             if self._warnings.try_acquire(time.monotonic()):
                 logger.warning("no move for game %r, so the game plays a random one: %r", body.game_state.id, detail)
         response = responses.build_move_response(body, result, champion and champion.player, time.monotonic() - start)
@@ -88,7 +90,7 @@ class WebGameApi:
         state = (await self._parse_body(request, messages.WebPositionRequest)).game_state
         result, champion = await self._evaluate(request, state)
         player = champion and champion.player
-        return _json_response(responses.build_position_response(state, result, player, self._now_iso()))
+        return _json_response(responses.build_evaluation_response(state, result, player, self._now_iso()))
 
     async def _evaluate_seat(self, request: web.Request) -> web.Response:
         body = await self._parse_body(request, messages.SeatScoreRequest)
@@ -96,21 +98,21 @@ class WebGameApi:
         return _json_response(responses.build_score_response(body, result))
 
     async def _validate_move(self, request: web.Request) -> web.Response:
-        body = await self._parse_body(request, messages.ValidationRequest)
+        body = await self._parse_body(request, messages.MoveValidationRequest)
         result = await self._run_on_worker(request, ValidateMove(body), body.game_state, None)
         return _json_response(responses.build_validation_response(result))
 
-    async def _handle_choice(self, name: str, request: web.Request) -> web.Response:
+    async def _handle_player_choice(self, name: str, request: web.Request) -> web.Response:
         body = await self._parse_body(request, messages.ChoiceRequest, GAME_BYTES_MAX)
         return _json_response(responses.build_choice_response(name, body))
 
-    async def _handle_ladder_health(self, request: web.Request) -> web.Response:
+    async def _handle_ai_tier_health(self, request: web.Request) -> web.Response:
         filters = {name: value for name, value in request.query.items() if value}
         try:
-            query = msgspec.convert(filters, messages.LadderQuery, strict=False)
+            query = msgspec.convert(filters, messages.LadderHealthQuery, strict=False)
         except msgspec.ValidationError as error:
             raise RequestError("the query is invalid", details=(str(error),)) from None
-        response = responses.build_ladder_response(query, self._champions.describe_champion, self._now_iso())
+        response = responses.build_ladder_health(query, self._champions.get_champion_info, self._now_iso())
         return _json_response(response)
 
     async def _evaluate(self, request: web.Request, state: GameState) -> tuple[WebTaskResult, LoadedChampion | None]:
@@ -120,7 +122,7 @@ class WebGameApi:
         return await self._run_on_worker(request, task, state, champion), champion
 
     async def _find_champion(self, tier: DifficultyTier, state: GameState) -> LoadedChampion | None:
-        return await self._champions.load_champion(str(state.key)) if tier.uses_champion else None
+        return await self._champions.get_loaded_champion(str(state.key)) if tier.uses_champion else None
 
     async def _run_on_worker(
         self, request: web.Request, task: WebTask, state: GameState, champion: LoadedChampion | None
@@ -141,7 +143,7 @@ class WebGameApi:
         if self._uploads_bytes + reserved > UPLOADS_BYTES_MAX:
             raise BusyError("the server is receiving too many large requests; try again")
         if reserved and request.content_length:
-            expect_large_body(request.transport)
+            enlarge_read_buffer(request.transport)
         self._uploads_bytes += reserved
         try:
             # The clone holds the body, so it is freed before the search begins.

@@ -7,12 +7,12 @@ import asyncio
 
 from pydantic import ValidationError
 
-from managers.files.file_ref import PeerMessage
+from managers.files.file_ref import BasePeerMessage
 from managers.state.ports import LaunchError
 from managers.state.records.jobs import Job
-from managers.state.records.tasks import HelperTask
-from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
-from p2p.training.weight_transfer import WeightsRef, fetch_weights, serve_weights
+from managers.state.records.tasks import TrainingHelperTask
+from p2p.exchange.node_files import RESPONSE_BYTES_MAX, FileExchangeContext
+from p2p.training.weight_transfer import WeightsRef, fetch_weights, publish_weights_blob
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.addresses import is_in_network
 from ringrift_core.errors import StorageError
@@ -23,22 +23,22 @@ from ringrift_core.training.run_files.folder import WINDOW_FILE
 CALL_S = 20.0
 
 
-class GroupInvitation(PeerMessage):
+class DdpInvitation(BasePeerMessage):
     """What a helper needs to join a run."""
 
     endpoint: GroupEndpoint
     window: WeightsRef  # the run's window.json
 
 
-async def build_invitation(files: NodeFiles, run: Job, endpoint: GroupEndpoint) -> GroupInvitation:
+async def build_invitation(files: FileExchangeContext, run: Job, endpoint: GroupEndpoint) -> DdpInvitation:
     """Offer the window of a run on this node, which both nets of a contest share; StorageError if it has none."""
     path = await asyncio.to_thread(lambda: next(files.node.folder.run(run.id).rglob(WINDOW_FILE), None))
     if path is None:
         raise StorageError(f"{run.id} has no training window")
-    return GroupInvitation(endpoint=endpoint, window=await serve_weights(files, path))
+    return DdpInvitation(endpoint=endpoint, window=await publish_weights_blob(files, path))
 
 
-async def fetch_invitation(files: NodeFiles, job: Job, task: HelperTask) -> str:
+async def fetch_invitation(files: FileExchangeContext, job: Job, task: TrainingHelperTask) -> str:
     """Store the run's endpoint and window in the folder of a helper job; returns the run's node.
 
     LaunchError unless the endpoint is that node's address in the trusted network.
@@ -50,7 +50,7 @@ async def fetch_invitation(files: NodeFiles, job: Job, task: HelperTask) -> str:
     host, route = node.state.members[run.node], f"/cluster/runs/{run.id}/group"
     try:
         response = await files.calls.request(host.node, "GET", route, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX)
-        invitation = GroupInvitation.model_validate_json(response)
+        invitation = DdpInvitation.model_validate_json(response)
     except (CallError, ValidationError) as error:
         raise LaunchError(f"cannot join {run.id} on {host.node}: {error}") from error
     address = invitation.endpoint.address

@@ -1,24 +1,24 @@
-"""DilocoHelper: passes the weights of a DiLoCo round to this node's helper job, and returns its weight delta."""
+"""DilocoHelperRelay: passes the weights of a DiLoCo round to this node's helper job, and returns its weight delta."""
 
 import asyncio
 
 from managers.jobs.job_manager import ActiveJob
 from managers.state.ports import JobMessage, LaunchError
 from managers.state.records.jobs import Job
-from managers.state.records.tasks import HelperTask
-from p2p.exchange.node_files import NodeFiles
-from p2p.training.weight_transfer import ROUND_S, WeightsRef, fetch_weights, serve_weights
+from managers.state.records.tasks import TrainingHelperTask
+from p2p.exchange.node_files import FileExchangeContext
+from p2p.training.weight_transfer import ROUND_S, WeightsRef, fetch_weights, publish_weights_blob
 from ringrift_core.training.diloco_files import DELTA_FILE, START_FILE
 
 
-class DilocoHelper:
+class DilocoHelperRelay:
     """Serves one round at a time for each helper job."""
 
-    def __init__(self, files: NodeFiles) -> None:
+    def __init__(self, files: FileExchangeContext) -> None:
         self._files, self._node = files, files.node
         self._rounds: dict[str, asyncio.Future[None]] = {}  # by helper job; done when the delta is written
 
-    def on_report(self, job: Job, report: JobMessage) -> None:
+    def on_job_report(self, job: Job, report: JobMessage) -> None:
         """Handle a report of a job."""
         if report.get("event") == "ready" and (trained := self._rounds.get(job.id)) and not trained.done():
             trained.set_result(None)
@@ -35,7 +35,7 @@ class DilocoHelper:
             await asyncio.wait({trained, helper.task}, timeout=ROUND_S, return_when=asyncio.FIRST_COMPLETED)
             if not trained.done():
                 raise LaunchError(f"{job.id} did not finish the round")
-            return await serve_weights(self._files, folder / DELTA_FILE)
+            return await publish_weights_blob(self._files, folder / DELTA_FILE)
         finally:
             del self._rounds[job.id]
 
@@ -45,6 +45,6 @@ class DilocoHelper:
             return None
         for active in self._node.jobs.running.values():
             task = active.job.task
-            if isinstance(task, HelperTask) and task.run_fence == run.fence and not active.stop_reason:
+            if isinstance(task, TrainingHelperTask) and task.run_fence == run.fence and not active.stop_reason:
                 return active
         return None

@@ -17,12 +17,12 @@ from managers.state.commands import Fail
 from managers.state.ports import JobMessage
 from managers.state.printable_line import one_line
 from managers.state.records.jobs import ASSIGNED, Job, JobEndCause, JobStatus, ReportedCause
-from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
-from p2p.training.weight_transfer import READY_S, ROUND_S, WeightsRef, fetch_weights, serve_weights
+from p2p.exchange.node_files import RESPONSE_BYTES_MAX, FileExchangeContext
+from p2p.training.weight_transfer import READY_S, ROUND_S, WeightsRef, fetch_weights, publish_weights_blob
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.ddp.protocol import GroupEndpoint
 from ringrift_core.storage import write_atomic
-from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, read_round_header
+from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, RoundDeliveries, read_round_header
 
 CLIENT = "SHARED_RUNS"  # of the replicated state
 POLL_S = 0.25  # between two reads of the helper jobs
@@ -35,7 +35,7 @@ logger = logging.getLogger(__name__)
 class HelperTeam:
     """The helpers of one run of one net."""
 
-    def __init__(self, files: NodeFiles, job: Job, size: str, endpoint: GroupEndpoint | None = None) -> None:
+    def __init__(self, files: FileExchangeContext, job: Job, size: str, endpoint: GroupEndpoint | None = None) -> None:
         self.endpoint = endpoint  # of a run that can have DDP helpers
         self._machines = 1  # in its DDP group
         self.conditions: tuple[Condition, ...] = ()
@@ -45,7 +45,7 @@ class HelperTeam:
         self._dropped: dict[int, Fail] = {}  # by the fence of a helper job
         self._joined, self._round_started = asyncio.Event(), asyncio.Event()
 
-    def on_report(self, report: JobMessage) -> None:
+    def on_run_report(self, report: JobMessage) -> None:
         """Handle a report of the run."""
         if report["event"] == "round":
             self._round_started.set()
@@ -63,9 +63,9 @@ class HelperTeam:
             logger.log(level, "%s is continuing with a group size of %d", self.job.id, machines)
             self._machines, self.conditions = machines, ()
         elif report["event"] == "slow_group":
-            self._on_slow_group(get_number(report, "relative_speed") or 0.0)
+            self._disband_slow_ddp_group(get_number(report, "relative_speed") or 0.0)
 
-    def _on_slow_group(self, relative_speed: float) -> None:
+    def _disband_slow_ddp_group(self, relative_speed: float) -> None:
         """End a slow DDP group, unless the owner has chosen its size."""
         node = self._files.node
         text = f"the group of {self.job.id} is training at {relative_speed:.0%} of the speed of one machine"
@@ -87,9 +87,9 @@ class HelperTeam:
                 await self._joined.wait()
                 self._joined.clear()
                 changes: dict[str, Path] = {}
-                while await self._finish_round(changes):
+                while await self._deliver_round_deltas(changes):
                     await self._round_started.wait()
-                    changes = await self._run_round()
+                    changes = await self._collect_round_deltas()
 
     async def _track_helpers(self) -> None:
         """Follow the helper jobs in the state, and fail those that were dropped."""
@@ -117,16 +117,16 @@ class HelperTeam:
             and (job.task.run_fence, job.task.training.size) == (self.job.fence, self._size)
         ]
 
-    async def _finish_round(self, changes: dict[str, Path]) -> bool:
+    async def _deliver_round_deltas(self, changes: dict[str, Path]) -> bool:
         """Pass the deltas to the run; return whether another round was requested."""
-        closed = ClosedRound(changes=changes, helpers=len(self._helpers))
+        closed = RoundDeliveries(changes=changes, helpers=len(self._helpers))
         self._round_started.clear()
         await asyncio.to_thread(write_atomic, self.folder / CLOSED_FILE, closed.model_dump_json().encode())
         return closed.helpers > 0
 
-    async def _run_round(self) -> dict[str, Path]:
+    async def _collect_round_deltas(self) -> dict[str, Path]:
         """Return the files with the deltas that arrive in time, by helper."""
-        start, time = await serve_weights(self._files, self.folder / START_FILE), asyncio.get_running_loop().time
+        start, time = await publish_weights_blob(self._files, self.folder / START_FILE), asyncio.get_running_loop().time
         allowed_s = (await asyncio.to_thread(read_round_header, self.folder / START_FILE)).seconds
         began, helpers, changes = time(), dict(self._helpers), dict[str, Path]()
         limit = asyncio.timeout(ROUND_S + CALL_S)

@@ -13,7 +13,12 @@ from p2p.exchange.messages import RunCopyRef
 from p2p.exchange.transfer.download_installer import RUN_COPY, destination_path
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import TEMP_PREFIX, make_folder, move_atomic
-from ringrift_core.training.run_files.archive import RunArchiveHeader, archive_bytes_max, pack_run, read_archive_header
+from ringrift_core.training.run_files.archive import (
+    RunArchiveHeader,
+    estimate_archive_bytes_max,
+    pack_run,
+    read_archive_header,
+)
 from ringrift_core.training.run_files.folder import read_saved_step
 
 UNKNOWN_S = 86_400.0  # how long a copy stays whose job the state does not know: it may be an old one, as after a start
@@ -40,7 +45,7 @@ class RunCopyStore:
             )
             return max(found, key=lambda it: it.step, default=None)
 
-    def ensure_latest_copy(self, job: Job) -> RunCopyRef | None:
+    def pack_run_if_newer(self, job: Job) -> RunCopyRef | None:
         """Return the copy of a run, made now if the run's folder has a newer state; None when neither exists.
 
         StorageError when the disk fails.
@@ -48,7 +53,7 @@ class RunCopyStore:
         run = self._folder.run(job.id)
         with self._lock:
             held, step = self.find_copy(job.id), read_saved_step(run)
-            if step > (0 if held is None else held.step) and archive_bytes_max(run) <= SIZE_MAX:
+            if step > (0 if held is None else held.step) and estimate_archive_bytes_max(run) <= SIZE_MAX:
                 self._pack_copy(run, RunArchiveHeader(job=job.id, game=job.game, step=step))
                 return self.find_copy(job.id)
             return held

@@ -9,18 +9,18 @@ import asyncio
 import logging
 from dataclasses import replace
 
-from managers.deciders.learning.transfer_budgets import run_copy_interval_s
+from managers.deciders.learning.transfer_budgets import run_backup_interval_s
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
 from p2p.exchange.messages import RunCopyRef
-from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.node_files import FileExchangeContext
 from p2p.exchange.replication.placement import LiveNodes, choose_replica_nodes
 from p2p.training.run_copy_store import RunCopyStore
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import remove_temporary_files
-from ringrift_core.training.run_files.archive import archive_bytes_max, read_archive_header
+from ringrift_core.training.run_files.archive import estimate_archive_bytes_max, read_archive_header
 
 POLL_S = 5.0
 STEP_S = 3600.0  # for all runs that wait
@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 class RunReplicator:
     """Gives copies of this node's trainings to others, and keeps those of theirs."""
 
-    def __init__(self, files: NodeFiles) -> None:
+    def __init__(self, files: FileExchangeContext) -> None:
         self._files, self._node = files, files.node
         self.store = RunCopyStore(self._node.folder)
         self._assignees: dict[str, str] = {}  # the node that has each training, or had it last
@@ -43,7 +43,7 @@ class RunReplicator:
         self._wake = asyncio.Event()
         self.service = Service(name="RUN_COPIES", run=self._run, progress_s=2 * STEP_S)
 
-    def on_report(self, job: Job, report: JobMessage) -> None:
+    def on_checkpoint_report(self, job: Job, report: JobMessage) -> None:
         """Offer the state that a training reports as saved."""
         if job.kind == "training" and report.get("event") == "saved":
             self._saved.add(job.id)
@@ -64,17 +64,17 @@ class RunReplicator:
                 elif at_once or job.node != self._files.live_nodes().me or await self._is_copy_due(job):
                     await self._replicate_run(job)
 
-    async def serve_newest_copy(self, name: str) -> RunCopyRef | None:
+    async def prepare_newest_copy(self, name: str) -> RunCopyRef | None:
         """Return the newest copy of a training that this node has, ready to be downloaded; StorageError of the disk."""
         job = self._track_active_trainings().get(name)
         if job is None:
             return None
-        ref = await asyncio.to_thread(self.store.ensure_latest_copy, job)
+        ref = await asyncio.to_thread(self.store.pack_run_if_newer, job)
         if ref is not None:
-            self._files.catalogue.serve_unlisted(ref.sha256, self.store.path(ref.sha256))
+            self._files.catalogue.add_unlisted_file(ref.sha256, self.store.path(ref.sha256))
         return ref
 
-    async def accept_copy(self, node: str, name: str, ref: RunCopyRef) -> None:
+    async def download_offered_copy(self, node: str, name: str, ref: RunCopyRef) -> None:
         """Download a copy from the node that has a training, or had it last.
 
         StorageError if the training is not that node's or the copy not one of it, FetchError if it does not come.
@@ -109,11 +109,11 @@ class RunReplicator:
         if job.id in self._next_at or not node.state.is_rented(node.name):
             return asyncio.get_running_loop().time() >= self._next_at.get(job.id, 0.0)
         try:
-            size_bytes = await asyncio.to_thread(archive_bytes_max, node.folder.run(job.id))
+            size_bytes = await asyncio.to_thread(estimate_archive_bytes_max, node.folder.run(job.id))
         except StorageError:  # a contest has no state to copy; `_replicate_run` reports real faults
             return True
         running_s = node.state.now - (job.started_at or node.state.now)
-        return running_s >= run_copy_interval_s(node.state, node.name, size_bytes)
+        return running_s >= run_backup_interval_s(node.state, node.name, size_bytes)
 
     async def _replicate_run(self, job: Job) -> None:
         alive = self._files.live_nodes()
@@ -121,13 +121,13 @@ class RunReplicator:
             return
         self._saved.discard(job.id)
         try:
-            ref = await self.serve_newest_copy(job.id)
+            ref = await self.prepare_newest_copy(job.id)
         except StorageError as error:
             logger.warning("RUN_COPIES: %s: %s", job.id, error)
             return
         if ref is None:
             return
-        interval_s = run_copy_interval_s(self._node.state, alive.me, ref.size_bytes)
+        interval_s = run_backup_interval_s(self._node.state, alive.me, ref.size_bytes)
         self._next_at[job.id] = asyncio.get_running_loop().time() + interval_s
         path, body = f"/cluster/runs/{job.id}", ref.model_dump_json().encode()
         for _ in range(OFFERS_MAX):

@@ -15,7 +15,7 @@ from pydantic import ValidationError
 from managers.jobs.spec_builder import build_job_spec
 from managers.state.records.jobs import Job
 from p2p.exchange.messages import RunCopyRef
-from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
+from p2p.exchange.node_files import RESPONSE_BYTES_MAX, FileExchangeContext
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.training.run_copy_store import RunCopyStore
 from p2p.transport.client.signed_calls import CallError
@@ -35,7 +35,7 @@ logger = logging.getLogger(__name__)
 class RunRestorer:
     """Finds the newest copy of a run and puts it into the folder of the job."""
 
-    def __init__(self, files: NodeFiles, store: RunCopyStore) -> None:
+    def __init__(self, files: FileExchangeContext, store: RunCopyStore) -> None:
         self._files, self._node = files, files.node
         self._store = store
 

@@ -8,11 +8,11 @@ from pydantic import ValidationError
 
 from managers.runtime.condition import Condition
 from managers.runtime.service import Beat, Service
-from managers.state.commands import ReportTrainingPace
+from managers.state.commands import ReportSoloTrainingTime
 from managers.state.ports import JobMessage, LaunchError
-from managers.state.records.jobs import Job, TrainingPace, assigned_helpers
-from p2p.exchange.node_files import NodeFiles
-from p2p.training.ddp_invitation import GroupInvitation, build_invitation
+from managers.state.records.jobs import Job, SoloTrainingTime, assigned_helpers
+from p2p.exchange.node_files import FileExchangeContext
+from p2p.training.ddp_invitation import DdpInvitation, build_invitation
 from p2p.training.helper_team import CLIENT, HelperTeam
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.protocol import GroupEndpoint
@@ -23,20 +23,22 @@ STATE_LAG_CHECKS = 10  # a helper may learn of its job before this node does
 logger = logging.getLogger(__name__)
 
 
-class SharedRunCoordinator:
+class MultiNodeRunCoordinator:
     """Starts and ends the teams of this node's runs."""
 
-    def __init__(self, files: NodeFiles) -> None:
+    def __init__(self, files: FileExchangeContext) -> None:
         self._files, self._node = files, files.node
         self._teams: dict[str, HelperTeam] = {}  # by job
         self._group: asyncio.TaskGroup | None = None  # while the service is running
         self.service = Service(name="SHARED_RUNS", run=self._run)
 
-    def on_report(self, job: Job, report: JobMessage) -> None:
+    def on_job_report(self, job: Job, report: JobMessage) -> None:
         """Handle a report of a job."""
         if report.get("event") == "pace" and self._group is not None:
             try:
-                pace = TrainingPace.model_validate({name: report.get(name) for name in TrainingPace.model_fields})
+                pace = SoloTrainingTime.model_validate(
+                    {name: report.get(name) for name in SoloTrainingTime.model_fields}
+                )
                 endpoint = GroupEndpoint.model_validate(report) if "port" in report else None
             except ValidationError:
                 logger.warning("%s reported an invalid pace and is continuing without helpers", job.id)
@@ -45,14 +47,14 @@ class SharedRunCoordinator:
             self._teams[job.id] = team  # a contest has one team after another
             self._group.create_task(self._supervise_team(team, pace))
         elif job.id in self._teams:
-            self._teams[job.id].on_report(report)
+            self._teams[job.id].on_run_report(report)
 
     @property
     def conditions(self) -> list[Condition]:
         """The groups that are slower than one machine."""
         return [condition for team in self._teams.values() for condition in team.conditions]
 
-    async def invite_ddp_helper(self, sender: str, run: str) -> GroupInvitation:
+    async def admit_ddp_helper(self, sender: str, run: str) -> DdpInvitation:
         """Let a node join the DDP group of a run here; RingriftError unless the node has one of its helper jobs."""
         team = self._teams.get(run)
         if team is None or team.endpoint is None:
@@ -71,7 +73,7 @@ class SharedRunCoordinator:
             finally:
                 self._group = None
 
-    async def _supervise_team(self, team: HelperTeam, pace: TrainingPace) -> None:
+    async def _supervise_team(self, team: HelperTeam, pace: SoloTrainingTime) -> None:
         name = team.job.id
         try:
             async with asyncio.TaskGroup() as group:
@@ -86,11 +88,13 @@ class SharedRunCoordinator:
                 del self._teams[name]
         await asyncio.to_thread(shutil.rmtree, team.folder, ignore_errors=True)
 
-    async def _request_helpers_and_run(self, team: HelperTeam, pace: TrainingPace) -> None:
+    async def _request_helpers_and_run(self, team: HelperTeam, pace: SoloTrainingTime) -> None:
         job = team.job
-        while self._node.state.schema_version < ReportTrainingPace.SINCE:  # noqa: ASYNC110 - /advice reports this wait
+        while self._node.state.schema_version < ReportSoloTrainingTime.SINCE:  # noqa: ASYNC110 - /advice reports this wait
             await asyncio.sleep(CHECK_S)
-        result = await self._node.proposer(CLIENT).propose(ReportTrainingPace(job=job.id, fence=job.fence, pace=pace))
+        result = await self._node.proposer(CLIENT).propose(
+            ReportSoloTrainingTime(job=job.id, fence=job.fence, pace=pace)
+        )
         if result.accepted:
             await team.run()
         else:

@@ -6,7 +6,7 @@ from managers.local_node import LocalNode
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from managers.state.commands import ReportNetwork
+from managers.state.commands import ReportTrustedAddress
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.ddp.network_interface import find_interface
 
@@ -27,12 +27,12 @@ class TrustedAddressReporter:
         """Propose the address and the GPU model if the state has different ones."""
         node, address = self._node, await self._find_address()
         member = node.state.members.get(node.name)
-        if member is None or member.session != node.session or node.state.schema_version < ReportNetwork.SINCE:
+        if member is None or member.session != node.session or node.state.schema_version < ReportTrustedAddress.SINCE:
             return
         gpus = node.jobs.gpus.devices() if address else ()
         gpu_model = (gpus[0].name or "GPU") if gpus else ""
         if (member.trusted_address, member.gpu_model) != (address, gpu_model):
-            payload = ReportNetwork(node=node.name, session=node.session, address=address, gpu_model=gpu_model)
+            payload = ReportTrustedAddress(node=node.name, session=node.session, address=address, gpu_model=gpu_model)
             await node.proposer(NAME).propose(payload)
 
     async def _run(self, _beat: Beat) -> None:

@@ -6,9 +6,9 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.files.file_ref import PeerMessage
+from managers.files.file_ref import BasePeerMessage
 from managers.state.records.base import Count, Digest, Name
-from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.node_files import FileExchangeContext
 from ringrift_core.blob_digest import hash_file_chunks
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.sections import MACHINES_MAX
@@ -18,7 +18,7 @@ READY_S = 180.0  # for a helper to fetch its games and start
 ROUND_S = 900.0  # for a round, with both transfers
 
 
-class HelpRequest(PeerMessage):
+class HelperRecruitRequest(BasePeerMessage):
     """How a node of 0.3.0 recruits a helper."""
 
     fence: Count  # of the caller's assignment
@@ -26,33 +26,33 @@ class HelpRequest(PeerMessage):
     machines: Annotated[int, Field(ge=2, le=MACHINES_MAX)]  # that share the run
 
 
-class RunPace(PeerMessage):
+class RunHelpersRequest(BasePeerMessage):
     """How a node of 0.3.0 requests helpers from the leader."""
 
     alone_s: Annotated[float, Field(ge=0)]  # that the rest of the run would take without them
 
 
-class TeamPlan(PeerMessage):
+class HelperAssignment(BasePeerMessage):
     """The leader's response to that request."""
 
     machines: Annotated[int, Field(ge=1, le=MACHINES_MAX)] = 1
     nodes: tuple[Name, ...] = ()  # that may help, the best first
 
 
-class WeightsRef(PeerMessage):
+class WeightsRef(BasePeerMessage):
     """A file of weights, or of changes to them, that the sender serves as a blob."""
 
     sha256: Digest
 
 
-async def serve_weights(files: NodeFiles, path: Path) -> WeightsRef:
+async def publish_weights_blob(files: FileExchangeContext, path: Path) -> WeightsRef:
     """Let other nodes download a file; StorageError when it cannot be read."""
     blob, _ = await asyncio.to_thread(hash_file_chunks, path)
-    files.catalogue.serve_unlisted(blob.sha256, path)
+    files.catalogue.add_unlisted_file(blob.sha256, path)
     return WeightsRef(sha256=blob.sha256)
 
 
-async def fetch_weights(files: NodeFiles, ref: WeightsRef, game: str, node: str, target: Path) -> None:
+async def fetch_weights(files: FileExchangeContext, ref: WeightsRef, game: str, node: str, target: Path) -> None:
     """Download a file from a node; FetchError if it does not come, StorageError if it cannot be stored."""
     path = await files.fetcher.fetch(ref.sha256, "weights", game, [node])
     await asyncio.to_thread(_move_or_discard, path, target)

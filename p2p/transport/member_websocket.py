@@ -84,7 +84,7 @@ class MemberSocket:
         self._wake = asyncio.Event()
         self._tasks: tuple[asyncio.Task[None], ...] = ()
 
-    def send(self, content: bytes) -> None:
+    def queue_frame(self, content: bytes) -> None:
         """Send a frame soon, without waiting."""
         if len(self._waiting) >= WAITING_MAX:
             self.close()

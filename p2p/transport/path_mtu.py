@@ -111,7 +111,7 @@ class PathMtuProbe:
         name = self._address.rpartition(":")[0].strip("[]") if self._tls else None
         try:
             async with asyncio.timeout(self._limit_s):
-                connection = await connect_clamped(self._addr_info, segment_bytes)
+                connection = await connect_with_mss(self._addr_info, segment_bytes)
                 reader, writer = await asyncio.open_connection(sock=connection, ssl=self._tls, server_hostname=name)
                 try:
                     writer.write(f"{headers}\r\nAccept-Encoding: gzip\r\nX-Padding: {padding}\r\n\r\n".encode())
@@ -123,7 +123,7 @@ class PathMtuProbe:
         return response.startswith(b"HTTP/1.1 200")
 
 
-def create_clamped_socket(addr_info: AddrInfoType, segment_bytes: int | None = None) -> socket.socket:
+def create_mss_limited_socket(addr_info: AddrInfoType, segment_bytes: int | None = None) -> socket.socket:
     """A socket for a result of getaddrinfo whose segments have at most this size, by default the address's limit."""
     family, kind, protocol, _, address = addr_info
     sock = socket.socket(family, kind, protocol)
@@ -134,9 +134,9 @@ def create_clamped_socket(addr_info: AddrInfoType, segment_bytes: int | None = N
     return sock
 
 
-async def connect_clamped(addr_info: AddrInfoType, segment_bytes: int) -> socket.socket:
+async def connect_with_mss(addr_info: AddrInfoType, segment_bytes: int) -> socket.socket:
     """A connection whose segments have at most this size, 0 for any; OSError if it cannot be opened."""
-    sock = create_clamped_socket(addr_info, segment_bytes)
+    sock = create_mss_limited_socket(addr_info, segment_bytes)
     try:
         sock.setblocking(False)  # noqa: FBT003 - the library's signature
         await asyncio.get_running_loop().sock_connect(sock, addr_info[4])
@@ -151,5 +151,5 @@ async def connect_with_safe_mss(host: str, port: int) -> socket.socket:
     *others, last = await RESOLVER.lookup(host, port)
     for addr_info in others:
         with suppress(OSError):
-            return await connect_clamped(addr_info, SAFE_BYTES)
-    return await connect_clamped(last, SAFE_BYTES)
+            return await connect_with_mss(addr_info, SAFE_BYTES)
+    return await connect_with_mss(last, SAFE_BYTES)

@@ -21,7 +21,7 @@ CACHED = 1024  # addresses: every request needs those of its connection
 IPV6_SITE_BITS = 64  # one client usually has all addresses of a /64 network
 
 
-class ConnectionKind(StrEnum):
+class ConnectionLocality(StrEnum):
     """The kind of connection that a request comes by."""
 
     SOCKET = "socket"  # the Unix socket, which only its user can reach
@@ -30,32 +30,32 @@ class ConnectionKind(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class PeerConnection:
+class ConnectionEndpoints:
     """Both ends of a connection."""
 
     address: str  # of the client; "socket" for the Unix socket
-    kind: ConnectionKind
+    kind: ConnectionLocality
     own_address: str  # of this machine, on this connection; "" for the Unix socket
     own_port: int
     proxied: bool = False  # a proxy has passed the request on, or may have
 
-    def as_proxied(self) -> "PeerConnection":
+    def as_proxied(self) -> "ConnectionEndpoints":
         """The same connection, once it is known that a proxy may have opened it."""
-        return replace(self, kind=ConnectionKind.OUTSIDE, proxied=True)
+        return replace(self, kind=ConnectionLocality.OUTSIDE, proxied=True)
 
 
-def identify_peer(transport: asyncio.BaseTransport | None, header_names: Iterable[str]) -> PeerConnection:
+def classify_connection(transport: asyncio.BaseTransport | None, header_names: Iterable[str]) -> ConnectionEndpoints:
     """The peer of a request, from its connection and the names of its headers."""
     forwarded = any(_is_forwarding_header(name.lower()) for name in header_names)
     connection = None if transport is None else transport.get_extra_info("socket")
     if transport is None or connection is None:
-        return PeerConnection("nobody", ConnectionKind.OUTSIDE, "", 0)
+        return ConnectionEndpoints("nobody", ConnectionLocality.OUTSIDE, "", 0)
     if connection.family == socket.AF_UNIX:
-        peer = PeerConnection("socket", ConnectionKind.SOCKET, "", 0)
+        peer = ConnectionEndpoints("socket", ConnectionLocality.SOCKET, "", 0)
     else:
         address, own = get_ip_address(transport, "peername"), transport.get_extra_info("sockname")
-        kind = ConnectionKind.LOOPBACK if is_loopback(address) else ConnectionKind.OUTSIDE
-        peer = PeerConnection(address, kind, get_ip_address(transport, "sockname"), own[1])
+        kind = ConnectionLocality.LOOPBACK if is_loopback(address) else ConnectionLocality.OUTSIDE
+        peer = ConnectionEndpoints(address, kind, get_ip_address(transport, "sockname"), own[1])
     return peer.as_proxied() if forwarded else peer
 
 

@@ -20,7 +20,7 @@ from p2p.transport import relay_server
 from p2p.transport.client import signed_calls
 from p2p.transport.server.acceptor import peek_first_byte
 from p2p.transport.server.error_responses import RequestError
-from p2p.transport.tls.contexts import RelayedNodeVerifier
+from p2p.transport.tls.contexts import RelayedCertVerifier
 
 PARKED_AT = 3  # own relays, and for a guest as many rented ones
 PARKED_EACH = 2  # connections; a new one takes two round trips
@@ -44,7 +44,7 @@ class RelayClient:
         caller: signed_calls.CallerIdentity,
         addresses_of: Callable[[str], Sequence[str]],
         source: StateSource,
-        trust: RelayedNodeVerifier | None = None,
+        trust: RelayedCertVerifier | None = None,
         pace: relay_server.Throttle | None = None,
         verify_address: signed_calls.VerifyAddress = signed_calls.trust_any_address,
     ) -> None:
@@ -82,7 +82,7 @@ class RelayClient:
 
         File traffic prefers rented relays, and control traffic the owner's.
         """
-        finders = relay_server.find_own_relays, relay_server.find_rented_relays
+        finders = relay_server.find_relays_for_node, relay_server.find_rented_relays
         relays = [relay for find in finders for relay in self._list_usable_relays(find, node, lane)]
         good, prefers_rented = self._last_good_relay.get((node, lane)), lane is Lane.FILE
         is_guest = self._source.state.is_guest
@@ -105,7 +105,7 @@ class RelayClient:
             tasks.create_task(self.relay.run())
             tasks.create_task(self._drop_non_members_loop())
             for _ in range(PARKED_AT * PARKED_EACH):
-                tasks.create_task(self._keep_connection_parked(relay_server.find_own_relays, is_needed))
+                tasks.create_task(self._keep_connection_parked(relay_server.find_relays_for_node, is_needed))
                 if self._source.state.is_guest(self._node):
                     tasks.create_task(self._keep_connection_parked(relay_server.find_rented_relays, is_needed))
 
@@ -117,11 +117,11 @@ class RelayClient:
     async def _keep_connection_parked(self, find: FindRelays, is_needed: Callable[[], bool]) -> None:
         """Keep one connection parked, at the first relay that takes it."""
         while True:
-            relay = self._find_free_relay(find) if is_needed() else None
+            relay = self._find_relay_to_park_at(find) if is_needed() else None
             if relay is None or self.serve is None or not await self._park_connection(find, relay, self.serve):
                 await wait_for_tick(POLL_S)
 
-    def _find_free_relay(self, find: FindRelays) -> str | None:
+    def _find_relay_to_park_at(self, find: FindRelays) -> str | None:
         relays = self._list_usable_relays(find, self._node, Lane.CONTROL)
         return next((relay for relay in relays if self._parked_by_relay[relay] < PARKED_EACH), None)
 
@@ -132,7 +132,7 @@ class RelayClient:
             with await self._open_tunnel(relay, "/cluster/relay") as connection:
                 relay_server.enable_keepalive(connection)
                 await asyncio.get_running_loop().sock_sendall(connection, relay_server.READY)
-                is_used = await self._wait_until_used(connection, find, relay)
+                is_used = await self._wait_until_claimed(connection, find, relay)
                 if is_used:
                     serve(connection, relay)  # detaches it
                 return is_used
@@ -141,7 +141,7 @@ class RelayClient:
         finally:
             self._parked_by_relay[relay] -= 1
 
-    async def _wait_until_used(self, connection: socket.socket, find: FindRelays, relay: str) -> bool:
+    async def _wait_until_claimed(self, connection: socket.socket, find: FindRelays, relay: str) -> bool:
         """Wait until another node uses a parked connection; False if the relay closes it or new members outrank it."""
         self.parked += 1
         try:

@@ -35,14 +35,14 @@ KEEPALIVE_TRIES = 3
 Throttle = Callable[[int], Awaitable[None]]
 
 
-def find_own_relays(node: str, state: ClusterState) -> list[str]:
+def find_relays_for_node(node: str, state: ClusterState) -> list[str]:
     """The members that may relay calls to a node, in the order in which it parks there and others try them.
 
     Every member computes the same order (rendezvous hashing), so there is no need to announce where a node parks.
     Guests are left out.
     """
     dialled = (it.node for it in state.members.values() if it.addresses and it.node != node and not it.is_guest)
-    return _rank_relays(node, dialled)
+    return _sort_relays_by_hash(node, dialled)
 
 
 def find_rented_relays(node: str, state: ClusterState) -> list[str]:
@@ -50,10 +50,10 @@ def find_rented_relays(node: str, state: ClusterState) -> list[str]:
     if not state.is_known_guest(node):
         return []
     rented = (member for member in state.members.values() if member.is_rented)
-    return _rank_relays(node, (member.node for member in rented if member.addresses and member.node != node))
+    return _sort_relays_by_hash(node, (member.node for member in rented if member.addresses and member.node != node))
 
 
-def _rank_relays(node: str, relays: Iterable[str]) -> list[str]:
+def _sort_relays_by_hash(node: str, relays: Iterable[str]) -> list[str]:
     return sorted(relays, key=lambda relay: hashlib.sha256(f"{node} {relay}".encode()).digest())
 
 
@@ -82,7 +82,7 @@ class _RelayedNode:
     streams: Counter[Lane] = field(default_factory=Counter)
     waiting: Counter[Lane] = field(default_factory=Counter)  # callers that wait for a parked connection
 
-    def find_ready(self, lane: Lane) -> list[socket.socket]:
+    def list_claimable_sockets(self, lane: Lane) -> list[socket.socket]:
         """The parked connections that a caller may take; control traffic goes first."""
         if lane is Lane.FILE and self.waiting[Lane.CONTROL]:
             return []
@@ -110,7 +110,7 @@ class RelayServer:
                 for connection in list(node.parked):
                     self._close_parked(node, connection)
 
-    def check_capacity(self) -> None:
+    def require_parking_capacity(self) -> None:
         """BusyError if no more connections can be parked."""
         if self._streams is None or sum(len(it.parked) for it in self._nodes.values()) >= PARKED_MAX:
             raise BusyError("this relay cannot hold any more standby connections")
@@ -122,7 +122,7 @@ class RelayServer:
             self._close_parked(node, next(iter(node.parked)))
         enable_keepalive(connection)
         node.parked[connection] = False
-        asyncio.get_running_loop().add_reader(connection, self._on_readable, node, connection)
+        asyncio.get_running_loop().add_reader(connection, self._on_parked_readable, node, connection)
 
     def drop_non_members(self, members: Container[str]) -> None:
         """Close the parked connections of nodes that are no longer members."""
@@ -143,7 +143,7 @@ class RelayServer:
         node.waiting[lane] += 1
         try:
             async with asyncio.timeout_at(node.used_s + PARK_AGAIN_S):
-                while not (ready := node.find_ready(lane)):
+                while not (ready := node.list_claimable_sockets(lane)):
                     node.ready.clear()
                     await node.ready.wait()
         except TimeoutError:
@@ -174,7 +174,7 @@ class RelayServer:
         else:
             self._streams.create_task(self._copy_both_ways(parked, caller, lane)).add_done_callback(end)
 
-    def _on_readable(self, node: _RelayedNode, connection: socket.socket) -> None:
+    def _on_parked_readable(self, node: _RelayedNode, connection: socket.socket) -> None:
         """Called when a parked connection has sent something: that it is ready, or its end."""
         try:
             content = connection.recv(len(READY) + 1)

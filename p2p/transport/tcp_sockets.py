@@ -41,7 +41,7 @@ class TcpOption(IntEnum):
     NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 0x201 if IS_MACOS else 25)
 
 
-class SendTrackingSocket(socket.socket):
+class LastSendTimeSocket(socket.socket):
     """A socket that records when the kernel last accepted data.
 
     asyncio's own buffers do not show that under TLS: it counts encrypted data as sent, even while it waits.
@@ -62,7 +62,7 @@ class SendTrackingSocket(socket.socket):
         return count
 
 
-class RelayedSocket(SendTrackingSocket):
+class RelayedSocket(LastSendTimeSocket):
     """A connection that another node has made through a relay.
 
     It comes from elsewhere, so it has the name of the relay in place of an address: that of a relay on this machine

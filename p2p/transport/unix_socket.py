@@ -28,7 +28,7 @@ PATH_BYTES_MAX = 100  # of a socket; Linux takes 107, others 103
 NAME_CHARS = 20  # of the digest of the data folder
 
 
-class SocketRecord(BaseModel):
+class SocketLocationRecord(BaseModel):
     """The content of `node.json`."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
@@ -43,7 +43,7 @@ def make_socket_path(data_dir: Path) -> Path:
     """The path for the socket of a data folder, in a private folder; StorageError if no such folder can be used."""
     name = socket_file_name(data_dir)
     refusals = []
-    for folder in list_socket_folders():
+    for folder in candidate_socket_folders():
         if len(os.fsencode(folder / name)) > PATH_BYTES_MAX:
             refusals.append(f"{folder}: its name is too long")
             continue
@@ -61,7 +61,7 @@ def socket_file_name(data_dir: Path) -> str:
     return hashlib.sha256(os.fsencode(data_dir.absolute().resolve())).hexdigest()[:NAME_CHARS] + ".sock"
 
 
-def list_socket_folders() -> Iterator[Path]:
+def candidate_socket_folders() -> Iterator[Path]:
     """Folders that may hold the socket, the best first."""
     runtime = runtime_dir()
     if runtime is not None and runtime.is_absolute() and runtime.is_dir():
@@ -91,7 +91,7 @@ def ensure_private_folder(folder: Path) -> None:
 
 def write_socket_record(data_dir: Path, socket: Path) -> None:
     """Record in the data folder where this process listens."""
-    record = SocketRecord(pid=os.getpid(), host=platform.node(), socket=str(socket))
+    record = SocketLocationRecord(pid=os.getpid(), host=platform.node(), socket=str(socket))
     write_atomic(data_dir / RECORD, record.model_dump_json().encode())
 
 
@@ -102,13 +102,13 @@ def remove_socket_record(data_dir: Path, socket: Path) -> None:
             path.unlink(missing_ok=True)
 
 
-def read_socket_record(data_dir: Path) -> SocketRecord | None:
+def read_socket_record(data_dir: Path) -> SocketLocationRecord | None:
     """Read where the node of a data folder listens, or listened before it was killed; None without a valid record.
 
     In a copied data folder, the record is about the node of the original folder, so it does not count.
     """
     try:
-        record = SocketRecord.model_validate_json(read_bounded(data_dir / RECORD, RECORD_BYTES_MAX))
+        record = SocketLocationRecord.model_validate_json(read_bounded(data_dir / RECORD, RECORD_BYTES_MAX))
     except (StorageError, ValidationError):
         return None
     return record if Path(record.socket).name == socket_file_name(data_dir) else None

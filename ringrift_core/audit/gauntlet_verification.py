@@ -18,9 +18,9 @@ from ringrift_core.evaluation.gate.gauntlet import PURPOSE, GameGauntlet, Gauntl
 from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, MatchupResult, read_gauntlet
 from ringrift_core.evaluation.gate.replay_check import TOLERANCE, check_gauntlet
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import BETA, OpponentRole, candidate_alpha, matchup_rules
+from ringrift_core.evaluation.gate.thresholds import BETA, OpponentRole, alpha_for_nth_candidate, matchup_rules
 from ringrift_core.evaluation.matches.series import is_complete_chunk
-from ringrift_core.evaluation.matches.stored_match import StoredMatch, block_counts
+from ringrift_core.evaluation.matches.stored_match import StoredMatch, count_blocks_by_wins
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS
@@ -86,7 +86,7 @@ def _verify_matchup(wanted: RequestedGauntlet, number: int, matchup: MatchupResu
     """Check the test and the openings of a matchup, and that it ended when the test had decided."""
     players, settings = wanted.key.players, wanted.settings
     rule = matchup_rules(players, settings.thresholds)[matchup.opponent]
-    test = Sprt(rule.h0, rule.h1, candidate_alpha(settings.candidate_number), BETA)
+    test = Sprt(rule.h0, rule.h1, alpha_for_nth_candidate(settings.candidate_number), BETA)
     pairs = (matchup.h0, test.h0), (matchup.h1, test.h1), (matchup.alpha, test.alpha), (matchup.beta, test.beta)
     if matchup.needs is not rule.needs or not all(isclose(*pair, rel_tol=TOLERANCE) for pair in pairs):
         raise StorageError(f"the match against {matchup.opponent} used a different test than requested")
@@ -101,7 +101,7 @@ def _verify_matchup(wanted: RequestedGauntlet, number: int, matchup: MatchupResu
     decided = (
         end for end in ends
         if end >= settings.games_min
-        and test.outcome(block_counts(winners[:end], players, 0)) is not SprtOutcome.UNDECIDED
+        and test.outcome(count_blocks_by_wins(winners[:end], players, 0)) is not SprtOutcome.UNDECIDED
     )  # fmt: skip
     if len(winners) != (end := next(decided, ends[-1])):
         raise StorageError(

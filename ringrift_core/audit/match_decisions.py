@@ -15,13 +15,13 @@ from time import monotonic
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.evaluation.matches.match import MatchGame
+from ringrift_core.evaluation.matches.match import MatchGameRecord
 from ringrift_core.evaluation.matches.stored_match import StoredGame
 from ringrift_core.evaluation.openings import OpeningBook, play_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.players.heuristic import HEURISTIC_V1, score_positions
-from ringrift_core.players.player import to_positions
+from ringrift_core.players.player import to_evaluator_input
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.factory import create_search
 from ringrift_core.search.principal_variation import RootBranch
@@ -39,7 +39,7 @@ DecisionChecker = Callable[[GameBatch, IntArray], MismatchMask]  # takes positio
 
 
 @dataclass(frozen=True, slots=True)
-class DecisionAudit:
+class MismatchCounts:
     """How many decisions were recomputed, and how many of them are mismatches."""
 
     decisions: int
@@ -48,11 +48,11 @@ class DecisionAudit:
 
 def recompute_decisions(
     book: OpeningBook,
-    games: Sequence[MatchGame | StoredGame],
+    games: Sequence[MatchGameRecord | StoredGame],
     checkers: Mapping[int, DecisionChecker],
     rng: np.random.Generator,
     seconds_max: float = math.inf,
-) -> DecisionAudit:
+) -> MismatchCounts:
     """Recompute the decisions of some players, by their number, in valid games that begin with openings of a book.
 
     They are taken in random order, and those that would need more than `seconds_max` are left out.
@@ -71,11 +71,11 @@ def recompute_decisions(
                 mismatches += int(checker(GameBatch(board, variant, states[some]), made[some]).sum())
         done, spent_s = done + len(batch), max(monotonic() - began, 1e-9)
         count = math.ceil(min(SLOTS_MAX, 2 * done, done * (seconds_max - spent_s) / spent_s))
-    return DecisionAudit(decisions, mismatches)
+    return MismatchCounts(decisions, mismatches)
 
 
 def extract_decisions(
-    book: OpeningBook, games: Sequence[MatchGame | StoredGame]
+    book: OpeningBook, games: Sequence[MatchGameRecord | StoredGame]
 ) -> tuple[Int16Array, IntArray, IntArray]:
     """Replay games: all positions in which a player had a choice, the decisions made there, and the players."""
     batch = GameBatch.start(str(book.key), len(games))
@@ -97,7 +97,7 @@ def extract_decisions(
         at[rows] += 1
 
 
-def search_checker(evaluator: Evaluator, sims: int, version: int = NEWEST_SEARCH) -> DecisionChecker:
+def make_search_checker(evaluator: Evaluator, sims: int, version: int = NEWEST_SEARCH) -> DecisionChecker:
     """A checker for an agent that searches with this many simulations."""
 
     def check(batch: GameBatch, made: IntArray) -> MismatchMask:
@@ -110,7 +110,7 @@ def search_checker(evaluator: Evaluator, sims: int, version: int = NEWEST_SEARCH
         agents = batch.agent_of_seat[slots, batch.mover - 1]
         mismatches: MismatchMask = made != roots.best
         for slot in np.flatnonzero(mismatches).tolist():
-            branches = search.branches(slot)
+            branches = search.root_branches(slot)
             mismatches[slot] = not _is_near_best(branches.get(made[slot]), branches.get(roots.best[slot]), agents[slot])
         return mismatches
 
@@ -136,9 +136,9 @@ def either_agent_checker(first: DecisionChecker, second: DecisionChecker) -> Dec
     return check
 
 
-def check_heuristic_moves(batch: GameBatch, made: IntArray) -> MismatchMask:
+def find_heuristic_mismatches(batch: GameBatch, made: IntArray) -> MismatchMask:
     """The checker for the heuristic player."""
-    positions = to_positions(batch, np.arange(len(batch)))
+    positions = to_evaluator_input(batch, np.arange(len(batch)))
     return _is_below_best(positions.legal, score_positions(HEURISTIC_V1, positions).scores, made, 1)
 
 

@@ -24,7 +24,7 @@ from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.search.evaluator import Evaluator, Float32Array, NoisyEvaluator
 from ringrift_core.search.factory import create_search
 from ringrift_core.search.settings import AnySettings, GumbelSettings, default_settings
-from ringrift_core.search.turn_solver import can_find_wins, override_with_wins
+from ringrift_core.search.turn_solver import is_small_enough_to_solve, override_with_wins
 from ringrift_core.selfplay.played_game import FULL, OPENING
 from ringrift_core.selfplay.samples import Samples
 from ringrift_core.selfplay.shard import Shard
@@ -38,7 +38,7 @@ CONTROL_NOISE = 0.07
 UNLIKELY = 0.5  # of the probability in a uniform policy
 
 
-def count_auditable(shard: Shard) -> IntArray:
+def count_auditable_samples(shard: Shard) -> IntArray:
     """How many of the last samples of each game can be searched again, [games].
 
     StorageError when the shard names settings that no search has.
@@ -54,22 +54,24 @@ def count_auditable(shard: Shard) -> IntArray:
     return counts
 
 
-def compare_with_search(shard: Shard, first: int, last: int, net: Evaluator, rng: np.random.Generator) -> AuditCounts:
+def audit_by_repeat_search(
+    shard: Shard, first: int, last: int, net: Evaluator, rng: np.random.Generator
+) -> AuditCounts:
     """Search the last positions of the games first .. last - 1 again with `net`, which the shard names as player.
 
     StorageError when a game does not replay, or the shard names settings that no search has.
     """
-    samples = _AuditSamples.from_samples(shard.samples(first, last), count_auditable(shard))
+    samples = _AuditSamples.from_samples(shard.samples(first, last), count_auditable_samples(shard))
     if not len(samples.states):
         return AuditCounts()
     control = NoisyEvaluator(net, CONTROL_NOISE, rng) if shard.manifest.searched_by_net else net
-    one, other = (_AuditSearch.run(shard, samples, evaluator, rng) for evaluator in (net, control))
+    one, other = (_RepeatSearchResults.run(shard, samples, evaluator, rng) for evaluator in (net, control))
     starts = counts_to_offsets(shard.columns.counts)
     openings = np.add.reduceat((shard.columns.flags & OPENING) != 0, starts[:-1])
     game, number = samples.row_of.T
     played = shard.columns.choices[starts[game] + number].astype(np.int64)
     again = np.where(number - openings[game] < one.drawn_decisions, other.drawn, other.best)
-    if shard.manifest.lacks_takeovers:
+    if shard.manifest.may_have_older_net_samples:
         return AuditCounts(choices=_count_unexplained_moves(one, played, again), rows=len(samples.states))
     shard_error, control_error = _l1_distance(samples.values, one.values), _l1_distance(other.values, one.values)
     return AuditCounts(
@@ -112,7 +114,7 @@ class _AuditSamples:
 
 
 @dataclass(frozen=True, slots=True)
-class _AuditSearch:
+class _RepeatSearchResults:
     """What new searches of some samples have found."""
 
     samples: _AuditSamples
@@ -123,19 +125,21 @@ class _AuditSearch:
     drawn_decisions: int  # of a game are drawn, later ones are the best
 
     @staticmethod
-    def run(shard: Shard, samples: _AuditSamples, evaluator: Evaluator, rng: np.random.Generator) -> "_AuditSearch":
+    def run(
+        shard: Shard, samples: _AuditSamples, evaluator: Evaluator, rng: np.random.Generator
+    ) -> "_RepeatSearchResults":
         key, count = shard.manifest.header.config_key, len(samples.states)
         sims, drawn_decisions, settings = _parse_search_settings(shard.manifest.header.search)
         search, slots = create_search(Board.of(key.board_type), key.players, count, settings), np.arange(count)
         search.begin(slots, samples.states, np.full(count, sims), rng.integers(1, LEHMER_MODULUS, count))
         roots = search.run(evaluator, slots)
-        if shard.manifest.header.search.get("find_wins") and can_find_wins(key):
+        if shard.manifest.header.search.get("find_wins") and is_small_enough_to_solve(key):
             batch = GameBatch(search.board, GameBatch.start(key, 1).variant, samples.states)
             roots = override_with_wins(roots, batch, slots)
         packed = np.concatenate([quantize_policy(roots.target[a:b]) for a, b in pairwise(samples.offsets)])
         values = np.take_along_axis(roots.values, samples.agents, 1)
         policy = dequantize_policy(packed, samples.offsets)
-        return _AuditSearch(samples, policy, values, roots.best, roots.drawn, drawn_decisions)
+        return _RepeatSearchResults(samples, policy, values, roots.best, roots.drawn, drawn_decisions)
 
     def policy_distance(self, policy: Float32Array) -> npt.NDArray[np.float64]:
         """How far another policy is from this one, by sample."""
@@ -150,7 +154,7 @@ class _AuditSearch:
         return found
 
 
-def _count_unexplained_moves(reference: _AuditSearch, played: IntArray, control: IntArray) -> NearerFarther:
+def _count_unexplained_moves(reference: _RepeatSearchResults, played: IntArray, control: IntArray) -> NearerFarther:
     """Count moves that any net may have chosen: against the shard only if its own target makes them unlikely, too."""
     samples, sizes = reference.samples, np.diff(reference.samples.offsets)
     is_unlikely = samples.policy[samples.ids == np.repeat(played, sizes)] < UNLIKELY / sizes

@@ -50,15 +50,15 @@ class AuditCounts(BaseModel):
 
 
 @dataclass(frozen=True, slots=True)
-class AuditCoverage:
+class LowCoverageDetector:
     """Notices a player whose recent games leave too little to compare: it reports itself where its net took over."""
 
     deficit: float = 0.0  # games without enough auditable samples (a CUSUM), bounded so that it recovers soon
 
-    def add(self, games: int, auditable: int) -> "AuditCoverage":
+    def with_games(self, games: int, auditable: int) -> "LowCoverageDetector":
         """The coverage after more games, which have `auditable` samples together."""
         deficit = self.deficit + games - auditable / AUDITABLE_PER_GAME_MIN
-        return AuditCoverage(min(2 * COVERAGE_GAMES, max(0.0, deficit)))
+        return LowCoverageDetector(min(2 * COVERAGE_GAMES, max(0.0, deficit)))
 
     @property
     def is_low(self) -> bool:
@@ -89,7 +89,7 @@ class CheatingTest:
                 return wrong
         return ""
 
-    def reset_cleared_counts(self, found: AuditCounts) -> AuditCounts:
+    def reset_if_proved_honest(self, found: AuditCounts) -> AuditCounts:
         """The same without counts that have proved a player honest: one that begins to cheat is found as soon."""
         kept = {
             name: NO_COUNTS if self._sprt.outcome(getattr(found, name)) is SprtOutcome.FAILED else getattr(found, name)
@@ -108,7 +108,7 @@ class CusumChart:
 
     sums: tuple[float, ...] = (0.0, 0.0, 0.0)  # for targets, values and choices
 
-    def add(self, compared: AuditCounts) -> "CusumChart":
+    def with_sample(self, compared: AuditCounts) -> "CusumChart":
         """The chart after another sample."""
         test = CheatingTest()
         up = log(test.cheating_share / test.honest_share)

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from ringrift_core.commands.progress import progress_display
-from ringrift_core.config.environment import promotion_win_rates
+from ringrift_core.config.environment import win_rate_overrides
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gate import ci_regression
 from ringrift_core.evaluation.gate.thresholds import GateThresholds
@@ -15,20 +15,24 @@ from ringrift_core.text_normalization import normalize_keyword
 def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int, output: Path | None) -> int:
     """Run the command; returns its exit code: 0 passed, 1 not passed. The report is written either way."""
     mode = normalize_keyword(mode)
-    if mode not in list(ci_regression.GateMode):
-        raise InvalidArgumentError(f"unknown mode {mode!r}; choose from {', '.join(ci_regression.GateMode)}")
-    level = ci_regression.GateMode(mode)
+    if mode not in list(ci_regression.GateThoroughness):
+        raise InvalidArgumentError(f"unknown mode {mode!r}; choose from {', '.join(ci_regression.GateThoroughness)}")
+    level = ci_regression.GateThoroughness(mode)
     if output is not None:
         make_writable_folder(output.parent)
     agent = None
     if model is not None and game is not None:
         key = ConfigKey.parse(game)
         agent = ci_regression.load_model_agent(str(model), key)
-        matches = ci_regression.model_matches(key, agent.identity.name, level, GateThresholds(**promotion_win_rates()))
+        matches = ci_regression.model_match_specs(
+            key, agent.identity.name, level, GateThresholds(**win_rate_overrides())
+        )
     else:
-        defaults = ci_regression.CI_GAMES if level is ci_regression.GateMode.CI else ci_regression.NIGHTLY_GAMES
+        defaults = ci_regression.CI_GAMES if level is ci_regression.GateThoroughness.CI else ci_regression.NIGHTLY_GAMES
         names = (game,) if game else defaults
-        matches = [match for name in names for match in ci_regression.built_in_matches(ConfigKey.parse(name), level)]
+        matches = [
+            match for name in names for match in ci_regression.built_in_match_specs(ConfigKey.parse(name), level)
+        ]
     with progress_display() as line:
         report = ci_regression.run_gate(matches, level, seed, agent, line.show)
     if output is not None:

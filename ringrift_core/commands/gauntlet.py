@@ -7,7 +7,7 @@ from pathlib import Path
 
 from ringrift_core.commands.progress import progress_display
 from ringrift_core.commands.worker_processes import SIGNAL_EXIT_BASE
-from ringrift_core.config.environment import gauntlet_games_min, promotion_win_rates
+from ringrift_core.config.environment import gauntlet_games_min, win_rate_overrides
 from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletSettings, MatchupProgress, gauntlet_opponents
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
@@ -42,7 +42,7 @@ class GauntletArguments:
 def run_gauntlet_command(arguments: GauntletArguments, *, as_json: bool) -> int:
     """Run the command; returns its exit code: 0 passed, 1 not passed."""
     key = ConfigKey.parse(arguments.game)
-    settings = build_settings(arguments)
+    settings = build_gauntlet_settings(arguments)
 
     def agent(text: str) -> Agent:
         return load_agent(text, key, net_sims=arguments.sims, deterministic=arguments.deterministic)
@@ -64,7 +64,7 @@ def run_gauntlet_command(arguments: GauntletArguments, *, as_json: bool) -> int:
     return 0 if result.verdict is SprtOutcome.PASSED else 1
 
 
-def build_settings(arguments: GauntletArguments) -> GauntletSettings:
+def build_gauntlet_settings(arguments: GauntletArguments) -> GauntletSettings:
     """The settings of a gauntlet: from the arguments, else from the environment, else the defaults."""
     games = gauntlet_games_min() if arguments.games is None else arguments.games
     if arguments.games is None and games is not None and arguments.games_max is not None:
@@ -74,7 +74,7 @@ def build_settings(arguments: GauntletArguments) -> GauntletSettings:
         games=games,
         games_max=arguments.games_max,
         candidate_number=arguments.candidate_number,
-        thresholds=GateThresholds(**promotion_win_rates()),
+        thresholds=GateThresholds(**win_rate_overrides()),
     )
 
 

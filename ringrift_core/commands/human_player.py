@@ -58,18 +58,18 @@ class HumanPlayer:
         """
         show_board(self._console, game)
         plies = game.legal_plies()
-        print_plain(self._console, task or turn_prompt(game, plies), "bold")
+        print_wrapped(self._console, task or turn_prompt(game, plies), "bold")
         self._menu = ()
         options = self._build_ply_menu(game, plies) if len(plies) <= MENU_MAX else _input_instructions(plies)
-        print_plain(self._console, options)
+        print_wrapped(self._console, options)
         while (line := self.prompt_line(f"seat {game.player}, {game.phase.replace('_', ' ')}> ")) is not None:
             if normalize_keyword(line) in {UNDO, RESIGN}:
                 return normalize_keyword(line)
-            matches = self._match_plies(line, plies)
+            matches = self._match_input_to_plies(line, plies)
             if len(matches) == 1:
                 return matches[0]
             response = self._build_ply_menu(game, matches) if matches else self._handle_command(game, line, hint)
-            print_plain(self._console, response)
+            print_wrapped(self._console, response)
         return None
 
     def prompt_line(self, prompt: str) -> str | None:
@@ -83,7 +83,7 @@ class HumanPlayer:
             raise StorageError("the input is not UTF-8; save the ply file as UTF-8") from None
         return None if normalize_keyword(line) in {"quit", "exit", "q"} else line
 
-    def _match_plies(self, line: str, plies: Sequence[str]) -> list[str]:
+    def _match_input_to_plies(self, line: str, plies: Sequence[str]) -> list[str]:
         text = normalise_ply(line)
         if text in plies:
             return [text]
@@ -109,7 +109,9 @@ class HumanPlayer:
                 case "hint":
                     return hint or compute_hint(game, self._engine, EXPERT).says
                 case "svg" | "save":
-                    return save_game_file(Path(rest or f"game.{'svg' if command == 'svg' else 'json'}"), command, game)
+                    return save_record_or_svg(
+                        Path(rest or f"game.{'svg' if command == 'svg' else 'json'}"), command, game
+                    )
             if command.lstrip("-")[:1].isdigit():
                 return f"No legal move matches {line!r}. Type ? to see the rule and the legal moves."
             game.play(line)
@@ -118,7 +120,7 @@ class HumanPlayer:
         raise AssertionError("a ply that is not in the legal list was played")
 
 
-def print_plain(console: Console, text: str, style: str | None = None) -> None:
+def print_wrapped(console: Console, text: str, style: str | None = None) -> None:
     """Print a string as it is; in a terminal, long lines break between words."""
     console.print(text, style=style, highlight=False, markup=False, emoji=False, soft_wrap=not console.is_terminal)
 
@@ -153,7 +155,7 @@ def show_board(console: Console, game: Game) -> None:
     console.print(text, soft_wrap=not console.is_terminal)
 
 
-def save_game_file(path: Path, kind: str, game: Game) -> str:
+def save_record_or_svg(path: Path, kind: str, game: Game) -> str:
     """Write a picture (`kind` svg) or the record of a game, and return a confirmation; StorageError if that fails."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 from ringrift_core.evaluation.ratings.curve_svg import render_curve_svg
-from ringrift_core.evaluation.ratings.leaderboard import read_tally
+from ringrift_core.evaluation.ratings.leaderboard import tally_match_files
 from ringrift_core.evaluation.ratings.learning_curve import build_learning_curve, curve_to_json, format_curve_table
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import make_folder, write_atomic
@@ -12,7 +12,7 @@ from ringrift_core.storage import make_folder, write_atomic
 
 def show_learning_curve(results: list[Path], svg: str | None, game: str | None, *, as_json: bool) -> str:
     """The points of the curve as text or JSON; `svg` is a path to write the picture to, or "-" to return it instead."""
-    curve = build_learning_curve(read_tally(results, None if game is None else ConfigKey.parse_typed(game)))
+    curve = build_learning_curve(tally_match_files(results, None if game is None else ConfigKey.parse_typed(game)))
     if svg == "-":
         return render_curve_svg(curve)
     if svg is not None:

@@ -15,7 +15,7 @@ from ringrift_core.nn.formats.export import export_net
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import count_parameters
 from ringrift_core.nn.overflow_check import require_finite_outputs
-from ringrift_core.nn.weight_transfer import adapt_net, grow_net, upgrade_net_version
+from ringrift_core.nn.weight_transfer import adapt_net_to_game, grow_net, upgrade_net_version
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.text_normalization import normalize_keyword
 
@@ -40,7 +40,7 @@ def create_net_file(
             f"{start} has net version {source.net.arch.version} and cannot be converted to an older one"
         )
     else:
-        net = upgrade_net_version(adapt_net(source.net, key), version or 1)
+        net = upgrade_net_version(adapt_net_to_game(source.net, key), version or 1)
         net = grow_net(net, normalize_keyword(size)) if size else net
     metadata = CheckpointMetadata(
         version=0,
@@ -54,7 +54,7 @@ def create_net_file(
     return f"wrote {path}: {net.arch.name} net for {key} with {weights}, {count} parameters, sha256 {digest}"
 
 
-def show_net(path: Path, *, as_json: bool) -> str:
+def describe_checkpoint(path: Path, *, as_json: bool) -> str:
     """Describe a checkpoint by its metadata, as text or as JSON."""
     checkpoint = load_checkpoint(path)
     summary = {

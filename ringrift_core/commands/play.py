@@ -9,14 +9,14 @@ from typing import Protocol
 import numpy as np
 from rich.console import Console
 
-from ringrift_core.commands.human_player import RESIGN, UNDO, HumanPlayer, print_plain, save_game_file, show_board
+from ringrift_core.commands.human_player import RESIGN, UNDO, HumanPlayer, print_wrapped, save_record_or_svg, show_board
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.ply_descriptions import PASSES, describe_victory
-from ringrift_core.play.replay import game_limits, narrate_ply
+from ringrift_core.play.replay import game_rule_thresholds, narrate_ply
 from ringrift_core.players.factory import build_player
-from ringrift_core.players.names import normalize_player
+from ringrift_core.players.names import normalize_player_name
 from ringrift_core.players.player import Player
 
 
@@ -27,7 +27,7 @@ class MoveChooser(Protocol):
         """Choose one of `game.legal_plies()`, UNDO, RESIGN or None."""
 
 
-class ComputerPlayer:
+class ComputerPlayerAdapter:
     """Adapts a Player, which chooses single decisions, to whole plies."""
 
     def __init__(self, player: Player) -> None:
@@ -58,8 +58,8 @@ class TerminalGame:
     def run(self) -> None:
         """Play until the game is over or a person stops."""
         if any(isinstance(agent, HumanPlayer) for agent in self.agents):
-            limits = game_limits(self.game)
-            print_plain(
+            limits = game_rule_thresholds(self.game)
+            print_wrapped(
                 self.console,
                 f"To win, eliminate {limits.eliminated} rings, or own at least {limits.territory} cells and more than "
                 "all your opponents together. New to the game? Type rules, or run: ringrift learn",
@@ -75,16 +75,18 @@ class TerminalGame:
                 self.console.print(f"stopped after {len(self.game.plies)} plies")
                 return
             if choice == RESIGN:
-                print_plain(self.console, f"Seat {seat} resigns on turn {self.game.turn}.")
+                print_wrapped(self.console, f"Seat {seat} resigns on turn {self.game.turn}.")
                 return
             if choice == UNDO:
                 self._undo()
                 continue
             before = self.game.row
             self.game.play(choice)
-            print_plain(self.console, f"Seat {seat} {narrate_ply(self.game.board, choice, before, self.game.row)}.")
+            print_wrapped(self.console, f"Seat {seat} {narrate_ply(self.game.board, choice, before, self.game.row)}.")
             if choice == "SW":
-                print_plain(self.console, "The players have swapped seats, along with their rings. Seat 2 moves next.")
+                print_wrapped(
+                    self.console, "The players have swapped seats, along with their rings. Seat 2 moves next."
+                )
         self._print_outcome()
 
     def _play_forced_plies(self) -> None:
@@ -97,9 +99,9 @@ class TerminalGame:
                 passed.append(f"{PASSES[text]} ({text})")
             else:
                 narration = narrate_ply(game.board, text, before, game.row)
-                print_plain(self.console, f"Seat {seat} {narration} (the only legal move).")
+                print_wrapped(self.console, f"Seat {seat} {narration} (the only legal move).")
         if passed:
-            print_plain(self.console, f"      automatic: {'; '.join(passed)}", "dim")
+            print_wrapped(self.console, f"      automatic: {'; '.join(passed)}", "dim")
 
     def _undo(self) -> None:
         """Go back to the last position in which a person had a choice."""
@@ -135,7 +137,7 @@ def make_agents(
     chosen = names + ["random"] * (key.players - len(names))
     rngs = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(key.players))
     return [
-        HumanPlayer(console, read) if name == "human" else ComputerPlayer(build_player(name, key, rng))
+        HumanPlayer(console, read) if name == "human" else ComputerPlayerAdapter(build_player(name, key, rng))
         for name, rng in zip(chosen, rngs, strict=True)
     ]
 
@@ -147,10 +149,10 @@ def play_in_terminal(game: Game, agents: list[str], seed: int, record: Path | No
         session.run()
     finally:
         if record is not None:
-            print_plain(console, save_game_file(record, "save", game))
+            print_wrapped(console, save_record_or_svg(record, "save", game))
 
 
 def parse_agent_names(text: str) -> list[str]:
     """Split a list of players at commas or spaces, and normalize each name."""
     joined = re.sub(r"\s*([:\uff1a])\s*", r"\1", text)
-    return [normalize_player(name) for name in re.split(r"[,\s]+", joined) if name]
+    return [normalize_player_name(name) for name in re.split(r"[,\s]+", joined) if name]

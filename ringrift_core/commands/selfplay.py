@@ -29,7 +29,7 @@ SUMMED_FIELDS = (
 
 
 @dataclass(slots=True)
-class WorkerTotals:
+class WorkerReportAggregator:
     """The last report of each worker of a run, and their sums."""
 
     latest: dict[int, dict[str, Any]] = field(default_factory=dict)
@@ -91,7 +91,10 @@ def run_selfplay_command(
     default = 1 if spec.deterministic else usable_cores()
     gpus = worker_gpus(device) if any(evaluator.sha256 not in NET_FREE_DIGESTS for evaluator in evaluators) else ()
     del evaluators  # the workers need the memory
-    workers, totals = WorkerProcesses(split_among_processes(spec, processes or default), gpus=gpus), WorkerTotals()
+    workers, totals = (
+        WorkerProcesses(split_among_processes(spec, processes or default), gpus=gpus),
+        WorkerReportAggregator(),
+    )
     with progress_display() as line:
 
         def show(number: int, report: dict[str, Any]) -> None:

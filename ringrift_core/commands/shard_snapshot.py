@@ -14,7 +14,7 @@ SNAPSHOT = "shard-snapshot"  # in the run's folder
 
 
 @contextmanager
-def snapshot_shards(folders: Sequence[Path], run: Path, notify: Callable[[str], None]) -> Iterator[tuple[Path, ...]]:
+def hardlink_shards(folders: Sequence[Path], run: Path, notify: Callable[[str], None]) -> Iterator[tuple[Path, ...]]:
     """Hard-link shards into a run's folder, and yield the folders to read. They stay while the run can be resumed."""
     snapshot = run / SNAPSHOT
     make_folder(snapshot)

@@ -80,7 +80,7 @@ def _manifest_to_dict(manifest: ShardManifest) -> dict[str, Any]:
 
 def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, as_json: bool) -> int:
     """Check folders and files, with `move` put bad shards into quarantine, and return the exit code."""
-    checks = [_check_path(path, now_s) for path in paths]
+    checks = [_check_shard_or_folder(path, now_s) for path in paths]
     verdicts = [verdict for check in checks for verdict in check.verdicts]
     if not verdicts:
         reject_original_data(paths)
@@ -101,7 +101,7 @@ def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, a
     return 1 if report["wrong"] else 0
 
 
-def _check_path(path: Path, now_s: float) -> shard_check.FolderCheckResult:
+def _check_shard_or_folder(path: Path, now_s: float) -> shard_check.FolderCheckResult:
     if path.is_dir():
         return shard_check.check_folder(path, now_s)
     reject_original_data([path, path.with_suffix(".npz")])

@@ -73,7 +73,7 @@ def load_recorded_game(path: Path) -> GameRecord:
     """The game of a file with search data; StorageError when it cannot be played."""
     game = read_game(path)
     replay = GameReplay(game.config_key)
-    replay.play_recorded(game.choices, {}, complete=False)
+    replay.replay_decisions(game.choices, {}, complete=False)
     return replay.game.to_json(path.name.partition(".")[0])
 
 

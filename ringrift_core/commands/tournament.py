@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.commands.play import parse_agent_names
-from ringrift_core.evaluation.matches.tournament import Tournament, play_tournament
+from ringrift_core.evaluation.matches.tournament import TournamentSpec, play_tournament
 from ringrift_core.evaluation.ratings import leaderboard
 from ringrift_core.evaluation.result_file import replace_unprintable
 from ringrift_core.game.config_key import ConfigKey
@@ -44,7 +44,7 @@ def run_tournament_command(arguments: TournamentArguments, out: Path, report: Ca
         elif name in names:
             first = replace_unprintable(entrants[agent.identity.id].identity.name)
             report(f"{name} is the same agent as {first}, so it plays only once")
-    tournament = Tournament(key, _disambiguate_names(entrants, typed), arguments.games, arguments.seed)
+    tournament = TournamentSpec(key, _disambiguate_names(entrants, typed), arguments.games, arguments.seed)
     play_tournament(tournament, out, lambda: datetime.now(UTC), report)
 
 
@@ -59,7 +59,7 @@ def _disambiguate_names(entrants: dict[str, Agent], typed: dict[str, str]) -> li
     return list(agents.values())
 
 
-def newest_nets(models: Path, game: str) -> tuple[str, ...]:
+def champion_and_newest_nets(models: Path, game: str) -> tuple[str, ...]:
     """The files of the champion and the newest other nets of a game in a folder of models."""
     registry, key = ModelRegistry(models), ConfigKey.parse(game)
     champion = registry.production(key)
@@ -70,5 +70,5 @@ def newest_nets(models: Path, game: str) -> tuple[str, ...]:
 
 def format_standings(game: str, out: Path, *, as_json: bool) -> str:
     """The leaderboard of all stored games; StorageError if there are none."""
-    board = leaderboard.build_leaderboard(leaderboard.read_tally([out], ConfigKey.parse(game)))
+    board = leaderboard.build_leaderboard(leaderboard.tally_match_files([out], ConfigKey.parse(game)))
     return json.dumps(leaderboard.leaderboard_to_json(board)) if as_json else leaderboard.format_leaderboard(board)

@@ -29,7 +29,7 @@ def run_train_command(options: dict[str, Any], *, seed: int | None, processes: i
     previous = read_run_settings(options["out"] / RUN_FILE)
     if seed is None:
         seed = previous.get("seed", secrets.randbits(SEED_BITS))
-    options |= {"data": shard_folders(options["data"], str(options["game"]))}
+    options |= {"data": expand_shard_folders(options["data"], str(options["game"]))}
     options["threads"] = min(processes * options["threads"], THREADS_MAX)  # a spec has those of all processes
     # a run that is continued keeps what the command does not set, even if the defaults have changed
     unset = previous.keys() - options
@@ -72,7 +72,7 @@ def parse_training_overrides(assignments: Sequence[str]) -> dict[str, Any]:
     return options
 
 
-def shard_folders(folders: Sequence[Path], game: str) -> tuple[Path, ...]:
+def expand_shard_folders(folders: Sequence[Path], game: str) -> tuple[Path, ...]:
     """The folders, and the one of this game in those that have one for each game, as a node's `data/shards` has."""
     return tuple(it for folder in folders for it in (folder, folder / game) if it == folder or it.is_dir())
 

@@ -15,7 +15,7 @@ from typing import IO, Any, NoReturn
 
 from pydantic import BaseModel
 
-from ringrift_core.config.environment import process_environment, visible_gpus
+from ringrift_core.config.environment import copy_environment, visible_gpus
 from ringrift_core.errors import RingriftError
 
 CUDA_DEVICE = re.compile(r"cuda:[0-9]+")  # one device, as PyTorch names it
@@ -29,7 +29,7 @@ class WorkerError(RingriftError):
     """A worker process ended with an error."""
 
 
-class SignalReceived(BaseException):
+class StopSignalError(BaseException):
     """A signal requested the end of the run."""
 
     def __init__(self, number: int) -> None:
@@ -68,7 +68,7 @@ class WorkerProcesses:
                 self._start_worker(number, path, reports)
             try:
                 self._forward_reports(reports, on_report)
-            except SignalReceived as received:
+            except StopSignalError as received:
                 self.signal = received.number
                 for signal_number in (signal.SIGINT, signal.SIGTERM):
                     signal.signal(signal_number, signal.SIG_DFL)  # a second signal ends this process at once
@@ -162,13 +162,13 @@ def visible_gpu_names(visible: str | None, count: int) -> tuple[str, ...]:
 
 
 def raise_on_signal(number: int, _frame: FrameType | None) -> NoReturn:
-    """Handle a signal by raising `SignalReceived`."""
-    raise SignalReceived(number)
+    """Handle a signal by raising `StopSignalError`."""
+    raise StopSignalError(number)
 
 
 def worker_environment(gpu: str | None) -> dict[str, str]:
     """The environment of a worker: that of this process, with one `gpu`; None: with the devices that it has."""
-    return process_environment() | ({} if gpu is None else {"CUDA_VISIBLE_DEVICES": gpu})
+    return copy_environment() | ({} if gpu is None else {"CUDA_VISIBLE_DEVICES": gpu})
 
 
 def ended_by_signal(code: int, errors: str) -> bool:

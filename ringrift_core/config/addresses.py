@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
-from ringrift_core.config.environment import PORT_MAX, format_value
+from ringrift_core.config.environment import PORT_MAX, format_for_message
 
 NODE_PORT = 8770  # default port of a node
 HOST_NAME = re.compile(
@@ -34,13 +34,15 @@ def parse_address(text: str, default_port: int | None = None) -> str:
     _reject_userinfo(text)
     scheme, is_url, rest = text.partition("://")
     if is_url and scheme.lower() not in SCHEMES:
-        raise ValueError(f"{format_value(text)} is not a node address; use http://HOST:PORT or HOST:PORT")
+        raise ValueError(f"{format_for_message(text)} is not a node address; use http://HOST:PORT or HOST:PORT")
     netloc = re.split("[/?#]", rest)[0] if is_url else text.removesuffix("/")
     is_ipv6 = netloc.startswith("[") or netloc.count(":") > 1
     host, port = _split_ipv6_port(netloc) if is_ipv6 else _split_host_port(netloc)
     number = str(default_port) if port is None and default_port is not None else port
     if not (host and number is not None and PORT_TEXT.fullmatch(number) and int(number) <= PORT_MAX):
-        raise ValueError(f"{format_value(text)} is not an address; use HOST:PORT, for example 10.0.0.1:{NODE_PORT}")
+        raise ValueError(
+            f"{format_for_message(text)} is not an address; use HOST:PORT, for example 10.0.0.1:{NODE_PORT}"
+        )
     return f"[{parse_host(host)}]:{number}" if ":" in host else f"{parse_host(host)}:{number}"
 
 
@@ -50,7 +52,7 @@ def parse_public_url(text: str) -> str:
     match = PUBLIC_URL.fullmatch(text)
     if match is None:
         raise ValueError(
-            f"{format_value(text)} is not a valid URL, or has a query string; use one such as https://example.org/games/"
+            f"{format_for_message(text)} is not a valid URL, or has a query string; use one such as https://example.org/games/"
         )
     parse_address(match[2], NODE_PORT)
     return f"{match[1].lower()}://{match[2].lower()}{match[3]}/"
@@ -73,17 +75,19 @@ def parse_peers(texts: Iterable[str]) -> tuple[str, ...]:
 def parse_host(text: str) -> str:
     """The text if it is a host name or an IP address, else ValueError."""
     if text.count(":") == 1:
-        raise ValueError(f"{format_value(text)} is not a host; give only the host here, and set the port separately")
+        raise ValueError(
+            f"{format_for_message(text)} is not a host; give only the host here, and set the port separately"
+        )
     if ":" in text:
         if not _is_ipv6(text):
-            raise ValueError(f"{format_value(text)} is not an IPv6 address; use one such as ::1")
+            raise ValueError(f"{format_for_message(text)} is not an IPv6 address; use one such as ::1")
     elif DIGITS_AND_DOTS.fullmatch(text):
         try:
             ipaddress.IPv4Address(text)
         except ValueError:
-            raise ValueError(f"{format_value(text)} is not an IPv4 address; use one such as 127.0.0.1") from None
+            raise ValueError(f"{format_for_message(text)} is not an IPv4 address; use one such as 127.0.0.1") from None
     elif not HOST_NAME.fullmatch(text):
-        raise ValueError(f"{format_value(text)} is not a host; use a host name or an IP address")
+        raise ValueError(f"{format_for_message(text)} is not a host; use a host name or an IP address")
     return text
 
 
@@ -141,7 +145,7 @@ def parse_network(text: str) -> IPv4Network | IPv6Network:
 def _reject_userinfo(text: str) -> None:
     if "@" in text:
         raise ValueError(
-            f"{format_value(text)} contains a user name, which is not allowed in a node address; use HOST:PORT"
+            f"{format_for_message(text)} contains a user name, which is not allowed in a node address; use HOST:PORT"
         )
 
 
@@ -156,13 +160,13 @@ def _split_ipv6_port(netloc: str) -> tuple[str, str | None]:
         host, _, after = netloc[1:].partition("]")
         if not _is_ipv6(host) or (after and not after.startswith(":")):
             advice = f"put IPv6 addresses in brackets, for example [::1]:{NODE_PORT}"
-            raise ValueError(f"{format_value(netloc)} is not an address; {advice}")
+            raise ValueError(f"{format_for_message(netloc)} is not an address; {advice}")
         return host, after[1:] if after else None
     front, _, last = netloc.rpartition(":")
     has_port = _is_ipv6(front) and PORT_TEXT.fullmatch(last) is not None
     if has_port and _is_ipv6(netloc):
         raise ValueError(
-            f"{format_value(netloc)} is ambiguous, because it may end in a port; put the IPv6 address in brackets: "
+            f"{format_for_message(netloc)} is ambiguous, because it may end in a port; put the IPv6 address in brackets: "
             f"[{front}]:{last} or [{netloc}]"
         )
     return (front, last) if has_port else (netloc, None)

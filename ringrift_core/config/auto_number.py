@@ -12,11 +12,11 @@ from pydantic_core import CoreSchema, core_schema
 AUTO = "auto"
 
 
-class AutoNumber:
+class EqualsAutoMixin:
     """Makes a number equal to "auto", and so to every other setting on `auto`."""
 
     def __eq__(self, other: object) -> bool:
-        return other == AUTO if isinstance(other, str | AutoNumber) else super().__eq__(other)
+        return other == AUTO if isinstance(other, str | EqualsAutoMixin) else super().__eq__(other)
 
     def __ne__(self, other: object) -> bool:
         return not self == other
@@ -25,22 +25,22 @@ class AutoNumber:
         return super().__hash__()
 
 
-class AutoInt(AutoNumber, int):
+class AutoInt(EqualsAutoMixin, int):
     """`auto` in an integer setting."""
 
 
-class AutoFloat(AutoNumber, float):
+class AutoFloat(EqualsAutoMixin, float):
     """`auto` in a floating-point setting."""
 
 
 @dataclass(frozen=True, slots=True)
-class AutoDefault:
+class AutoNumberAnnotation:
     """Field annotation: the number that `auto` stands for in arithmetic."""
 
     number: int | float
 
     def __get_pydantic_core_schema__(self, source: object, handler: GetCoreSchemaHandler) -> CoreSchema:
-        serializer = core_schema.plain_serializer_function_ser_schema(unwrap_auto)
+        serializer = core_schema.plain_serializer_function_ser_schema(serialize_auto)
         return core_schema.no_info_wrap_validator_function(self._validate, handler(source), serialization=serializer)
 
     def _validate(self, value: object, validate: ValidatorFunctionWrapHandler) -> object:
@@ -49,6 +49,6 @@ class AutoDefault:
         return AutoInt(self.number) if isinstance(self.number, int) else AutoFloat(self.number)
 
 
-def unwrap_auto(value: object) -> object:
-    """A setting's value as it is written: "auto" for an AutoNumber, and any other value unchanged."""
-    return AUTO if isinstance(value, AutoNumber) else value
+def serialize_auto(value: object) -> object:
+    """A setting's value as it is written: "auto" for an EqualsAutoMixin, and any other value unchanged."""
+    return AUTO if isinstance(value, EqualsAutoMixin) else value

@@ -10,9 +10,9 @@ from typing import Any
 
 from pydantic_core import PydanticUndefined
 
-from ringrift_core.config.auto_number import unwrap_auto
+from ringrift_core.config.auto_number import serialize_auto
 from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
-from ringrift_core.config.environment import ConfigError, format_value
+from ringrift_core.config.environment import ConfigError, format_for_message
 from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, Settings
 from ringrift_core.config.section_base import SettingsSection
 
@@ -45,7 +45,7 @@ def all_sections() -> Mapping[str, str]:
     return MappingProxyType(dict(_walk_sections(Settings, "")))
 
 
-def format_yaml(value: object) -> str:
+def format_yaml_value(value: object) -> str:
     """A value as written in YAML."""
     if value is None:
         return "null"
@@ -54,7 +54,7 @@ def format_yaml(value: object) -> str:
     if isinstance(value, float):
         return f"{value:.15g}"
     if isinstance(value, tuple | list):
-        return f"[{', '.join(map(format_yaml, value))}]"
+        return f"[{', '.join(map(format_yaml_value, value))}]"
     return str(value)
 
 
@@ -63,7 +63,7 @@ def get_setting(settings: Settings, path: str) -> object:
     value: object = settings
     for name in path.split("."):
         value = getattr(value, name)
-    return unwrap_auto(value)
+    return serialize_auto(value)
 
 
 def unknown_setting_error(path: str) -> ConfigError:
@@ -72,12 +72,12 @@ def unknown_setting_error(path: str) -> ConfigError:
     if top in RETIRED_SECTIONS:
         return ConfigError(f"remove {top}: {RETIRED_SECTIONS[top]}")
     if near := suggest_setting(path):
-        return ConfigError(f"unknown setting {format_value(path)}; did you mean {near}?")
+        return ConfigError(f"unknown setting {format_for_message(path)}; did you mean {near}?")
     section, _, _ = path.rpartition(".")
     known = (*all_sections(), *all_settings())
     names = [name.rpartition(".")[2] for name in known if name.rpartition(".")[0] == section]
     where = f"{section} has" if names and section else "the sections are"
-    return ConfigError(f"unknown setting {format_value(path)}; {where} {', '.join(names or all_sections())}")
+    return ConfigError(f"unknown setting {format_for_message(path)}; {where} {', '.join(names or all_sections())}")
 
 
 def suggest_setting(path: str) -> str | None:
@@ -102,7 +102,7 @@ def _walk_settings(model: type[SettingsSection], prefix: str) -> Iterator[Settin
             yield from _walk_settings(field_type, f"{prefix}{name}.")
             continue
         spec = schema["properties"][name]
-        default = "" if field.default is PydanticUndefined else format_yaml(field.default)
+        default = "" if field.default is PydanticUndefined else format_yaml_value(field.default)
         variants = spec.get("anyOf", [spec])
         words = [it.get("enum", [it["const"]] if "const" in it else []) for it in variants]
         types = frozenset(str(it.get("type")) for it, fixed in zip(variants, words, strict=True) if not fixed)
@@ -140,7 +140,13 @@ def _describe_allowed(spec: dict[str, Any]) -> str:
 def _describe_range(spec: dict[str, Any]) -> str:
     low, high = spec.get("minimum"), spec.get("maximum")
     if low is not None and high is not None:
-        return f" from {format_yaml(low)} to {format_yaml(high)}"
-    start = f"above {format_yaml(spec['exclusiveMinimum'])}" if low is None else f"of at least {format_yaml(low)}"
-    end = f"below {format_yaml(spec['exclusiveMaximum'])}" if high is None else f"at most {format_yaml(high)}"
+        return f" from {format_yaml_value(low)} to {format_yaml_value(high)}"
+    start = (
+        f"above {format_yaml_value(spec['exclusiveMinimum'])}"
+        if low is None
+        else f"of at least {format_yaml_value(low)}"
+    )
+    end = (
+        f"below {format_yaml_value(spec['exclusiveMaximum'])}" if high is None else f"at most {format_yaml_value(high)}"
+    )
     return f" {start} and {end}"

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import cast
 
 from ringrift_core.config import cluster_scope
-from ringrift_core.config.catalog import all_sections, all_settings, format_yaml, get_setting
+from ringrift_core.config.catalog import all_sections, all_settings, format_yaml_value, get_setting
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import read_file_with_profile
 from ringrift_core.config.readers.yaml_file import ConfigEntry, parse_yaml
@@ -83,7 +83,7 @@ def cluster_values(settings: Settings) -> Values:
     return {key: cast("Value", get_setting(settings, key)) for key in cluster_scope.cluster_keys()}
 
 
-def explicit_values(settings: Settings) -> Values:
+def explicitly_set_values(settings: Settings) -> Values:
     """The cluster-wide values that any source has set."""
     return cast("Values", cluster_scope.explicit_cluster_values(settings))
 
@@ -104,7 +104,7 @@ def find_differences(local: Values, in_force: Values) -> Values:
     return {key: value for key, value in local.items() if in_force.get(key, value) != value}
 
 
-def find_ignored_values(explicit: Values, in_force: Values) -> Values:
+def find_overridden_values(explicit: Values, in_force: Values) -> Values:
     """The explicit values of a node that have no effect, not even on its own jobs."""
     differences = find_differences(explicit, in_force)
     return {key: value for key, value in differences.items() if key not in cluster_scope.MACHINE_OVERRIDES}
@@ -112,7 +112,10 @@ def find_ignored_values(explicit: Values, in_force: Values) -> Values:
 
 def describe_differences(local: Values, in_force: Values, owner: str) -> str:
     """Name the first few local values, each with the value that `owner` has."""
-    named = [f"{key} is {format_yaml(value)} ({owner}: {format_yaml(in_force[key])})" for key, value in local.items()]
+    named = [
+        f"{key} is {format_yaml_value(value)} ({owner}: {format_yaml_value(in_force[key])})"
+        for key, value in local.items()
+    ]
     more = f", and {len(named) - DIFFERENCES_SHOWN_MAX} more" if len(named) > DIFFERENCES_SHOWN_MAX else ""
     return ", ".join(named[:DIFFERENCES_SHOWN_MAX]) + more
 

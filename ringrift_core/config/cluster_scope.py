@@ -108,13 +108,13 @@ def apply_cluster_values(local: Settings, values: Mapping[str, object]) -> Setti
 
 def split_valid_values(values: Mapping[str, object]) -> tuple[dict[str, object], dict[str, str]]:
     """The values that this release can apply together, and for each other key the reason why it cannot."""
-    if _validation_error(values) is None:
+    if _find_validation_error(values) is None:
         return dict(values), {}
     usable: dict[str, object] = {}
     while True:  # a value may be valid only together with a later one
         errors, count = dict[str, str](), len(usable)
         for key in sorted(values.keys() - usable.keys()):
-            if (error := _validation_error({**usable, key: values[key]})) is None:
+            if (error := _find_validation_error({**usable, key: values[key]})) is None:
                 usable[key] = values[key]
             else:
                 errors[key] = error
@@ -122,7 +122,7 @@ def split_valid_values(values: Mapping[str, object]) -> tuple[dict[str, object],
             return usable, errors
 
 
-def _validation_error(values: Mapping[str, object]) -> str | None:
+def _find_validation_error(values: Mapping[str, object]) -> str | None:
     try:
         validate_cluster_values(values)
     except ConfigError as error:

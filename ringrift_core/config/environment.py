@@ -43,7 +43,7 @@ class ConfigError(Exception):
 
 
 @contextmanager
-def collect_error(errors: list[str]) -> Iterator[None]:
+def catch_config_error(errors: list[str]) -> Iterator[None]:
     """Add a ConfigError to a list instead of raising it, so that the user can fix all errors at once."""
     try:
         yield
@@ -51,14 +51,14 @@ def collect_error(errors: list[str]) -> Iterator[None]:
         errors.append(str(error))
 
 
-def raise_errors(errors: list[str]) -> None:
+def raise_collected_errors(errors: list[str]) -> None:
     """Raise one ConfigError for the collected errors, if there are any."""
     if errors:
         raise ConfigError("\n".join(errors))
 
 
 @dataclass(frozen=True, slots=True)
-class ValueType:
+class EnvValueType:
     """A type of values for variables."""
 
     description: str  # allowed values in words, to follow "use ..."
@@ -119,20 +119,20 @@ def _parse_node_name(text: str) -> str:
     return text
 
 
-BOOLEAN = ValueType("true or false", _parse_boolean)
-SHARE = ValueType("a fraction between 0 and 1, such as 0.85", _parse_fraction)
-COUNT = ValueType("a number of games, such as 50", _parse_count)
-NAME = ValueType(
+BOOLEAN = EnvValueType("true or false", _parse_boolean)
+SHARE = EnvValueType("a fraction between 0 and 1, such as 0.85", _parse_fraction)
+COUNT = EnvValueType("a number of games, such as 50", _parse_count)
+NAME = EnvValueType(
     "a name of up to 64 letters, digits, dots, dashes and underscores, starting with a letter or digit",
     _parse_node_name,
 )
-PORT = ValueType(f"a port from 1 to {PORT_MAX}", _parse_port)
-SECONDS = ValueType(f"a number of seconds from 1 to {SECONDS_MAX}, such as 300", _parse_seconds)
-URL = ValueType("a URL such as http://localhost:8770, without a user, a query or a fragment", _parse_url)
-ONLY_TRUE = ValueType("true, or remove the variable", _require_true)
-ADDRESSES = ValueType("addresses such as gpu-1:8770,gpu-2:8770", str)
-ADDRESS = ValueType("an address such as 0.0.0.0", str)
-TEXT = ValueType("any text", str)
+PORT = EnvValueType(f"a port from 1 to {PORT_MAX}", _parse_port)
+SECONDS = EnvValueType(f"a number of seconds from 1 to {SECONDS_MAX}, such as 300", _parse_seconds)
+URL = EnvValueType("a URL such as http://localhost:8770, without a user, a query or a fragment", _parse_url)
+ONLY_TRUE = EnvValueType("true, or remove the variable", _require_true)
+ADDRESSES = EnvValueType("addresses such as gpu-1:8770,gpu-2:8770", str)
+ADDRESS = EnvValueType("an address such as 0.0.0.0", str)
+TEXT = EnvValueType("any text", str)
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +140,7 @@ class EnvVariable:
     """An environment variable."""
 
     meaning: str
-    kind: ValueType
+    kind: EnvValueType
     setting: str | None = None  # dotted path of the setting that it overrides
     default: str = ""  # in words, if it overrides no setting
     secret: bool = False  # read by `read_secret` only; never part of a setting, a message or a job's environment
@@ -249,7 +249,7 @@ WIN_RATE_VARIABLES = {
 }
 
 
-def format_value(value: object) -> str:
+def format_for_message(value: object) -> str:
     """A value for a message: in one line, cut if it is long, and an address without its user and password."""
     if isinstance(value, str):
         value = _redact_userinfo(value)
@@ -276,7 +276,7 @@ def strip_quotes(text: str) -> str:
     return text[1:-1] if len(text) > 1 and text[0] == text[-1] and text[0] in "\"'" else text
 
 
-def process_environment() -> dict[str, str]:
+def copy_environment() -> dict[str, str]:
     """A copy of this process's environment."""
     return dict(os.environ)
 
@@ -291,7 +291,7 @@ def read_variable(name: str, environment: Mapping[str, str]) -> Value | None:
     try:
         return kind.parse(value)
     except ValueError:
-        raise ConfigError(f"{name} is {format_value(text)}; use {kind.description}") from None
+        raise ConfigError(f"{name} is {format_for_message(text)}; use {kind.description}") from None
 
 
 def _is_k8s_service_link(name: str, environment: Mapping[str, str]) -> bool:
@@ -325,7 +325,7 @@ def environment_warnings(environment: Mapping[str, str]) -> list[str]:
         if name.startswith("RINGRIFT_") and name not in VARIABLES and not _is_k8s_service_link(name, environment):
             near = get_close_matches(name, VARIABLES, 1, SIMILARITY_MIN)
             if near:
-                warnings.append(f"{format_value(name)} is ignored; did you mean {near[0]}?")
+                warnings.append(f"{format_for_message(name)} is ignored; did you mean {near[0]}?")
     return warnings
 
 
@@ -378,7 +378,7 @@ def visible_gpus() -> str | None:
     return os.environ.get("CUDA_VISIBLE_DEVICES")
 
 
-def is_background_job() -> bool:
+def is_background_training() -> bool:
     """Whether this process trains a net that the loop does not wait for, and so has no priority on its GPU."""
     return BACKGROUND_JOB in os.environ
 
@@ -430,7 +430,7 @@ def p2p_url(environment: Mapping[str, str] | None = None) -> str:
     return next((str(url) for url in urls if url is not None), DEFAULT_URL)
 
 
-def promotion_win_rates() -> dict[str, float]:
+def win_rate_overrides() -> dict[str, float]:
     """The win rates that are set for promotions, by opponent (random, heuristic, champion)."""
     rates = ((opponent, read_variable(name, os.environ)) for opponent, name in WIN_RATE_VARIABLES.items())
     return {opponent: float(rate) for opponent, rate in rates if rate is not None}

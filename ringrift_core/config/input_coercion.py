@@ -28,7 +28,7 @@ LOWER_CASE_FIELDS = frozenset({"board_type", "who", "rules", "to_sha256"})
 
 def coerce_fields(value: object, model: type[BaseModel]) -> Any:  # noqa: ANN401 - not validated yet
     """Parsed JSON or YAML, ready to be validated by a model."""
-    return coerce_value(value, _build_schema(model))
+    return coerce_value(value, _cached_json_schema(model))
 
 
 def coerce_value(value: object, schema: Schema, name: str = "", definitions: Schema | None = None) -> Any:  # noqa: ANN401
@@ -64,7 +64,7 @@ def match_choice(text: str, choices: Iterable[object]) -> str | None:
 
 
 @cache
-def _build_schema(model: type[BaseModel]) -> Schema:
+def _cached_json_schema(model: type[BaseModel]) -> Schema:
     return model.model_json_schema()
 
 

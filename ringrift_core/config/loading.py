@@ -19,7 +19,7 @@ from ringrift_core.config.catalog import (
     SettingInfo,
     all_sections,
     all_settings,
-    format_yaml,
+    format_yaml_value,
     get_setting,
     unknown_setting_error,
 )
@@ -27,12 +27,12 @@ from ringrift_core.config.compat.migration_report import MigrationReport
 from ringrift_core.config.compat.yaml_settings import translate_settings
 from ringrift_core.config.environment import (
     ConfigError,
-    collect_error,
+    catch_config_error,
+    copy_environment,
     environment_warnings,
-    format_value,
+    format_for_message,
     iter_env_overrides,
-    process_environment,
-    raise_errors,
+    raise_collected_errors,
 )
 from ringrift_core.config.input_coercion import coerce_fields
 from ringrift_core.config.readers.node_conf import EMPTY_CONF, parse_node_conf
@@ -65,7 +65,7 @@ class LoadedSettings:
         setting, source = all_settings()[path], self.provenance[path]
         if source != DEFAULT and setting.default:
             source = f"{source}; default {setting.default}"
-        return f"{path}: {format_yaml(get_setting(self.settings, path))} ({source}): {setting.meaning}"
+        return f"{path}: {format_yaml_value(get_setting(self.settings, path))} ({source}): {setting.meaning}"
 
 
 def load_settings(
@@ -81,22 +81,22 @@ def load_settings(
     `overrides` and `profile` come from the command line; `overrides` has dotted paths. `environment` replaces that of
     this process. `node_conf` is the file with this machine's variables, such as NODE_CONF (readers/node_conf.py).
     """
-    variables = process_environment() if environment is None else environment
+    variables = copy_environment() if environment is None else environment
     errors: list[str] = []
     cli_entries = ((path, ConfigEntry(value, COMMAND_LINE)) for path, value in (overrides or {}).items())
-    from_cli = _resolve_paths(cli_entries, errors)
+    from_cli = _resolve_setting_keys(cli_entries, errors)
     if profile is not None:
         from_cli["profile"] = coerce_entry(ConfigEntry(profile, COMMAND_LINE), all_settings()["profile"])
     in_file, migration = ({}, MigrationReport()) if file is None else read_settings_file(file, variables, errors)
     machine = EMPTY_CONF if node_conf is None else parse_node_conf(node_conf, errors)
     by_variable = dict(machine.settings)
-    with collect_error(errors):
+    with catch_config_error(errors):
         by_variable |= {path: ConfigEntry(value, name) for name, path, value in iter_env_overrides(variables)}
     port = (in_file | by_variable | from_cli).get("node.port")
-    entries = _apply_profile(in_file | _add_advertised_port(by_variable, port) | from_cli, errors)
-    with collect_error(errors):
+    entries = _merge_over_profile(in_file | _complete_advertised_address(by_variable, port) | from_cli, errors)
+    with catch_config_error(errors):
         settings = build_settings(entries)
-    raise_errors(errors)
+    raise_collected_errors(errors)
     sources = {path: entries[path].source if path in entries else DEFAULT for path in all_settings()}
     reported = {*machine.migration.mapped, *machine.migration.ignored}  # systemd also puts these into the environment
     warnings = (
@@ -112,9 +112,9 @@ def load_settings(
 def read_file_with_profile(file: Path) -> tuple[dict[str, ConfigEntry], MigrationReport]:
     """The entries of a settings file over those of its profile, by path; ConfigError. Values are not validated."""
     errors: list[str] = []
-    entries, migration = read_settings_file(file, process_environment(), errors)
-    entries = _apply_profile(entries, errors)
-    raise_errors(errors)
+    entries, migration = read_settings_file(file, copy_environment(), errors)
+    entries = _merge_over_profile(entries, errors)
+    raise_collected_errors(errors)
     return entries, migration
 
 
@@ -124,7 +124,7 @@ def read_settings_file(
     """The entries of a file by path; invalid names are added to `errors`. ConfigError if the file cannot be parsed."""
     name = str(file) if str(file).isprintable() else repr(str(file))
     leaves, migration = translate_settings(list(_flatten_entries(read_yaml(file, name), "")), name, environment)
-    return _resolve_paths(leaves, errors), migration
+    return _resolve_setting_keys(leaves, errors), migration
 
 
 def parse_override(text: str) -> tuple[str, Plain]:
@@ -132,7 +132,7 @@ def parse_override(text: str) -> tuple[str, Plain]:
     path, equals, value = text.partition("=")
     if not equals or not path.strip():
         raise ConfigError(
-            f"{format_value(text)} is not a valid setting; use PATH=VALUE, for example training.steps=1500"
+            f"{format_for_message(text)} is not a valid setting; use PATH=VALUE, for example training.steps=1500"
         )
     path, entry = path.strip(), parse_yaml(value, COMMAND_LINE)
     setting = all_settings().get(ALIASES.get(path, path))
@@ -143,7 +143,9 @@ def parse_override(text: str) -> tuple[str, Plain]:
     return path, coerce_entry(entry, setting).value
 
 
-def _add_advertised_port(by_variable: dict[str, ConfigEntry], port: ConfigEntry | None) -> dict[str, ConfigEntry]:
+def _complete_advertised_address(
+    by_variable: dict[str, ConfigEntry], port: ConfigEntry | None
+) -> dict[str, ConfigEntry]:
     """Complete an advertised host with the node's port, which may come from any source."""
     host = by_variable.get("node.advertise")
     if host is None or ":" in str(host.value).rpartition("]")[2]:
@@ -161,7 +163,7 @@ def _flatten_entries(tree: Mapping[str, ConfigEntry], prefix: str) -> Iterator[t
             yield from _flatten_entries(entry.below or {}, f"{path}.")
 
 
-def _resolve_paths(pairs: Iterable[tuple[str, ConfigEntry]], errors: list[str]) -> dict[str, ConfigEntry]:
+def _resolve_setting_keys(pairs: Iterable[tuple[str, ConfigEntry]], errors: list[str]) -> dict[str, ConfigEntry]:
     """Entries by the path of their setting; resolves ALIASES, and adds unknown and repeated paths to `errors`."""
     entries: dict[str, ConfigEntry] = {}
     for path, entry in pairs:
@@ -173,18 +175,18 @@ def _resolve_paths(pairs: Iterable[tuple[str, ConfigEntry]], errors: list[str]) 
         elif canonical in entries:
             errors.append(f"{entry.source}: {path} is already set in {entries[canonical].source}; keep one of them")
         else:
-            with collect_error(errors):
+            with catch_config_error(errors):
                 if path == CONFIGURATIONS:
                     entries[canonical] = _configurations_to_games(entry)
                     continue
                 setting = all_settings()[canonical]
                 entries[canonical] = coerce_entry(entry, setting)
-                if _is_omitted(entry, setting):
+                if _is_null_for_default(entry, setting):
                     del entries[canonical]
     return entries
 
 
-def _is_omitted(entry: ConfigEntry, setting: SettingInfo) -> bool:
+def _is_null_for_default(entry: ConfigEntry, setting: SettingInfo) -> bool:
     """Whether a file says `null` where that is not a value. A blank may be a forgotten value, and stays an error."""
     return entry.value is None and bool(entry.written) and "null" not in setting.types and setting.default != "[]"
 
@@ -203,17 +205,19 @@ def _configurations_to_games(entry: ConfigEntry) -> ConfigEntry:
     return ConfigEntry(tuple(games), entry.source)
 
 
-def _apply_profile(entries: dict[str, ConfigEntry], errors: list[str]) -> dict[str, ConfigEntry]:
+def _merge_over_profile(entries: dict[str, ConfigEntry], errors: list[str]) -> dict[str, ConfigEntry]:
     """The entries over those of their profile; an unknown profile is added to `errors`."""
     chosen = entries.get("profile")
     name = "local" if chosen is None else chosen.value
     known = sorted(path.stem for path in PROFILES.glob("*.yaml"))
     if not isinstance(name, str) or name not in known:
         source = DEFAULT if chosen is None else chosen.source
-        text = "null" if name is None else format_value(name)
+        text = "null" if name is None else format_for_message(name)
         errors.append(f"{source}: unknown profile {text}; use {all_settings()['profile'].allowed}")
         return {path: entry for path, entry in entries.items() if path != "profile"}
-    defaults = _resolve_paths(_flatten_entries(read_yaml(PROFILES / f"{name}.yaml", f"profile {name}"), ""), errors)
+    defaults = _resolve_setting_keys(
+        _flatten_entries(read_yaml(PROFILES / f"{name}.yaml", f"profile {name}"), ""), errors
+    )
     return {path: ConfigEntry(entry.value, f"profile {name}") for path, entry in defaults.items()} | entries
 
 
@@ -225,7 +229,7 @@ def build_settings(entries: Mapping[str, ConfigEntry]) -> Settings:
     except ValidationError as error:
         messages: dict[tuple[int | str, ...], str] = {}
         for detail in error.errors():  # a value has one error for each type that it may have
-            path, field = _locate_error(detail)
+            path, field = _error_setting_path(detail)
             is_consequence = not field and any(key[0] == path for key in messages)
             if not is_consequence:
                 messages.setdefault((path, *field), _describe_error(detail, entries))
@@ -246,7 +250,7 @@ def nest_entries(entries: Mapping[str, ConfigEntry]) -> dict[str, object]:
     return tree
 
 
-def _locate_error(detail: ErrorDetails) -> tuple[str, tuple[int | str, ...]]:
+def _error_setting_path(detail: ErrorDetails) -> tuple[str, tuple[int | str, ...]]:
     """The setting or section of an error, and for a list of records the index and the field."""
     names = [str(name) for name in detail["loc"]]
     prefixes = (".".join(names[:end]) for end in range(len(names), -1, -1))
@@ -257,19 +261,19 @@ def _locate_error(detail: ErrorDetails) -> tuple[str, tuple[int | str, ...]]:
 
 def _describe_error(detail: ErrorDetails, entries: Mapping[str, ConfigEntry]) -> str:
     own = str(detail["ctx"]["error"]) if detail["type"] == "value_error" else None
-    reason, (path, field) = own or detail["msg"], _locate_error(detail)
+    reason, (path, field) = own or detail["msg"], _error_setting_path(detail)
     if path in all_sections():
         sources = dict.fromkeys(entry.source for name, entry in entries.items() if name.startswith(f"{path}."))
         return f"{', '.join(sources)}: {path}: {reason}"
     if path not in entries:  # an invalid default: the name of the current folder is not UTF-8
         return f"{path}: {reason}"
     if field:
-        return f"{entries[path].source}: {path}, entry {int(field[0]) + 1}: {format_value(field[1])}: {reason}"
+        return f"{entries[path].source}: {path}, entry {int(field[0]) + 1}: {format_for_message(field[1])}: {reason}"
     value = entries[path].value
     if path.startswith("notify."):  # the URLs are secrets
         text = "not valid"
     elif value is None or isinstance(value, bool):
-        text = format_yaml(value)
+        text = format_yaml_value(value)
     else:
-        text = format_value(list(value) if isinstance(value, tuple) else value)
+        text = format_for_message(list(value) if isinstance(value, tuple) else value)
     return f"{entries[path].source}: {path} is {text}; {own or f'use {all_settings()[path].allowed}'}"

@@ -19,7 +19,7 @@ CUSTOM_SIZES = f"BLOCKSxCHANNELS from 1x{CHANNELS_MIN} to {BLOCKS_MAX}x{CHANNELS
 SIZE_CHOICES = f"{', '.join(NAMED_SIZES)} or {CUSTOM_SIZES}"
 
 
-def parse_size(text: str) -> tuple[int, int]:
+def parse_net_size(text: str) -> tuple[int, int]:
     """The blocks and channels of a size; ValueError names the valid sizes."""
     word = normalize("NFKC", text).strip().lower()
     if word in NAMED_SIZES:
@@ -33,13 +33,13 @@ def parse_size(text: str) -> tuple[int, int]:
 
 def normalize_size(text: str) -> str:
     """The one spelling under which a size is stored and compared: `4 X 32` is `nano`. ValueError if it is invalid."""
-    shape = blocks, channels = parse_size(text)
+    shape = blocks, channels = parse_net_size(text)
     return next((name for name, named in NAMED_SIZES.items() if named == shape), f"{blocks}x{channels}")
 
 
 def can_grow(size: str, target: str) -> bool:
     """Whether the target is another size with at least as many blocks and channels."""
-    old, new = parse_size(size), parse_size(target)
+    old, new = parse_net_size(size), parse_net_size(target)
     return old != new and old[0] <= new[0] and old[1] <= new[1]
 
 

@@ -16,7 +16,7 @@ from ringrift_core.config.addresses import (
     parse_public_url,
     split_list,
 )
-from ringrift_core.config.environment import PORT_MAX, format_value
+from ringrift_core.config.environment import PORT_MAX, format_for_message
 from ringrift_core.config.field_types import File, Folder
 from ringrift_core.config.section_base import SettingsSection, parse_list
 
@@ -38,11 +38,11 @@ def validate_peers(value: object, info: ValidationInfo) -> object:
     for text in texts:
         if not isinstance(text, str):
             raise ValueError(  # noqa: TRY004 - pydantic reports this one
-                f"{format_value(text)} is not an address; use HOST:PORT in quotes, for example '10.0.0.1:{NODE_PORT}'"
+                f"{format_for_message(text)} is not an address; use HOST:PORT in quotes, for example '10.0.0.1:{NODE_PORT}'"
             )
         if "https:" in text.lower() and info.data.get("tls_cert") is None:
             raise ValueError(
-                f"{format_value(text)} needs TLS, which is off on this node; use http://, or set tls_cert and tls_key"
+                f"{format_for_message(text)} needs TLS, which is off on this node; use http://, or set tls_cert and tls_key"
             )
     return parse_peers(texts)
 

@@ -3,7 +3,7 @@
 from pydantic import BaseModel, ConfigDict
 
 from ringrift_core.config.addresses import split_list
-from ringrift_core.config.auto_number import unwrap_auto
+from ringrift_core.config.auto_number import serialize_auto
 
 DAY_S = 86_400
 
@@ -23,7 +23,7 @@ class SettingsSection(BaseModel):
         return hash(self._field_values())
 
     def _field_values(self) -> tuple[object, ...]:
-        return tuple(unwrap_auto(getattr(self, name)) for name in type(self).model_fields)
+        return tuple(serialize_auto(getattr(self, name)) for name in type(self).model_fields)
 
 
 def parse_list(value: object) -> object:

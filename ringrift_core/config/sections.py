@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_validator
 
 from ringrift_core.config.addresses import parse_private_network
-from ringrift_core.config.auto_number import AutoDefault
+from ringrift_core.config.auto_number import AutoNumberAnnotation
 from ringrift_core.config.field_types import Folder, NetSize, NetVersion
 from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.config.net_sizes import NET_VERSION
@@ -44,7 +44,7 @@ class SelfplaySettings(SettingsSection):
     bootstrap_sims: int = Field(
         default=0, ge=0, le=100_000, description="simulations per decision before the first net; 0: no search"
     )
-    sims: Annotated[Sims | Literal["auto"], AutoDefault(16)] = Field(
+    sims: Annotated[Sims | Literal["auto"], AutoNumberAnnotation(16)] = Field(
         default="auto",
         description="simulations per decision in a full search; auto: 16, or more if training falls behind",
     )
@@ -144,11 +144,11 @@ class TrainingSettings(Hyperparameters, SettingsSection):
     bootstrap_steps: int = Field(
         default=2500, ge=0, le=10_000_000, description="steps in the first training run; 0: as many as the data allows"
     )
-    steps: Annotated[Steps | Literal["auto"], AutoDefault(300)] = Field(
+    steps: Annotated[Steps | Literal["auto"], AutoNumberAnnotation(300)] = Field(
         default="auto",
         description="steps per later training run; auto: about two samples per new row; 0: as many as the data allows",
     )
-    batch_size: Annotated[BatchSize | Literal["auto"], AutoDefault(256)] = Field(
+    batch_size: Annotated[BatchSize | Literal["auto"], AutoNumberAnnotation(256)] = Field(
         default="auto", description="samples per step; auto: 256, and up to 8,192 in long runs or on many GPUs"
     )
     ema_decay: float = Field(
@@ -342,20 +342,20 @@ class SchedulerSettings(SettingsSection):
         description="minimum share of selfplay for each configuration; capped at an equal share",
     )
 
-    def share_floor(self, games: int) -> float:
+    def min_share_per_game(self, games: int) -> float:
         """The least share of one of `games` configurations."""
         return min(self.minimum_share, 1 / max(1, games))
 
 
 Gigabytes = Annotated[float, Field(gt=0, le=10_000)]
-MemoryGb = Annotated[Gigabytes | Literal["auto"], AutoDefault(4.0)]
+MemoryGb = Annotated[Gigabytes | Literal["auto"], AutoNumberAnnotation(4.0)]
 
 
-class MemoryLimits(SettingsSection):
+class JobMemoryLimits(SettingsSection):
     """Memory at which a job is stopped, by its kind; auto: what its cores have of the machine's, and at least 4 GB."""
 
     selfplay: MemoryGb = Field(default="auto", description="memory limit for a selfplay job")
-    training: Annotated[Gigabytes | Literal["auto"], AutoDefault(8.0)] = Field(
+    training: Annotated[Gigabytes | Literal["auto"], AutoNumberAnnotation(8.0)] = Field(
         default="auto", description="memory limit for a training run; auto: at least 8 GB"
     )
     gauntlet: MemoryGb = Field(default="auto", description="limit for a gauntlet")
@@ -377,8 +377,10 @@ class JobSettings(SettingsSection):
         default=300, ge=1, le=DAY_S, description="how long a job may go without reporting progress before it is stopped"
     )
     stop_seconds: float = Field(default=15, ge=0, le=3600, description="time a job gets to exit before it is killed")
-    memory_gb_max: MemoryLimits = Field(default=MemoryLimits(), description="memory usage at which a job is stopped")
-    gpu_slots_per_device: Annotated[GpuSlots | Literal["auto"], AutoDefault(1)] = Field(
+    memory_gb_max: JobMemoryLimits = Field(
+        default=JobMemoryLimits(), description="memory usage at which a job is stopped"
+    )
+    gpu_slots_per_device: Annotated[GpuSlots | Literal["auto"], AutoNumberAnnotation(1)] = Field(
         default="auto",
         description="number of jobs that may share a GPU; auto: as many as fill it, within cores and memory",
     )
@@ -417,7 +419,7 @@ class SafetySettings(SettingsSection):
     )
 
 
-class ExchangeSettings(SettingsSection):
+class FileExchangeSettings(SettingsSection):
     """How files travel between nodes."""
 
     strategy: SyncStrategyName = Field(
@@ -453,7 +455,7 @@ class ExchangeSettings(SettingsSection):
     backup_hours: float = Field(default=1, ge=0.01, le=8760, description="interval between backups")
 
 
-class LogSettings(SettingsSection):
+class StateLogSettings(SettingsSection):
     """The durable log of the state."""
 
     snapshot_records: int = Field(

@@ -10,7 +10,7 @@ from unicodedata import normalize
 
 from ringrift_core.config import input_coercion
 from ringrift_core.config.catalog import SettingInfo
-from ringrift_core.config.environment import ConfigError, format_value
+from ringrift_core.config.environment import ConfigError, format_for_message
 from ringrift_core.config.readers.yaml_file import NUMBER_CHARS_MAX, ConfigEntry, Plain, parse_yaml
 
 TYPE_NAMES = {bool: "true or false", int: "a number", float: "a number"}  # names of types in error messages
@@ -56,7 +56,7 @@ def _reject_ambiguous_number(written: str, entry: ConfigEntry, setting: SettingI
         advice = f"use {written.replace('.', '')}, or {written.partition('.')[0]} if you meant a decimal point"
     else:
         return
-    raise ConfigError(f"{entry.source}: {setting.path} is {format_value(written)}; {advice}")
+    raise ConfigError(f"{entry.source}: {setting.path} is {format_for_message(written)}; {advice}")
 
 
 def _parse_quoted_scalar(written: str, entry: ConfigEntry) -> Plain:

@@ -20,7 +20,7 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.heuristic import HeuristicEvaluator
-from ringrift_core.players.player import to_positions
+from ringrift_core.players.player import to_evaluator_input
 from ringrift_core.search.kernels.bitboard import CELLS
 from ringrift_core.search.turn_solver import can_win_this_turn
 from ringrift_core.storage import make_folder, write_atomic
@@ -28,7 +28,7 @@ from ringrift_core.storage import make_folder, write_atomic
 OPENINGS = 1024  # per configuration; more than the blocks of the longest match of a gate
 SEED = 1
 CHOICES_MIN, CHOICES_MAX = 4, 8
-IMBALANCE_MAX = 0.3  # see `seat_imbalance`
+IMBALANCE_MAX = 0.3  # see `win_chance_imbalance`
 SOLVER_EFFORT, LARGE_SOLVER_EFFORT = 4096, 256  # large boards have no bitboards, so the solver is slow there
 BATCH_GAMES = 512  # random games tried at a time
 
@@ -38,15 +38,19 @@ def make_openings(key: ConfigKey, count: int, seed: int = SEED, version: int = N
     rng = np.random.default_rng([seed, *str(key).encode()])
     known: set[int] = set()
     while len(known) < count:
-        batch, choices = play_random_starts(key, rng)
+        batch, choices = play_random_openings(key, rng)
         rows = np.flatnonzero(is_usable_opening(batch))
         for row, name in zip(rows.tolist(), canonical_hashes(batch, rows), strict=True):
-            if name not in known and len(known) < count and (version == 1 or not is_decided(batch.copy([row]))):
+            if (
+                name not in known
+                and len(known) < count
+                and (version == 1 or not has_forced_win_or_loss(batch.copy([row])))
+            ):
                 yield Opening(len(known), choices[row])
                 known.add(name)
 
 
-def play_random_starts(key: ConfigKey, rng: np.random.Generator) -> tuple[GameBatch, list[tuple[int, ...]]]:
+def play_random_openings(key: ConfigKey, rng: np.random.Generator) -> tuple[GameBatch, list[tuple[int, ...]]]:
     """Start games with a few random choices and play the forced decisions; return the games and the choices."""
     batch = GameBatch.start(key, BATCH_GAMES)
     wanted = rng.integers(CHOICES_MIN, CHOICES_MAX + 1, BATCH_GAMES)
@@ -65,11 +69,11 @@ def is_usable_opening(batch: GameBatch) -> npt.NDArray[np.bool_]:
     """Which games are suitable openings: not over, no swap on offer, and balanced, [batch]."""
     good: npt.NDArray[np.bool_] = ~batch.over & (batch.states[:, at.SWAP_OPEN] == 0)
     rows = np.flatnonzero(good)
-    good[rows] = seat_imbalance(batch, rows) <= IMBALANCE_MAX
+    good[rows] = win_chance_imbalance(batch, rows) <= IMBALANCE_MAX
     return good
 
 
-def is_decided(game: GameBatch) -> bool:
+def has_forced_win_or_loss(game: GameBatch) -> bool:
     """Whether the mover of a single game can win in this turn, or cannot keep the next player from doing so."""
     return _can_win_this_turn(game) or all(
         end.over[0] or _can_win_this_turn(end) for end in _end_of_turn_positions(game)
@@ -93,9 +97,9 @@ def _end_of_turn_positions(game: GameBatch) -> Iterator[GameBatch]:
             yield from _end_of_turn_positions(child)
 
 
-def seat_imbalance(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.float64]:
+def win_chance_imbalance(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.float64]:
     """Largest relative deviation of a seat's win probability from 1 / players, by the heuristic, [k]."""
-    values = HeuristicEvaluator().evaluate(to_positions(batch, rows)).values.astype(np.float64)
+    values = HeuristicEvaluator().evaluate(to_evaluator_input(batch, rows)).values.astype(np.float64)
     worst: npt.NDArray[np.float64] = np.abs(values * batch.variant.players - 1).max(axis=1)
     return worst
 

@@ -27,7 +27,7 @@ def clopper_pearson(won: int, games: int, confidence: float = CONFIDENCE) -> tup
     return low, high
 
 
-def block_interval(counts: Sequence[int], confidence: float = CONFIDENCE) -> tuple[float, float]:
+def block_win_rate_interval(counts: Sequence[int], confidence: float = CONFIDENCE) -> tuple[float, float]:
     """Two-sided interval of the mean win rate; counts[k]: number of blocks with k of P games won, [P + 1].
 
     This is Wilson's interval for the effective number of independent games: all games divided by the design effect.
@@ -53,7 +53,7 @@ def student_quantile(probability: float, freedom: float) -> float:
 
 
 def design_effect(counts: Sequence[int]) -> float:
-    """The variance of the block shares over that of independent games; `counts` as in `block_interval`.
+    """The variance of the block shares over that of independent games; `counts` as in `block_win_rate_interval`.
 
     It is clamped to 1..P, so that an interval is never narrower than for independent games and never has zero width.
     If all games had the same result, the dependence within a block cannot be estimated, and a block counts as one game.

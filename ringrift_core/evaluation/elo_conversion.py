@@ -28,7 +28,7 @@ def win_rate_to_elo(share: float, players: int = 2) -> float:
     return ELO_SCALE * math.log10(share * (players - 1) / (1 - share))
 
 
-def scale_win_rate(share_of_two: float, players: int) -> float:
+def to_multiplayer_win_rate(share_of_two: float, players: int) -> float:
     """Convert a two-player share to the share among `players` at the same odds; InvalidArgumentError outside (0, 1)."""
     if players not in PLAYERS:
         raise InvalidArgumentError(f"a game must have 2 to 4 players, not {players}")

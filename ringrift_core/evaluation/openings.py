@@ -64,7 +64,7 @@ class OpeningBook:
     """The openings of one configuration."""
 
     key: ConfigKey
-    record: stored_match.BookRef  # name and digest, as stored matches have them
+    record: stored_match.OpeningBookRef  # name and digest, as stored matches have them
     openings: tuple[Opening, ...]
 
     @staticmethod
@@ -158,4 +158,6 @@ def _read_book(key: str, version: int = 1) -> OpeningBook:
         raise StorageError(f"the opening book {name} is damaged or from another version: reinstall RingRift")
     lines = content.decode("ascii").splitlines()[1:]
     openings = tuple(Opening(number, tuple(map(int, line.split()))) for number, line in enumerate(lines))
-    return OpeningBook(ConfigKey.parse(key), stored_match.BookRef(name=f"{key} v{version}", sha256=digest), openings)
+    return OpeningBook(
+        ConfigKey.parse(key), stored_match.OpeningBookRef(name=f"{key} v{version}", sha256=digest), openings
+    )

@@ -1,7 +1,7 @@
 """Reads and writes results: JSON files named by the first 16 hex digits of their SHA-256 (docs/formats/match.md).
 
 Matches and gauntlets are such records. The name shows whether the content was changed. A file that an editor saved in
-another layout or encoding is still accepted if `write_record` would give its values the same name.
+another layout or encoding is still accepted if `write_named_by_digest` would give its values the same name.
 """
 
 import hashlib
@@ -36,13 +36,13 @@ GameName = Annotated[str, AfterValidator(_check_config_key)]
 SearchVersion = Annotated[int, Field(ge=1, le=NEWEST_SEARCH, exclude_if=lambda version: version == 1)]
 
 
-class FrozenModel(BaseModel):
+class FrozenRecordBase(BaseModel):
     """A part of a file; it is immutable, and unknown fields are rejected."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
 
 
-class ResultFile(FrozenModel):
+class ResultFileBase(FrozenRecordBase):
     """A whole file, with the configuration that was played and the digest of the rules."""
 
     INDENT: ClassVar[int | None] = None  # spaces per level in the file; None: all on one line
@@ -51,10 +51,10 @@ class ResultFile(FrozenModel):
     rules_digest: Digest = RULES_DIGEST
 
 
-ResultT = TypeVar("ResultT", bound=ResultFile)
+ResultT = TypeVar("ResultT", bound=ResultFileBase)
 
 
-def write_record(folder: Path, record: ResultFile) -> Path:
+def write_named_by_digest(folder: Path, record: ResultFileBase) -> Path:
     """Write a record under the name of its digest, complete or not at all; return its path."""
     content = _serialize(record)
     make_folder(folder)
@@ -93,7 +93,7 @@ def replace_unprintable(label: str) -> str:
     return "".join(letter if letter.isprintable() else "?" for letter in label)
 
 
-def _serialize(record: ResultFile) -> bytes:
+def _serialize(record: ResultFileBase) -> bytes:
     return record.model_dump_json(indent=record.INDENT).encode()
 
 

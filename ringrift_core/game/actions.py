@@ -25,10 +25,10 @@ class ActionKind(StrEnum):
     LINE_SEG = "line_seg"  # first cell of the window, number = axis
     ELIM = "elim"  # cell
     REGION = "region"  # lowest cell, number = border colour relative to the mover 0..3, 4 = none
-    SPECIAL = "special"  # number = one of SpecialAction
+    SPECIAL = "special"  # number = one of SkipSwapOrNoAction
 
 
-class SpecialAction(StrEnum):
+class SkipSwapOrNoAction(StrEnum):
     """The SPECIAL ids in order; two more ids are reserved."""
 
     SKIP_PLACEMENT = "skip_placement"

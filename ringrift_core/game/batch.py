@@ -71,7 +71,7 @@ def _cached_usable_cores() -> int:
 
 
 @contextmanager
-def limit_kernel_threads(games: int | None = None) -> Iterator[None]:
+def lock_and_limit_threads(games: int | None = None) -> Iterator[None]:
     """Context for calling a parallel kernel: takes a global lock and limits the threads to what `games` games need.
 
     `games` None allows all threads. The lock is needed because numba's `workqueue` layer, the only one on some systems,
@@ -183,17 +183,17 @@ class GameBatch:
 
     def ranks(self, rows: GameIndices = None) -> IntArray:
         """Competition ranks 1..n of the seats, [k, players]."""
-        which = self._unique_indices(rows)
+        which = self._require_unique_indices(rows)
         ranks = np.zeros((len(which), self.variant.players), np.int64)
-        with limit_kernel_threads(len(which)):
+        with lock_and_limit_threads(len(which)):
             batch_ops.rank_many(jit.as_kernel_arg(self._states), jit.as_kernel_arg(which), jit.as_kernel_arg(ranks))
         return ranks
 
     def hashes(self, rows: GameIndices = None) -> IntArray:
         """State hash of each game, [k]."""
-        which = self._unique_indices(rows)
+        which = self._require_unique_indices(rows)
         hashes = np.zeros(len(which), np.int64)
-        with limit_kernel_threads(len(which)):
+        with lock_and_limit_threads(len(which)):
             batch_ops.hash_many(*self._kernel_args(which), jit.as_kernel_arg(hashes))
         return hashes
 
@@ -202,10 +202,10 @@ class GameBatch:
 
         Seats are relative to the mover; counts are clipped at 127. nn/input_features.py turns them into planes.
         """
-        which = self._unique_indices(rows)
+        which = self._require_unique_indices(rows)
         cells = np.zeros((len(which), len(self.CELL_FIELDS) * self.board.cell_count), np.int8)
         values = np.zeros((len(which), len(self.GLOBAL_FIELDS)), np.int16)
-        with limit_kernel_threads(len(which)):
+        with lock_and_limit_threads(len(which)):
             batch_ops.observe_many(*self._kernel_args(which), jit.as_kernel_arg(cells), jit.as_kernel_arg(values))
         return cells.reshape(len(which), len(self.CELL_FIELDS), self.board.cell_count), values
 
@@ -213,13 +213,13 @@ class GameBatch:
 
     def legal(self, rows: GameIndices = None) -> RaggedIds:
         """Legal decisions of each game, ascending; an empty list when it is over."""
-        which = self._unique_indices(rows)
+        which = self._require_unique_indices(rows)
         self._fill_legal_cache(which)
         return self._gather_ragged(self._lists, which, self._counts[which])
 
     def apply(self, actions: npt.ArrayLike, rows: GameIndices = None) -> None:
         """Play one decision per game, [k]; if any of them is illegal, raise RulesError and play none."""
-        which = self._unique_indices(rows)
+        which = self._require_unique_indices(rows)
         chosen = _to_int64_array("decisions", actions)
         if chosen.shape != which.shape:
             raise RulesError(
@@ -227,7 +227,7 @@ class GameBatch:
             )
         self._fill_legal_cache(which)
         arrays = (self._scratch, self._out, chosen, self._lists, self._counts)
-        with limit_kernel_threads(len(which)):
+        with lock_and_limit_threads(len(which)):
             bad = batch_ops.apply_many(*self._kernel_args(which), *(jit.as_kernel_arg(array) for array in arrays))
         if bad != at.NONE:
             listed = self.legal(which[bad : bad + 1])[0]
@@ -238,11 +238,11 @@ class GameBatch:
 
     def advance(self, rows: GameIndices = None) -> RaggedIds:
         """Play forced decisions in each game up to its next real choice or end; return the ids played."""
-        which = self._unique_indices(rows)
+        which = self._require_unique_indices(rows)
         forced: Uint16Array = np.zeros((len(which), FORCED_PER_CALL), np.uint16)
         played = np.zeros(len(which), np.int64)
         arrays = (self._scratch, self._lists, self._counts, forced, played)
-        with limit_kernel_threads(len(which)):
+        with lock_and_limit_threads(len(which)):
             batch_ops.advance_many(*self._kernel_args(which), *(jit.as_kernel_arg(array) for array in arrays))
         ragged = self._gather_ragged(forced, np.arange(len(which)), played)
         unfinished = np.flatnonzero(played == FORCED_PER_CALL)
@@ -266,7 +266,7 @@ class GameBatch:
         if type(plies) is not int:
             raise RulesError(f"plies must be an integer, not {plies!r}")
         arrays = (self.board.flat, self._states, self._scratch, self._out, values)
-        with limit_kernel_threads():
+        with lock_and_limit_threads():
             table, states, scratch, out, generators = (jit.as_kernel_arg(array) for array in arrays)
             playout.play_random(table, states, scratch, out, generators, plies)
         self._counts[:] = -1
@@ -283,7 +283,7 @@ class GameBatch:
         """Overwrite games of this batch with copies of games of another batch of the same configuration."""
         if (other.board, other.variant) != (self.board, self.variant):
             raise RulesError("this batch cannot hold games of another configuration")
-        to, source = self._unique_indices(rows), _game_indices(len(other), other_rows)
+        to, source = self._require_unique_indices(rows), _game_indices(len(other), other_rows)
         if len(to) != len(source):
             raise RulesError(f"{len(source)} games cannot overwrite {len(to)}")
         self._states[to] = other.states[source]
@@ -291,9 +291,9 @@ class GameBatch:
 
     def mapped(self, symmetries: npt.ArrayLike, rows: GameIndices = None) -> "GameBatch":
         """The images of the games under board symmetries, [k] indices into Board.symmetries."""
-        which = self._unique_indices(rows)
+        which = self._require_unique_indices(rows)
         images = np.zeros((len(which), self._states.shape[1]), np.int16)
-        with limit_kernel_threads(len(which)):
+        with lock_and_limit_threads(len(which)):
             numbers = self._validate_symmetries(symmetries, which)
             batch_ops.map_states(*self._kernel_args(which), jit.as_kernel_arg(numbers), jit.as_kernel_arg(images))
         return GameBatch(self.board, self.variant, images)
@@ -303,20 +303,20 @@ class GameBatch:
 
         Returns one id per id of `lists`, in the same order, so the result for an ascending list may not be ascending.
         """
-        which = self._unique_indices(rows)
+        which = self._require_unique_indices(rows)
         if len(lists) != len(which) or not lists.is_valid():
             raise RulesError(
                 f"expected one list of ids for each of the {len(which)} games, as returned by `legal(rows)`"
             )
         ids = lists.ids.copy()
-        with limit_kernel_threads(len(which)):
+        with lock_and_limit_threads(len(which)):
             arrays = (self._validate_symmetries(symmetries, which), self._scratch, lists.offsets, ids)
             batch_ops.map_actions(*self._kernel_args(which), *(jit.as_kernel_arg(array) for array in arrays))
         return ids
 
     # ---- arguments ----
 
-    def _unique_indices(self, rows: GameIndices) -> IntArray:
+    def _require_unique_indices(self, rows: GameIndices) -> IntArray:
         which = _game_indices(len(self), rows)
         if rows is not None and len(set(which.tolist())) != len(which):
             raise RulesError("each game may appear only once per call")
@@ -336,7 +336,7 @@ class GameBatch:
         unknown = which[self._counts[which] < 0]
         if len(unknown):
             arrays = (self._scratch, self._lists, self._counts)
-            with limit_kernel_threads(len(unknown)):
+            with lock_and_limit_threads(len(unknown)):
                 batch_ops.legal_many(*self._kernel_args(unknown), *(jit.as_kernel_arg(array) for array in arrays))
 
     @staticmethod
@@ -344,7 +344,7 @@ class GameBatch:
         offsets = np.zeros(len(which) + 1, np.int64)
         np.cumsum(counts, out=offsets[1:])
         ids: Uint16Array = np.zeros(offsets[-1], np.uint16)
-        with limit_kernel_threads(len(which)):
+        with lock_and_limit_threads(len(which)):
             batch_ops.gather_many(*(jit.as_kernel_arg(array) for array in (lists, which, offsets, ids)))
         return RaggedIds(ids, offsets)
 

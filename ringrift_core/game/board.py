@@ -93,7 +93,7 @@ def _build_board(board_type: str) -> Board:
     axis_next = geo.build_neighbour_table(cells, index, axes)
     axis_prev = geo.build_neighbour_table(cells, index, tuple((-x, -y) for x, y in axes))
     matrices = geo.symmetry_matrices(shape)
-    symmetries = geo.cell_symmetries(shape, cells, index, matrices)
+    symmetries = geo.cell_permutations(shape, cells, index, matrices)
     tables = {
         **dict(zip((at.RAY_START, at.RAY_TO, at.RAY_FROM, at.RAY_DIR), rays, strict=True)),
         at.SIDE: sides,
@@ -118,7 +118,7 @@ def _build_board(board_type: str) -> Board:
     arrays = (*rays, sides, axis_next, symmetries)
     for array in arrays:
         array.flags.writeable = False
-    exact = geo.symmetries_preserving(matrices, geo.SQUARE_DIRS if shape.border_grows else dirs)
+    exact = geo.symmetries_preserving_steps(matrices, geo.SQUARE_DIRS if shape.border_grows else dirs)
     table = ActionTable(blocks, len(axes), rays[0], rays[2], rays[1])
     text = tuple(f"{x},{y}" for x, y in cells)
     flat = geo.pack_kernel_tables(sizes, tables)

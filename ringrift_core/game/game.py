@@ -8,7 +8,7 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.game_view import GameOutcome, GameView
 from ringrift_core.game.illegal_ply_reasons import explain_illegal_ply
-from ringrift_core.game.notation import Ids, Position, format_ply, guess_action_id, iter_legal_plies
+from ringrift_core.game.notation import Ids, Position, format_ply, iter_legal_plies, parse_simple_action_id
 from ringrift_core.game.ply_input import normalise_ply
 from ringrift_core.game.record_reader import RECORD_VERSION, GameRecord, coerce_int, extract_plies, parse_header
 from ringrift_core.game.rules import array_layout as at
@@ -303,7 +303,7 @@ class Game:
     def undo(self) -> None:
         """Take back the unfinished ply or, if there is none, the last complete one."""
         if self._pending_ids:
-            self._position = self._position.before_ply()
+            self._position = self._position.before_unfinished_ply()
             self._pending_ids = ()
             return
         if not self._record:
@@ -317,7 +317,7 @@ class Game:
     def decide_legal(self, action_id: int) -> None:
         """Play a decision without checking it; it must be legal, such as one of `legal_decisions()`."""
         open_ids = (*self._pending_ids, action_id)
-        if self._position.leaves_ply_open(action_id):
+        if self._position.leaves_ply_unfinished(action_id):
             self._pending_ids = open_ids
         else:
             self._record.append((format_ply(self._position_before_ply(), open_ids), open_ids))
@@ -326,14 +326,20 @@ class Game:
 
     def _parse_simple_ply(self, text: str) -> Ids | None:
         """The decision of a legal placement, move, capture or skip, found without writing out all legal plies."""
-        action_id = None if self._pending_ids or len(text) > SHORT_PLY_CHARS else guess_action_id(self.board, text)
+        action_id = (
+            None if self._pending_ids or len(text) > SHORT_PLY_CHARS else parse_simple_action_id(self.board, text)
+        )
         position = self._position
-        if action_id is None or action_id not in position.legal_decisions() or position.leaves_ply_open(action_id):
+        if (
+            action_id is None
+            or action_id not in position.legal_decisions()
+            or position.leaves_ply_unfinished(action_id)
+        ):
             return None
         return (action_id,) if format_ply(position, (action_id,)) == text else None
 
     def _position_before_ply(self) -> Position:
-        return self._position.before_ply() if self._pending_ids else self._position
+        return self._position.before_unfinished_ply() if self._pending_ids else self._position
 
     # ---- display ----
 

@@ -99,7 +99,7 @@ def symmetry_matrices(shape: BoardSpec) -> tuple[Matrix, ...]:
     return tuple(matrices)
 
 
-def cell_symmetries(
+def cell_permutations(
     shape: BoardSpec, cells: tuple[Cell, ...], index: dict[Cell, int], matrices: tuple[Matrix, ...]
 ) -> Int32Array:
     """Image of every cell under every symmetry, [symmetries, cells]."""
@@ -113,7 +113,7 @@ def cell_symmetries(
     return _int32([[image(matrix, cell) for cell in cells] for matrix in matrices])
 
 
-def symmetries_preserving(matrices: tuple[Matrix, ...], steps: tuple[Cell, ...]) -> tuple[int, ...]:
+def symmetries_preserving_steps(matrices: tuple[Matrix, ...], steps: tuple[Cell, ...]) -> tuple[int, ...]:
     """Indices of the symmetries that map a set of steps onto itself."""
     return tuple(
         number

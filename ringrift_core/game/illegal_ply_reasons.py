@@ -58,7 +58,7 @@ PLY_MEANINGS = {
 
 def explain_illegal_ply(position: Position, legal: Collection[str], text: str) -> str:
     """Error message for a ply that is not in the legal list."""
-    return f"{text!r} is not legal: {_find_reason(position, legal, text)}.{_suggest_plies(legal, text)}"
+    return f"{text!r} is not legal: {_find_reason(position, legal, text)}.{_suggest_similar_plies(legal, text)}"
 
 
 def legal_ply_prefixes(legal: Collection[str]) -> list[str]:
@@ -113,7 +113,7 @@ def _explain_placement(position: Position, cells: list[int], rest: str) -> str:
     return "the stack would have no legal move or capture afterwards (R081)"
 
 
-def _explain_source_stack(position: Position, cell: int) -> str:
+def _explain_unusable_stack(position: Position, cell: int) -> str:
     """Why the stack on `cell` may not move or capture now; empty if it may."""
     code, player = position.fields[at.CODE + cell], position.fields[at.PLAYER]
     if code != at.STACK + player:
@@ -135,7 +135,7 @@ def _cells_between(position: Position, source: int, landing: int) -> list[int] |
 
 def _explain_movement(position: Position, cells: list[int], _rest: str) -> str:
     source, landing = cells
-    if reason := _explain_source_stack(position, source):
+    if reason := _explain_unusable_stack(position, source):
         return reason
     between = _cells_between(position, source, landing)
     if between is None:
@@ -155,7 +155,7 @@ def _explain_blocked_path(position: Position, path: list[int]) -> str:
 
 def _explain_capture(position: Position, cells: list[int], _rest: str) -> str:
     source, target, landing = cells
-    if reason := _explain_source_stack(position, source):
+    if reason := _explain_unusable_stack(position, source):
         return reason
     between = _cells_between(position, source, landing)
     if between is None or target not in between:
@@ -213,7 +213,7 @@ def _describe_cell(position: Position, cell: int) -> str:
     return f"territory of seat {code - at.COLLAPSED}"
 
 
-def _suggest_plies(legal: Collection[str], text: str) -> str:
+def _suggest_similar_plies(legal: Collection[str], text: str) -> str:
     """The legal plies that have the most leading characters in common with the text."""
     if not legal:
         return ""

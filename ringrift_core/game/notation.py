@@ -11,7 +11,7 @@ from functools import lru_cache
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.game.actions import ActionKind, GameAction, SpecialAction
+from ringrift_core.game.actions import ActionKind, GameAction, SkipSwapOrNoAction
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import entry_points, jit
@@ -21,15 +21,15 @@ Ids = tuple[int, ...]
 Uint16Array = npt.NDArray[np.uint16]
 
 SPECIAL_TEXT = {
-    SpecialAction.SKIP_PLACEMENT: "SP",
-    SpecialAction.SKIP_CAPTURE: "SC",
-    SpecialAction.SKIP_TERRITORY: "ST",
-    SpecialAction.SKIP_RECOVERY: "SR",
-    SpecialAction.SWAP_SIDES: "SW",
+    SkipSwapOrNoAction.SKIP_PLACEMENT: "SP",
+    SkipSwapOrNoAction.SKIP_CAPTURE: "SC",
+    SkipSwapOrNoAction.SKIP_TERRITORY: "ST",
+    SkipSwapOrNoAction.SKIP_RECOVERY: "SR",
+    SkipSwapOrNoAction.SWAP_SIDES: "SW",
 }
 NO_ACTION_TEXT = {at.PLACEMENT: "NP", at.MOVEMENT: "NM", at.LINES: "NL", at.TERRITORY_PHASE: "NT"}
 SPECIAL_NUMBERS = {
-    **{text: list(SpecialAction).index(special) for special, text in SPECIAL_TEXT.items()},
+    **{text: list(SkipSwapOrNoAction).index(special) for special, text in SPECIAL_TEXT.items()},
     **dict.fromkeys(NO_ACTION_TEXT.values(), at.NO_ACTION),
 }
 ID_CACHE_SIZE = 1 << 15  # ply texts whose ids are cached
@@ -80,7 +80,7 @@ class Position:
                 return cell
         return None
 
-    def leaves_ply_open(self, action_id: int) -> bool:
+    def leaves_ply_unfinished(self, action_id: int) -> bool:
         """True when this legal decision does not complete its ply: it begins or continues a recovery slide."""
         actions = self.board.actions
         if self.fields[at.PENDING]:
@@ -90,7 +90,7 @@ class Position:
         source, _ = actions.ray_endpoints(action_id)
         return self.fields[at.CODE + source] <= at.MARKER_LAST  # a marker moves: this is a recovery slide
 
-    def before_ply(self) -> "Position":
+    def before_unfinished_ply(self) -> "Position":
         """The position before the unfinished ply: the same board without the ply's decisions."""
         state = self.state.copy()
         state[at.PENDING] = 0
@@ -101,7 +101,7 @@ class Position:
 def iter_legal_plies(position: Position) -> Iterator[Ids]:
     """The decisions of every legal ply; during an unfinished ply, the missing decisions of each way to complete it."""
     for action_id in position.legal_decisions():
-        if not position.leaves_ply_open(action_id):
+        if not position.leaves_ply_unfinished(action_id):
             yield (action_id,)
             continue
         further = Position(position.board, position.state.copy())
@@ -118,7 +118,7 @@ def format_ply(position: Position, ids: Ids) -> str:
 
 
 @lru_cache(ID_CACHE_SIZE)
-def guess_action_id(board: Board, text: str) -> int | None:
+def parse_simple_action_id(board: Board, text: str) -> int | None:
     """The id of a placement, move, capture or skip in exact notation; None for all other texts.
 
     It says nothing about a position: check that the id is legal there, and that `format_ply` gives this text.
@@ -176,9 +176,9 @@ def _format_region(position: Position, action_id: int) -> str:
     return f"T {_format_cells(position, position.region_cells(action_id))}"
 
 
-def _format_special(position: Position, action_id: int) -> str:
-    special = list(SpecialAction)[position.board.decode(action_id).number]
-    if special is SpecialAction.NO_ACTION:
+def _format_skip_or_swap(position: Position, action_id: int) -> str:
+    special = list(SkipSwapOrNoAction)[position.board.decode(action_id).number]
+    if special is SkipSwapOrNoAction.NO_ACTION:
         return NO_ACTION_TEXT[position.fields[at.PHASE]]
     return SPECIAL_TEXT[special]
 
@@ -205,5 +205,5 @@ _FORMATTERS: dict[ActionKind, Callable[[Position, int], str]] = {
     ActionKind.LINE_SEG: _format_line,
     ActionKind.ELIM: _format_elimination,
     ActionKind.REGION: _format_region,
-    ActionKind.SPECIAL: _format_special,
+    ActionKind.SPECIAL: _format_skip_or_swap,
 }

@@ -66,14 +66,20 @@ def describe_gains(text: str, territory: int, eliminated: int) -> str:
     gains = []
     if letter in {"M", "C", "K"}:
         if territory:
-            gains.append(f"{_count_noun(territory, 'marker')} on the way {_conjugate_become(territory)} territory")
+            gains.append(
+                f"{_format_counted_noun(territory, 'marker')} on the way {_conjugate_become(territory)} territory"
+            )
         if eliminated:
             gains.append("landing on a marker eliminates the top ring, which scores for the mover")
     elif letter == "T":
         if border := territory - len(rest.split()):
-            gains.append(f"{_count_noun(border, 'marker')} around it {_conjugate_become(border)} territory too")
+            gains.append(
+                f"{_format_counted_noun(border, 'marker')} around it {_conjugate_become(border)} territory too"
+            )
         if eliminated:
-            gains.append(f"{_count_noun(eliminated, 'ring')} in it {'is' if eliminated == 1 else 'are'} eliminated")
+            gains.append(
+                f"{_format_counted_noun(eliminated, 'ring')} in it {'is' if eliminated == 1 else 'are'} eliminated"
+            )
     return "".join(f"; {it}" for it in gains)
 
 
@@ -118,7 +124,7 @@ class _ParsedPly:
         return rings_at(self._board, self._state, self._board.parse_cell(self.names[number]))
 
 
-def _count_noun(number: int, thing: str) -> str:
+def _format_counted_noun(number: int, thing: str) -> str:
     return f"a {thing}" if number == 1 else f"{number} {thing}s"
 
 
@@ -129,7 +135,7 @@ def _conjugate_become(number: int) -> str:
 def _describe_placement(ply: _ParsedPly) -> str:
     if ply.rings_on_cell(0):
         return f"places a ring on the stack on {ply.names[0]}"
-    return f"places {_count_noun(int(ply.rest.rsplit(maxsplit=1)[-1]), 'ring')} on {ply.names[0]}"
+    return f"places {_format_counted_noun(int(ply.rest.rsplit(maxsplit=1)[-1]), 'ring')} on {ply.names[0]}"
 
 
 def _describe_move(ply: _ParsedPly) -> str:
@@ -154,7 +160,7 @@ def _describe_partial_line(ply: _ParsedPly) -> str:
     return f"turns part of a longer line ({ply.names[0]} to {ply.names[-1]}) into territory without losing a ring"
 
 
-def _describe_region(ply: _ParsedPly) -> str:
+def _describe_region_claim(ply: _ParsedPly) -> str:
     if len(ply.names) == 1:
         return f"claims the cell {ply.names[0]}"
     return f"claims the region of {len(ply.names)} cells at {ply.names[0]}"
@@ -166,7 +172,7 @@ def _describe_slide(ply: _ParsedPly) -> str:
 
 def _describe_cap(ply: _ParsedPly) -> str:
     rings = ply.rings_on_cell(0)
-    return f"the cap of the stack on {ply.names[0]} ({_count_noun(len(rings) - len(rings.rstrip(rings[-1])), 'ring')})"
+    return f"the cap of the stack on {ply.names[0]} ({_format_counted_noun(len(rings) - len(rings.rstrip(rings[-1])), 'ring')})"
 
 
 _DESCRIBERS: dict[str, Callable[[_ParsedPly], str]] = {
@@ -187,7 +193,7 @@ _DESCRIBERS: dict[str, Callable[[_ParsedPly], str]] = {
     "O1": _describe_line,
     "O2": _describe_partial_line,
     "EL": lambda ply: f"pays for the line with the top ring of the stack on {ply.names[0]}",
-    "T": _describe_region,
+    "T": _describe_region_claim,
     "ET": lambda ply: f"pays for the region with {_describe_cap(ply)}",
     "ER": lambda ply: f"pays for the region with a buried ring of the stack on {ply.names[0]}",
     "F": lambda ply: f"has no legal move and loses {_describe_cap(ply)}",

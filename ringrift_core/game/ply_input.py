@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 
 from ringrift_core.game.illegal_ply_reasons import CELL, PLY_PATTERNS
-from ringrift_core.text_normalization import normalize_text
+from ringrift_core.text_normalization import to_plain_characters
 
 SPACED_SIGN = re.compile(r" ?([,>*]|->) ?|(?<=@) ")
 JOINED = re.compile(r"^([A-Za-z]{1,2})(?=-?[0-9]+,)")  # the letter of a ply without a space before the first cell
@@ -19,7 +19,7 @@ def normalise_ply(text: str) -> str:
     Letter case, white space, look-alike characters and the order of listed cells do not matter. The result is not
     checked; the caller looks it up in the list of legal plies.
     """
-    text = SPACED_SIGN.sub(lambda found: (found[1] or "")[-1:], JOINED.sub(r"\1 ", normalize_text(text)))
+    text = SPACED_SIGN.sub(lambda found: (found[1] or "")[-1:], JOINED.sub(r"\1 ", to_plain_characters(text)))
     kind, *words = text.split(" ")
     if kind.upper() in PLY_PATTERNS:
         kind = kind.upper()

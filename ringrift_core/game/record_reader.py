@@ -16,7 +16,7 @@ from typing import Any
 from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.original_service_data import GAMES, describe_original_data, is_original_game, reject_original_data
+from ringrift_core.original_service_data import GAMES, format_rejection_message, is_original_game, reject_original_data
 from ringrift_core.text_normalization import normalize_keyword
 
 GameRecord = dict[str, Any]
@@ -37,7 +37,7 @@ def read_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
     reject_original_data([path])
     for number, record in _iter_file_records(path):
         if is_original_game(record):  # in a layout or an encoding that only parsing reveals
-            raise StorageError(describe_original_data(path, GAMES))
+            raise StorageError(format_rejection_message(path, GAMES))
         yield number, record
 
 

@@ -152,7 +152,7 @@ def load_json_state(board: Board, vector: StateVector, state: dict[str, Any], *,
     for key, block in (("h", at.HAND), ("e", at.ELIMINATED), ("t", at.TERRITORY)):
         vector[block + 1 : block + 1 + players] = _parse_seat_counts(state, key, players)
     for text, rings in _parse_cell_map(state, "s"):
-        _write_stack(board, vector, _parse_empty_cell(board, vector, "s", text), text, rings)
+        _write_stack(board, vector, _parse_unoccupied_cell(board, vector, "s", text), text, rings)
     for key in ("m", "c"):
         for text, owner in _parse_cell_map(state, key):
             _write_marker_or_territory(board, vector, key, text, owner)
@@ -181,7 +181,7 @@ def _parse_cell_map(state: dict[str, Any], key: str) -> list[tuple[str, Any]]:
     return list(cells.items())
 
 
-def _parse_empty_cell(board: Board, vector: StateVector, key: str, text: str) -> int:
+def _parse_unoccupied_cell(board: Board, vector: StateVector, key: str, text: str) -> int:
     try:
         cell = board.parse_cell(text)
     except RulesError as error:
@@ -224,7 +224,7 @@ def _write_stack(board: Board, vector: StateVector, cell: int, text: str, rings:
 
 
 def _write_marker_or_territory(board: Board, vector: StateVector, key: str, text: str, owner: object) -> None:
-    cell, players = _parse_empty_cell(board, vector, key, text), int(vector[at.SEATS])
+    cell, players = _parse_unoccupied_cell(board, vector, key, text), int(vector[at.SEATS])
     if type(owner) is not int or not 1 <= owner <= players:
         raise RulesError(f"invalid game state: {key!r}: {text} must belong to a seat 1..{players}, not {owner!r}")
     if key == "m":

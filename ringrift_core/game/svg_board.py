@@ -80,11 +80,11 @@ def render_svg(game: GameView, *, targets: bool) -> str:
     height = HEADER_PX + max(board_height + 2 * MARGIN_PX, panel_height + MARGIN_PX)
     parts = [
         f"<svg xmlns='http://www.w3.org/2000/svg' width='{width:.0f}' height='{height:.0f}' "
-        f"viewBox='0 0 {width:.0f} {height:.0f}' role='img' aria-label='{_heading(game)}' {FONT}>",
+        f"viewBox='0 0 {width:.0f} {height:.0f}' role='img' aria-label='{_format_status_title(game)}' {FONT}>",
         _svg_defs(),
         f"<rect width='100%' height='100%' fill='{PAPER}'/>",
-        f"<text x='{MARGIN_PX}' y='36' font-size='20' font-weight='650' fill='{INK}'>{_heading(game)}</text>",
-        f"<text x='{MARGIN_PX}' y='57' font-size='13' fill='{FAINT}'>{_subheading(game)}</text>",
+        f"<text x='{MARGIN_PX}' y='36' font-size='20' font-weight='650' fill='{INK}'>{_format_status_title(game)}</text>",
+        f"<text x='{MARGIN_PX}' y='57' font-size='13' fill='{FAINT}'>{_format_turn_subtitle(game)}</text>",
         *_draw_cells(game, view),
         *_draw_coordinates(view),
         *_draw_last_ply(game, view),
@@ -111,14 +111,14 @@ def _svg_defs() -> str:
     return f"<defs>{hatches}{arrow}</defs>"
 
 
-def _heading(game: GameView) -> str:
+def _format_status_title(game: GameView) -> str:
     outcome = game.outcome
     if outcome is None:
         return f"{game.config_key} · seat {game.player} to move"
     return f"{game.config_key} · seat {outcome.winner} wins ({outcome.reason.replace('_', ' ')})"
 
 
-def _subheading(game: GameView) -> str:
+def _format_turn_subtitle(game: GameView) -> str:
     plies = [text for text, _ in game.record]
     last = f" · last ply {_escape_xml(_truncate_ply(plies[-1]))}" if plies else ""
     phase = "" if game.outcome else f" · {game.phase.replace('_', ' ')}"
@@ -183,14 +183,14 @@ def _draw_last_ply(game: GameView, view: BoardLayout) -> list[str]:
         back, width = min(0.30 * view.cell_spacing / length, 0.4), view.cell_spacing * 0.075
         bx, by = bx - (bx - ax) * back, by - (by - ay) * back
         return [
-            _draw_outline(view, landing),
+            _draw_cell_highlight(view, landing),
             f"<line x1='{ax:.1f}' y1='{ay:.1f}' x2='{bx:.1f}' y2='{by:.1f}' stroke='{ACCENT}' "
             f"stroke-width='{width:.1f}' stroke-linecap='round' opacity='.55' marker-end='url(#head)'/>",
         ]
-    return [_draw_outline(view, view.board.parse_cell(word)) for word in text.split() if "," in word]
+    return [_draw_cell_highlight(view, view.board.parse_cell(word)) for word in text.split() if "," in word]
 
 
-def _draw_outline(view: BoardLayout, cell: int) -> str:
+def _draw_cell_highlight(view: BoardLayout, cell: int) -> str:
     return f"<polygon points='{_cell_corners(view, cell, 0.93)}' fill='none' stroke='{ACCENT}' stroke-width='2.5'/>"
 
 

@@ -13,22 +13,22 @@ from pathlib import Path
 
 import numba
 
-from ringrift_core.config.environment import disable_openmp_spinning, is_background_job
+from ringrift_core.config.environment import disable_openmp_spinning, is_background_training
 from ringrift_core.errors import RingriftError
 from ringrift_core.fallback_reports import reporting_fallbacks
-from ringrift_core.jobs.runtime.gpu_priority import MatchThrottle
+from ringrift_core.jobs.runtime.gpu_priority import GpuYieldThrottle
 from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT, JobControl, exit_with_parent
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import (
     AnySpec,
     CanarySpec,
     DdpGroupSpec,
+    ExperimentTrialSpec,
     GauntletPartSpec,
     GauntletSpec,
+    GauntletVerificationSpec,
     SelfplaySpec,
     TrainingSpec,
-    TrialSpec,
-    VerificationSpec,
     read_spec,
 )
 from ringrift_core.jobs.torchrun import choose_process_count, is_torchrun_worker, run_local_ranks
@@ -56,7 +56,7 @@ def main() -> int:
         spec = read_spec(args.spec)
         processes = choose_process_count(spec, args.processes)
         if isinstance(spec, TrainingSpec) and spec.group is not None and not is_torchrun_worker():
-            return run_ddp_group(args.spec, spec, spec.group, processes, control)
+            return supervise_ddp_ranks(args.spec, spec, spec.group, processes, control)
         if processes > 1:
             return run_local_ranks(args.spec, processes, control)
         with reporting_fallbacks(control.emit):
@@ -66,7 +66,7 @@ def main() -> int:
     except (MemoryError, RuntimeError) as error:
         if not is_memory_error(error) and not is_gpu_error(error):
             raise
-        return print_fatal_error(report_machine_failure(error, control))
+        return print_fatal_error(report_oom_or_gpu_error(error, control))
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] != "torch":
             raise
@@ -82,61 +82,63 @@ def parse_arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def run_ddp_group(path: Path, spec: TrainingSpec, group: DdpGroupSpec, processes: int, control: JobControl) -> int:
+def supervise_ddp_ranks(
+    path: Path, spec: TrainingSpec, group: DdpGroupSpec, processes: int, control: JobControl
+) -> int:
     """Supervise this machine's ranks of a run that may span machines; returns the exit code."""
     if group.helper is not None:
-        from ringrift_core.jobs.ddp.helper import DdpHelper  # noqa: PLC0415 - imports torch
+        from ringrift_core.jobs.ddp.helper import DdpHelperSupervisor  # noqa: PLC0415 - imports torch
 
-        return DdpHelper(path, spec, group, processes, control).run()
-    from ringrift_core.jobs.ddp.host import DdpHost  # noqa: PLC0415
+        return DdpHelperSupervisor(path, spec, group, processes, control).run()
+    from ringrift_core.jobs.ddp.host import DdpHostSupervisor  # noqa: PLC0415
 
-    return DdpHost(path, spec, group, processes, control).run()
+    return DdpHostSupervisor(path, spec, group, processes, control).run()
 
 
 def run_job(spec: AnySpec, control: JobControl) -> None:
     """Run the job of a spec, once the kernels that it needs are compiled."""
-    await_kernels(required_kernels(spec), control)
+    ensure_kernels_compiled(required_kernels(spec), control)
     if isinstance(spec, SelfplaySpec):
         run_selfplay(spec, control.emit, control)
     elif isinstance(spec, GauntletSpec):
         from ringrift_core.jobs.gauntlet import run_gauntlet  # noqa: PLC0415 - statistics take a second to import
 
-        run_gauntlet(spec, control.emit, MatchThrottle(control))
+        run_gauntlet(spec, control.emit, GpuYieldThrottle(control))
     elif isinstance(spec, GauntletPartSpec):
         from ringrift_core.jobs.gauntlet_part import run_gauntlet_part  # noqa: PLC0415
 
-        run_gauntlet_part(spec, control.emit, MatchThrottle(control))
-    elif isinstance(spec, VerificationSpec):
-        from ringrift_core.jobs.gauntlet_verification import run_verification  # noqa: PLC0415
+        run_gauntlet_part(spec, control.emit, GpuYieldThrottle(control))
+    elif isinstance(spec, GauntletVerificationSpec):
+        from ringrift_core.jobs.gauntlet_verification import verify_guest_gauntlet  # noqa: PLC0415
 
-        run_verification(spec, control.emit, control)
+        verify_guest_gauntlet(spec, control.emit, control)
     elif isinstance(spec, CanarySpec):
-        from ringrift_core.jobs.canary import run_canary  # noqa: PLC0415
+        from ringrift_core.jobs.canary import run_canary_matches  # noqa: PLC0415
 
-        run_canary(spec, control.emit, MatchThrottle(control))
-    elif isinstance(spec, TrialSpec):
+        run_canary_matches(spec, control.emit, GpuYieldThrottle(control))
+    elif isinstance(spec, ExperimentTrialSpec):
         from ringrift_core.jobs.experiment_trial import run_trial  # noqa: PLC0415
 
         run_trial(spec, control.emit, control)
     elif spec.group is not None and spec.group.helper is not None:
-        from ringrift_core.jobs.training_helper import run_ddp_rank  # noqa: PLC0415
+        from ringrift_core.jobs.training_helper import run_ddp_helper_rank  # noqa: PLC0415
 
-        run_ddp_rank(spec, control.emit, control)
+        run_ddp_helper_rank(spec, control.emit, control)
     elif spec.helps is not None:
         from ringrift_core.jobs.training_helper import run_diloco_helper  # noqa: PLC0415
 
         run_diloco_helper(spec, spec.helps, control.emit, control)
     elif spec.rival is not None:
-        from ringrift_core.jobs.net_size_contest import run_contest  # noqa: PLC0415
+        from ringrift_core.jobs.net_size_contest import run_net_size_contest  # noqa: PLC0415
 
-        run_contest(spec, spec.rival, control.emit, control)
+        run_net_size_contest(spec, spec.rival, control.emit, control)
     else:
         from ringrift_core.jobs.training import run_training  # noqa: PLC0415 - torch takes seconds to import
 
-        run_training(spec, control.emit, MatchThrottle(control) if is_background_job() else control)
+        run_training(spec, control.emit, GpuYieldThrottle(control) if is_background_training() else control)
 
 
-def await_kernels(kernels: KernelSet, control: JobControl) -> None:
+def ensure_kernels_compiled(kernels: KernelSet, control: JobControl) -> None:
     """Compile the kernels or wait for the process that does, and report how many are ready."""
     if not can_cache() or is_compiled(kernels):
         ensure_compiled(kernels, write_log_line, control)  # it may have a warning
@@ -171,7 +173,7 @@ def print_fatal_error(reason: str) -> int:
     return 2
 
 
-def report_machine_failure(error: Exception, control: JobControl) -> str:
+def report_oom_or_gpu_error(error: Exception, control: JobControl) -> str:
     """Report an out-of-memory error or a GPU failure to the node; returns the message for the user."""
     if is_memory_error(error):
         control.emit({"event": OUT_OF_MEMORY_EVENT})

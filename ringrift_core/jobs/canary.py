@@ -14,7 +14,7 @@ from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Opening, OpeningBo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.latest_ratings import rate_recent_matches
 from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
-from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
+from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_raise_if_stopped
 from ringrift_core.jobs.spec import CanarySpec
 from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.players.names import BUILT_IN_PLAYERS
@@ -24,16 +24,16 @@ PURPOSE = "canary"  # recorded in the stored matches
 DIGEST_SEED_BITS = 64  # leading bits of an opponent's digest that go into the seed
 
 
-def run_canary(spec: CanarySpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
+def run_canary_matches(spec: CanarySpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Play against every opponent, or until `stopped()`; `emit` gets device, progress, done or stopped reports."""
     key = ConfigKey.parse(spec.game)
     model, opponents = load_canary_agents(spec, key)
     make_writable_folder(spec.out)
-    hooks = SeriesHooks(beat=make_stop_check(DeviceReporter(stopped, emit, [model.evaluator])))
+    hooks = SeriesHooks(beat=make_raise_if_stopped(DeviceReporter(stopped, emit, [model.evaluator])))
     blocks: list[dict[str, object]] = []
     try:
         for opponent in opponents:
-            blocks.append(play_opponent(spec, model, opponent, hooks))
+            blocks.append(play_and_store_match(spec, model, opponent, hooks))
             emit({"event": "progress", "opponents": len(opponents), "met": len(blocks), **blocks[-1]})
     except JobStopped:
         emit({"event": "stopped"})
@@ -53,7 +53,7 @@ def load_canary_agents(spec: CanarySpec, key: ConfigKey) -> tuple[Agent, list[Ag
     return agent(f"{spec.model}:{spec.sims}"), list(opponents.values())
 
 
-def play_opponent(spec: CanarySpec, model: Agent, opponent: Agent, hooks: SeriesHooks) -> dict[str, object]:
+def play_and_store_match(spec: CanarySpec, model: Agent, opponent: Agent, hooks: SeriesHooks) -> dict[str, object]:
     """Play against one opponent and store the match; `wins` in the report has the games won in each block."""
     book = OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search])
     players = book.key.players

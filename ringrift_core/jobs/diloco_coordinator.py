@@ -49,7 +49,7 @@ class DilocoCoordinator:
         elif self._steps_made == TIMED_STEPS and self._rank.is_main:
             shutil.rmtree(self._folder, ignore_errors=True)  # of an earlier attempt
             make_folder(self._folder)
-            self._report("pace", size=self._folder.name, alone_s=round(self._steps_left * self._step_s, 1))
+            self._report("pace", size=self._folder.name, alone_s=round(self._steps_left * self._mean_step_s, 1))
         elif self._steps_made > TIMED_STEPS and broadcast_tensor(torch.tensor(int(self._closed_file.exists()))):
             self._merge_and_advance()
 
@@ -58,14 +58,16 @@ class DilocoCoordinator:
         return self._trainer.settings.steps - self._trainer.step_number
 
     @property
-    def _step_s(self) -> float:
+    def _mean_step_s(self) -> float:
         return (monotonic() - self._timed_from) / (self._steps_made - 1)
 
     def _merge_and_advance(self) -> None:
         weights, steps, helpers = self._trainer.flat_weights(), 0, 0
         if self._rank.is_main:
             claimed = self._closed_file.replace(self._folder / CLAIMED_FILE)  # the node may write the next at any time
-            closed = diloco_files.ClosedRound.model_validate_json(read_bounded(claimed, diloco_files.CLOSED_BYTES_MAX))
+            closed = diloco_files.RoundDeliveries.model_validate_json(
+                read_bounded(claimed, diloco_files.CLOSED_BYTES_MAX)
+            )
             helpers = closed.helpers
             if self._open_round is not None:
                 own = WeightDelta(weights - self._start, self._trainer.step_number - self._open_round.step)
@@ -80,7 +82,7 @@ class DilocoCoordinator:
             self._start_round(weights, helpers + 1)
 
     def _read_valid_deltas(
-        self, closed: diloco_files.ClosedRound, expected: diloco_files.RoundHeader, own: WeightDelta
+        self, closed: diloco_files.RoundDeliveries, expected: diloco_files.RoundHeader, own: WeightDelta
     ) -> Iterator[WeightDelta]:
         """The deltas that can be used; reports each helper."""
         for helper, path in closed.changes.items():
@@ -98,7 +100,10 @@ class DilocoCoordinator:
         step = self._trainer.step_number
         round_steps = max(ROUND_STEPS_MIN, self._trainer.settings.steps / diloco_files.DILOCO_ROUNDS / machines)
         steps = ceil(min(self._steps_left / machines, round_steps))
-        seconds, rate = HELPER_SLOWDOWN_MAX * steps * self._step_s, self._trainer.learning_rate_at(step + steps // 2)
+        seconds, rate = (
+            HELPER_SLOWDOWN_MAX * steps * self._mean_step_s,
+            self._trainer.learning_rate_at(step + steps // 2),
+        )
         self._open_round = diloco_files.RoundHeader(step=step, steps=steps, seconds=seconds, learning_rate=rate)
         self._start = weights
         write_weights(self._folder / diloco_files.START_FILE, self._open_round, weights)

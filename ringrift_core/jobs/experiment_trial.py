@@ -16,8 +16,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.canary import draw_fresh_openings
 from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
 from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease
-from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
-from ringrift_core.jobs.spec import TrialSpec
+from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_raise_if_stopped
+from ringrift_core.jobs.spec import ExperimentTrialSpec
 from ringrift_core.players.factory import build_player_and_evaluator
 from ringrift_core.training.replay_window.window import read_window
 from ringrift_core.training.run_files.folder import WINDOW_FILE
@@ -25,14 +25,14 @@ from ringrift_core.training.run_files.folder import WINDOW_FILE
 CHUNK_BLOCKS = 256  # between two progress reports; enough to fill the batches of a GPU
 
 
-def run_trial(spec: TrialSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
+def run_trial(spec: ExperimentTrialSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Run the job to its end or until `stopped()`. After a restart its runs resume, and its matches start over."""
     try:
-        diverged = _train_arms(spec, emit, stopped) if spec.runs else []
+        diverged = _train_arm_nets(spec, emit, stopped) if spec.runs else []
         openings = choose_openings(spec)
         forfeit = [spec.blocks] + [0] * ConfigKey.parse(spec.game).players
         counts = [
-            forfeit if arm in diverged else _play_variant(spec, arm, openings, emit, stopped)
+            forfeit if arm in diverged else _play_variant_vs_base(spec, arm, openings, emit, stopped)
             for arm in range(1, len(spec.players))
         ]
     except JobStopped:
@@ -41,7 +41,7 @@ def run_trial(spec: TrialSpec, emit: EmitReport, stopped: Callable[[], bool]) ->
     emit({"event": "done", "counts": counts, "diverged": diverged})
 
 
-def choose_openings(spec: TrialSpec) -> tuple[Opening, ...]:
+def choose_openings(spec: ExperimentTrialSpec) -> tuple[Opening, ...]:
     """Openings that no other trial of the experiment plays; random ones if the book is too small for all trials."""
     book = OpeningBook.of(spec.game)
     if spec.trials * spec.blocks <= len(book.openings):
@@ -49,7 +49,7 @@ def choose_openings(spec: TrialSpec) -> tuple[Opening, ...]:
     return random_openings(spec.game, spec.blocks, spec.seed + spec.number)
 
 
-def _train_arms(spec: TrialSpec, emit: EmitReport, stopped: Callable[[], bool]) -> list[int]:
+def _train_arm_nets(spec: ExperimentTrialSpec, emit: EmitReport, stopped: Callable[[], bool]) -> list[int]:
     """Train a net for each arm; returns the variants that diverged."""
     from ringrift_core.jobs.ddp.process_group import join_process_group  # noqa: PLC0415 - torch takes seconds to import
     from ringrift_core.jobs.training import train_on_rank  # noqa: PLC0415
@@ -79,8 +79,8 @@ def _train_arms(spec: TrialSpec, emit: EmitReport, stopped: Callable[[], bool]) 
     return diverged
 
 
-def _play_variant(
-    spec: TrialSpec, arm: int, openings: Sequence[Opening], emit: EmitReport, stopped: Callable[[], bool]
+def _play_variant_vs_base(
+    spec: ExperimentTrialSpec, arm: int, openings: Sequence[Opening], emit: EmitReport, stopped: Callable[[], bool]
 ) -> list[int]:
     """Play a variant against copies of the base; returns its block counts."""
     key = ConfigKey.parse(spec.game)
@@ -89,7 +89,7 @@ def _play_variant(
         for side in (arm, 0)
     )
     # Compiling only one of two nets would decide a match at equal time.
-    check = make_stop_check(DeviceReporter(stopped, emit, [variant_net, base_net], may_compile=False))
+    check = make_raise_if_stopped(DeviceReporter(stopped, emit, [variant_net, base_net], may_compile=False))
     lease = GpuPriorityLease()
 
     def beat() -> None:
@@ -104,5 +104,5 @@ def _play_variant(
     return [int(count) for count in counts]
 
 
-def _progress_report(spec: TrialSpec, stages_done: float, text: str) -> dict[str, object]:
+def _progress_report(spec: ExperimentTrialSpec, stages_done: float, text: str) -> dict[str, object]:
     return {"event": "progress", "stage": text, "share": stages_done / (len(spec.runs) + len(spec.players) - 1)}

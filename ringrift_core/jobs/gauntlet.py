@@ -17,11 +17,11 @@ from ringrift_core.evaluation.gate.gauntlet import (
     GauntletOpponent,
     GauntletSettings,
     MatchupProgress,
-    check_opponents,
     gauntlet_opponents,
+    validate_opponents,
 )
 from ringrift_core.evaluation.gate.gauntlet_result import MatchupResult
-from ringrift_core.evaluation.gate.split_matchup import NO_HELPERS, ChunkStarted, HelperHooks, OfferFilePartSource
+from ringrift_core.evaluation.gate.split_matchup import NO_HELPERS, ChunkStarted, FileChunkSource, HelperHooks
 from ringrift_core.evaluation.matches.chunk_journal import ChunkJournal
 from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.matches.stored_match import write_match
@@ -30,10 +30,10 @@ from ringrift_core.evaluation.ratings.elo import AnchorConnectivity, fit_ratings
 from ringrift_core.evaluation.ratings.tally import GameTally
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.latest_ratings import LINK_SIMS, ratings_to_dicts, tally_recent_matches
+from ringrift_core.jobs.latest_ratings import LINK_SIMS, compute_rating_dicts, tally_recent_matches
 from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
-from ringrift_core.jobs.runtime.game_recording import record_games
-from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
+from ringrift_core.jobs.runtime.game_recording import open_game_recorder
+from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_raise_if_stopped
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.storage import make_writable_folder
@@ -56,14 +56,14 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
     """
     key = ConfigKey.parse(spec.game)
     candidate, opponents = load_gauntlet_agents(spec, key)
-    check_opponents(candidate, opponents)
+    validate_opponents(candidate, opponents)
     stopped = DeviceReporter(stopped, emit, [candidate.evaluator])
     make_writable_folder(spec.out)
     job = job_fingerprint(spec, candidate, opponents)
-    with ChunkJournal(spec.work / CHUNKS_FILE, job, datetime.now(UTC)) as chunks, record_games(spec) as games:
-        hooks = SeriesHooks(chunks, make_stop_check(stopped), games)
-        helpers = _PartReporter(emit)
-        gauntlet = GameGauntlet(key, gauntlet_settings(spec), spec.out, hooks, helpers.connect_helpers(spec))
+    with ChunkJournal(spec.work / CHUNKS_FILE, job, datetime.now(UTC)) as chunks, open_game_recorder(spec) as games:
+        hooks = SeriesHooks(chunks, make_raise_if_stopped(stopped), games)
+        helpers = _HelperPartReporter(emit)
+        gauntlet = GameGauntlet(key, gauntlet_settings(spec), spec.out, hooks, helpers.make_helper_hooks(spec))
         if chunks.game_count:
             emit({"event": "resumed", "games": chunks.game_count})
         now = chunks.started_at
@@ -71,12 +71,16 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
             champion = next((one.agent for one in opponents if one.role == "champion"), None)
             if champion is not None and spec.qualify_games:
                 emit({"event": "qualified", **play_qualification(spec, candidate, champion, hooks, now)})
-            result = gauntlet.run(candidate, opponents, now, lambda matchup: emit(progress_report(matchup)))
+            result = gauntlet.run(candidate, opponents, now, lambda matchup: emit(matchup_progress_report(matchup)))
             tally = tally_recent_matches(spec.out, key)
-            if champion is not None and tally is not None and link_search_versions(spec, champion, tally, hooks, now):
+            if (
+                champion is not None
+                and tally is not None
+                and calibrate_search_versions(spec, champion, tally, hooks, now)
+            ):
                 tally = tally_recent_matches(spec.out, key)
             if tally is not None and spec.search > 1 and spec.games_max is None:  # else the games are as specified
-                tally = link_to_heuristic(spec, candidate, tally, hooks, now)
+                tally = calibrate_to_heuristic(spec, candidate, tally, hooks, now)
         except JobStopped:
             emit({"event": "stopped"})
             return
@@ -90,7 +94,7 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
             "reason": result.reason,
             "rows": [matchup_to_dict(matchup) for matchup in result.rows],
             "parts": helpers.parts_used,
-            "ratings": ratings_to_dicts(tally, spec.search),
+            "ratings": compute_rating_dicts(tally, spec.search),
         }
     )
 
@@ -110,7 +114,12 @@ def _load_agent(spec: GauntletSpec, net: Path, search: int) -> Agent:
 def gauntlet_settings(spec: GauntletSpec) -> GauntletSettings:
     """The gauntlet's settings from a spec; InvalidArgumentError when they do not fit together."""
     return GauntletSettings(
-        spec.seed, spec.games, spec.games_max, spec.candidate_number, spec.rates.thresholds, BOOK_BY_SEARCH[spec.search]
+        spec.seed,
+        spec.games,
+        spec.games_max,
+        spec.candidate_number,
+        spec.rates.to_gate_thresholds,
+        BOOK_BY_SEARCH[spec.search],
     )
 
 
@@ -126,21 +135,21 @@ def job_fingerprint(spec: GauntletSpec, candidate: Agent, opponents: list[Gauntl
     return json.dumps(fields, sort_keys=True).encode()
 
 
-class _PartReporter:
+class _HelperPartReporter:
     """Reports and counts the chunks that other processes have played in advance."""
 
     def __init__(self, emit: EmitReport) -> None:
         self._emit = emit
         self.parts_used = 0  # chunks used instead of being played here
 
-    def connect_helpers(self, spec: GauntletSpec) -> HelperHooks:
+    def make_helper_hooks(self, spec: GauntletSpec) -> HelperHooks:
         """The helpers in the spec's `parts` file; NO_HELPERS when it names no such file."""
         if spec.parts is None:
             return NO_HELPERS
-        source = OfferFilePartSource(spec.parts, self._report_refused_part)
-        return HelperHooks(source, lambda started: self._emit(chunk_started_report(started)), self._count_part)
+        source = FileChunkSource(spec.parts, self._report_refused_part)
+        return HelperHooks(source, lambda started: self._emit(chunk_started_report(started)), self._report_used_part)
 
-    def _count_part(self) -> None:
+    def _report_used_part(self) -> None:
         self.parts_used += 1
         self._emit({"event": "taken", "parts": self.parts_used})
 
@@ -182,7 +191,7 @@ def play_qualification(
     }
 
 
-def link_search_versions(
+def calibrate_search_versions(
     spec: GauntletSpec, champion: Agent, tally: GameTally, hooks: SeriesHooks, now: datetime
 ) -> bool:
     """Play a champion that is rated with the previous search version against that version, once; True if it played.
@@ -190,7 +199,7 @@ def link_search_versions(
     Without this match only the heuristic links the ratings of both versions, and a strong net never loses to it.
     """
     previous = champion.identity.model_copy(update={"search": champion.identity.search - 1})
-    is_linked = any(tally.block_counts(champion.identity.id, previous.id))
+    is_linked = any(tally.blocks_by_wins(champion.identity.id, previous.id))
     if spec.champion is None or previous.id not in tally.agents or is_linked:
         return False
     opponent = _load_agent(spec, spec.champion, previous.search)
@@ -198,7 +207,7 @@ def link_search_versions(
     return True
 
 
-def link_to_heuristic(
+def calibrate_to_heuristic(
     spec: GauntletSpec, candidate: Agent, tally: GameTally, hooks: SeriesHooks, now: datetime
 ) -> GameTally:
     """Give a rating to a candidate that is too strong for the heuristic; returns the tally with any new games.
@@ -209,7 +218,7 @@ def link_to_heuristic(
     stronger, heuristic = candidate, load_agent("heuristic", tally.key)
     for sims in (sims for sims in LINK_SIMS if sims < spec.sims):
         ratings = (rating for rating in fit_ratings(tally).ratings() if rating.agent == candidate.identity.id)
-        has_won = any(tally.block_counts(candidate.identity.id, heuristic.identity.id)[1:])
+        has_won = any(tally.blocks_by_wins(candidate.identity.id, heuristic.identity.id)[1:])
         if not has_won or all(rating.link is AnchorConnectivity.MEASURED for rating in ratings):
             break
         weaker = _load_agent(spec.model_copy(update={"sims": sims}), spec.candidate, spec.search)
@@ -228,7 +237,7 @@ def _play_calibration(
     write_match(spec.out, series.match(series.play_all(CHUNK_GAMES), seed=spec.seed, purpose=CALIBRATION, now=now))
 
 
-def progress_report(matchup: MatchupProgress) -> dict[str, object]:
+def matchup_progress_report(matchup: MatchupProgress) -> dict[str, object]:
     """The report of an unfinished matchup, which ends when `llr` (the log-likelihood ratio) leaves `low` .. `high`."""
     low, high = matchup.bounds
     return {

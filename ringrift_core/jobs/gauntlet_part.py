@@ -17,7 +17,7 @@ from ringrift_core.evaluation.matches.stored_match import write_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gauntlet import gauntlet_settings, load_gauntlet_agents
 from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
-from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
+from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_raise_if_stopped
 from ringrift_core.jobs.spec import GauntletPartSpec
 from ringrift_core.storage import make_writable_folder
 
@@ -32,7 +32,7 @@ def run_gauntlet_part(spec: GauntletPartSpec, emit: EmitReport, stopped: Callabl
     candidate, opponents = load_gauntlet_agents(whole, key)
     make_writable_folder(spec.out)
     stopped = DeviceReporter(stopped, emit, [candidate.evaluator])
-    gauntlet = GameGauntlet(key, gauntlet_settings(whole), spec.out, SeriesHooks(beat=make_stop_check(stopped)))
+    gauntlet = GameGauntlet(key, gauntlet_settings(whole), spec.out, SeriesHooks(beat=make_raise_if_stopped(stopped)))
     matchups = sort_opponents(opponents)
     ends = {0, *(last for _, last in gauntlet.chunks(matchups[spec.row].role))} if spec.row < len(matchups) else set()
     if spec.first >= spec.last or not ends >= {spec.first, spec.last}:

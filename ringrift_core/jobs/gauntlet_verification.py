@@ -11,9 +11,9 @@ from ringrift_core.audit.gauntlet_verification import RequestedGauntlet, audit_d
 from ringrift_core.audit.match_decisions import (
     DecisionChecker,
     MismatchMask,
-    check_heuristic_moves,
     either_agent_checker,
-    search_checker,
+    find_heuristic_mismatches,
+    make_search_checker,
 )
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch
@@ -22,8 +22,8 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gauntlet import gauntlet_settings
-from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
-from ringrift_core.jobs.spec import VerificationSpec
+from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_raise_if_stopped
+from ringrift_core.jobs.spec import GauntletVerificationSpec
 from ringrift_core.nn.autotune.inference import choose_device, make_evaluator
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
@@ -37,7 +37,7 @@ NOISY_SEARCHES = 4  # of a decision that mismatches in both fp32 and int8
 NOISE = 0.035  # on their logits, about the error of bf16; more would also excuse the decisions of a similar net
 
 
-def run_verification(spec: VerificationSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
+def verify_guest_gauntlet(spec: GauntletVerificationSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Check the result; emits a done report with what is wrong, or "" if the gauntlet passes."""
     request = spec.gauntlet
     key = ConfigKey.parse(request.game)
@@ -51,7 +51,7 @@ def run_verification(spec: VerificationSpec, emit: EmitReport, stopped: Callable
     checked, fault = 0, ""
     try:
         matches = verify_gauntlet(requested, request.out, spec.result)
-        checkers = CheckerCache(key, nets, request.sims, request.search, make_stop_check(stopped))
+        checkers = DecisionCheckerCache(key, nets, request.sims, request.search, make_raise_if_stopped(stopped))
         book = OpeningBook.of(key, requested.settings.book)
         checked = audit_decisions(
             book, matches, spec.blocks, checkers.for_match, np.random.default_rng(), spec.search_s
@@ -66,7 +66,7 @@ def run_verification(spec: VerificationSpec, emit: EmitReport, stopped: Callable
     emit({"event": "done", "fault": fault, "decisions": checked})
 
 
-def make_net_checker(net: Net, sims: int, search: int = NEWEST_SEARCH) -> DecisionChecker:
+def make_decision_checker(net: Net, sims: int, search: int = NEWEST_SEARCH) -> DecisionChecker:
     """Checks the decisions of a net that may have played in any precision.
 
     int8 rounds in the same way on every machine. A GPU's rounding cannot be repeated, so noise stands in for it.
@@ -74,12 +74,12 @@ def make_net_checker(net: Net, sims: int, search: int = NEWEST_SEARCH) -> Decisi
     device = choose_device("auto")
     exact, rounded = make_evaluator(net, device, deterministic=True), NetEvaluator(net, dtype=torch.int8)
     faster, slower = (rounded, exact) if device.type == "cpu" else (exact, rounded)
-    noisy = search_checker(NoisyEvaluator(faster, NOISE, np.random.default_rng(1)), sims, search)
-    checkers = [search_checker(faster, sims, search), search_checker(slower, sims, search)]
+    noisy = make_search_checker(NoisyEvaluator(faster, NOISE, np.random.default_rng(1)), sims, search)
+    checkers = [make_search_checker(faster, sims, search), make_search_checker(slower, sims, search)]
     return reduce(either_agent_checker, checkers + [noisy] * NOISY_SEARCHES)
 
 
-class CheckerCache:
+class DecisionCheckerCache:
     """The decision checkers of the agents of a gauntlet; each net is read once."""
 
     def __init__(
@@ -91,7 +91,7 @@ class CheckerCache:
         self._sims = sims
         self._search = search
         self._beat = beat
-        self._by_digest: dict[str, DecisionChecker] = {HEURISTIC_V1_DIGEST: check_heuristic_moves}
+        self._by_digest: dict[str, DecisionChecker] = {HEURISTIC_V1_DIGEST: find_heuristic_mismatches}
 
     def for_match(self, match: StoredMatch) -> Mapping[int, DecisionChecker]:
         """The checkers of a match by player; none for random players."""
@@ -101,7 +101,7 @@ class CheckerCache:
     def _get_or_load(self, agent: MatchAgent) -> DecisionChecker | None:
         if agent.sha256 in self._nets and agent.sha256 not in self._by_digest:
             net = load_checkpoint(self._nets[agent.sha256], self._key).net
-            self._by_digest[agent.sha256] = self._with_heartbeat(make_net_checker(net, self._sims, self._search))
+            self._by_digest[agent.sha256] = self._with_heartbeat(make_decision_checker(net, self._sims, self._search))
         return self._by_digest.get(agent.sha256)
 
     def _with_heartbeat(self, checker: DecisionChecker) -> DecisionChecker:

@@ -7,7 +7,7 @@ from pathlib import Path
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch, list_rated_files, read_match
 from ringrift_core.evaluation.ratings.elo import fit_ratings
-from ringrift_core.evaluation.ratings.tally import GameTally, tally_config
+from ringrift_core.evaluation.ratings.tally import GameTally, tally_one_config
 from ringrift_core.game.config_key import ConfigKey
 
 MATCH_BYTES_MAX = 32 << 20  # of match files read: about 30,000 games on a small board, seconds of work
@@ -19,8 +19,8 @@ logger = logging.getLogger(__name__)
 def rate_recent_matches(
     folder: Path, key: ConfigKey, bytes_max: int = MATCH_BYTES_MAX, *, search: int = 1
 ) -> list[dict[str, object]]:
-    """The ratings of a configuration from its latest readable matches, as `ratings_to_dicts` gives them."""
-    return ratings_to_dicts(tally_recent_matches(folder, key, bytes_max), search)
+    """The ratings of a configuration from its latest readable matches, as `compute_rating_dicts` gives them."""
+    return compute_rating_dicts(tally_recent_matches(folder, key, bytes_max), search)
 
 
 def tally_recent_matches(folder: Path, key: ConfigKey, bytes_max: int = MATCH_BYTES_MAX) -> GameTally | None:
@@ -29,14 +29,14 @@ def tally_recent_matches(folder: Path, key: ConfigKey, bytes_max: int = MATCH_BY
     Only the latest `bytes_max` of match files are read: the folder grows without limit, the work for a report must not.
     """
     try:
-        return tally_config(_read_recent_matches(folder, bytes_max), key)
+        return tally_one_config(_read_recent_matches(folder, bytes_max), key)
     except RingriftError as error:
         if isinstance(error, StorageError):
             logger.warning("cannot compute the ratings: %s", error)
         return None
 
 
-def ratings_to_dicts(tally: GameTally | None, search: int) -> list[dict[str, object]]:
+def compute_rating_dicts(tally: GameTally | None, search: int) -> list[dict[str, object]]:
     """Ratings from all games, best first. Nets are listed with one search version only, so that they are comparable."""
     if tally is None:
         return []
@@ -53,7 +53,7 @@ def ratings_to_dicts(tally: GameTally | None, search: int) -> list[dict[str, obj
             "version": agent.version,
             "elo": round(rating.elo, 2),
             "se": round(rating.se, 2),
-            "margin": round(rating.margin, 2),
+            "margin": round(rating.confidence_half_width, 2),
             "games": rating.games,
             "wins": rating.wins,
             "link": rating.link.value,

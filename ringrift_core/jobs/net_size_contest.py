@@ -11,12 +11,17 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.matches.equal_time import STAGES, is_weaker, play_equal_time, required_win_rate
+from ringrift_core.evaluation.matches.equal_time import (
+    STAGES,
+    is_weaker_at_equal_sims,
+    play_equal_time,
+    significant_win_rate,
+)
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.ddp.process_group import join_process_group
 from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease
-from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
-from ringrift_core.jobs.spec import RivalSpec, TrainingSpec
+from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_raise_if_stopped
+from ringrift_core.jobs.spec import LargerRivalNetSpec, TrainingSpec
 from ringrift_core.jobs.training import train_on_rank
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.players.factory import load_evaluator
@@ -29,18 +34,20 @@ MATCH_GAMES_MAX = 400
 SMALLER, LARGER = "parent", "larger"  # folders of the two runs
 
 
-def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
+def run_net_size_contest(
+    spec: TrainingSpec, rival: LargerRivalNetSpec, emit: EmitReport, stopped: Callable[[], bool]
+) -> None:
     """Run the job to its end or until `stopped()`; the reports are those of a training run, and one of the match."""
     reports = [ContestReportRelay(emit, number) for number in range(2)]
     with join_process_group(spec) as rank:
         if rank.is_main:  # the other ranks wait for it in the first run
             with suppress(JobStopped):  # that run then stops all ranks together
-                _drop_rival_if_weaker(spec, rival, emit, _lease_renewing_callback(stopped))
-        train_on_rank(contestant_spec(spec, is_larger=False), rank, reports[0], stopped)
+                _delete_rival_if_weaker(spec, rival, emit, _lease_renewing_callback(stopped))
+        train_on_rank(contestant_training_spec(spec, is_larger=False), rank, reports[0], stopped)
         if reports[0].stopped:
             return
         window = read_window(spec.out / SMALLER / WINDOW_FILE)  # selfplay continues: a new one would have newer games
-        train_on_rank(contestant_spec(spec, is_larger=True), rank, reports[1], stopped, window)
+        train_on_rank(contestant_training_spec(spec, is_larger=True), rank, reports[1], stopped, window)
     if reports[1].stopped or not rank.is_main:
         return
     try:
@@ -61,7 +68,7 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: EmitReport, stopped:
 
 def _lease_renewing_callback(stopped: Callable[[], bool]) -> Callable[[], None]:
     """A match's callback that keeps the run's priority on its GPU: the loop waits for the result."""
-    lease, check = GpuPriorityLease(), make_stop_check(stopped)
+    lease, check = GpuPriorityLease(), make_raise_if_stopped(stopped)
 
     def beat() -> None:
         check()
@@ -70,18 +77,20 @@ def _lease_renewing_callback(stopped: Callable[[], bool]) -> Callable[[], None]:
     return beat
 
 
-def _drop_rival_if_weaker(spec: TrainingSpec, rival: RivalSpec, emit: EmitReport, beat: Callable[[], None]) -> None:
+def _delete_rival_if_weaker(
+    spec: TrainingSpec, rival: LargerRivalNetSpec, emit: EmitReport, beat: Callable[[], None]
+) -> None:
     """Delete the stored rival if the parent, which has had all runs since the last contest, is the better start."""
     if spec.parent is None or (spec.out / LARGER / RUN_FILE).exists() or not is_net_of_size(rival.kept, rival.size):
         return
     key = ConfigKey.parse(spec.game)
     saved, parent = (load_evaluator(str(path), key, device=spec.device) for path in (rival.kept, spec.parent))
-    if is_weaker(key, saved, parent, spec.seed, beat):
+    if is_weaker_at_equal_sims(key, saved, parent, spec.seed, beat):
         rival.kept.unlink()
         emit({"event": "behind"})
 
 
-def contestant_spec(spec: TrainingSpec, *, is_larger: bool) -> TrainingSpec:
+def contestant_training_spec(spec: TrainingSpec, *, is_larger: bool) -> TrainingSpec:
     """The training run of one of the two nets."""
     rival = spec.rival
     assert rival is not None, "only a contest has two nets"
@@ -135,4 +144,4 @@ def _does_larger_net_win(
     result = play_equal_time(key, larger, smaller, MATCH_GAMES_MAX, spec.seed, beat, STAGES)
     sims = dict(zip(("larger_sims", "smaller_sims"), result.sims, strict=True))
     emit({"event": "contest", "games": result.games, "share": round(result.share, 4), **sims})
-    return result.share >= required_win_rate(key.players, result.games, result.design_effect)
+    return result.share >= significant_win_rate(key.players, result.games, result.design_effect)

@@ -21,7 +21,7 @@ from time import monotonic
 from ringrift_core.errors import InvariantError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
-from ringrift_core.jobs.runtime.game_recording import record_games
+from ringrift_core.jobs.runtime.game_recording import open_game_recorder
 from ringrift_core.jobs.runtime.gpu_priority import SelfplayPauser
 from ringrift_core.jobs.runtime.job_control import EmitReport
 from ringrift_core.jobs.runtime.net_reloader import NetReloader
@@ -57,9 +57,9 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
     unfinished_dir = spec.unfinished if by_net else None  # nets do not continue games of the built-in players
     slots = spec.slots or models[0].batch
     slots = min(slots, spec.games or slots)
-    seats = [describe_player(model, spec) for model in models]
+    seats = [build_seat_info(model, spec) for model in models]
     reporter = DeviceReporter(stopped, emit, models, may_compile=spec.may_compile)
-    with record_games(spec, seats) as recorder:
+    with open_game_recorder(spec, seats) as recorder:
         evaluators = [model.evaluator for model in models]
         selfplay = Selfplay(key, evaluators, settings, slots=slots, seed=spec.seed, watch=recorder)
         may_tune = by_net and not spec.slots and not spec.deterministic  # the number of concurrent games
@@ -73,29 +73,31 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
                 selfplay.resume(claim_unfinished(unfinished_dir, key, players, datetime.now(UTC).timestamp()))
         reported, pause = monotonic(), SelfplayPauser()
         ticks = selfplay.play(game_numbers(spec))
-        for games in pause.pause_between(ticks) if models[0].on_gpu else ticks:
+        for games in pause.iter_ticks_with_pauses(ticks) if models[0].on_gpu else ticks:
             writer.add(games)
             if monotonic() - reported >= REPORT_EVERY_S:
                 reported = monotonic()
                 if tuner is not None:
-                    selfplay.playing_max = tuner.update(pause.unpaused_time_s(), selfplay.search.counters.evaluated)
+                    selfplay.playing_max = tuner.recompute_limit(
+                        pause.unpaused_time_s(), selfplay.search.counters.evaluated
+                    )
                 state = {"paused": pause.is_paused, "slots": selfplay.playing_max}
-                emit(build_report("progress", selfplay, writer) | state)
-                writer.pack_spool()
+                emit(build_totals_report("progress", selfplay, writer) | state)
+                writer.pack_spool_if_due()
                 if (model := reloader.reload_if_changed(models[0])) is not None:
                     writer.flush()  # credited to the players that played them
                     if model.evaluator is not models[0].evaluator:
                         reporter = DeviceReporter(stopped, emit, [model, *models[1:]], may_compile=spec.may_compile)
-                    models[0], seats[0] = model, describe_player(model, spec)
+                    models[0], seats[0] = model, build_seat_info(model, spec)
                     selfplay.change([it.evaluator for it in models])
                     emit({"event": "net", "model": model.sha256})
             if stopped() if pause.is_paused else reporter():  # `reporter` may compile and time the net
                 break
     writer.flush()
-    writer.pack_spool(force=True)
+    writer.pack_spool_if_due(force=True)
     if unfinished_dir is not None:
         _save_unfinished_games(unfinished_dir, selfplay, writer)
-    emit(build_report("done", selfplay, writer))
+    emit(build_totals_report("done", selfplay, writer))
 
 
 def _save_unfinished_games(folder: Path, selfplay: Selfplay, writer: "ShardWriter") -> None:
@@ -105,7 +107,7 @@ def _save_unfinished_games(folder: Path, selfplay: Selfplay, writer: "ShardWrite
         logger.warning("the unfinished games are lost: %s", error)
 
 
-def describe_player(player: NamedEvaluator, spec: SelfplaySpec) -> SeatInfo:
+def build_seat_info(player: NamedEvaluator, spec: SelfplaySpec) -> SeatInfo:
     """A player as recorded games describe it."""
     return SeatInfo(
         name=player.name, sha256=player.sha256, version=player.version, sims=spec.sims, search=spec.search_version
@@ -142,7 +144,7 @@ def game_numbers(spec: SelfplaySpec) -> Iterator[int]:
     return itertools.islice(numbers, spec.games) if spec.games else numbers
 
 
-def build_report(event: str, selfplay: Selfplay, writer: "ShardWriter") -> dict[str, object]:
+def build_totals_report(event: str, selfplay: Selfplay, writer: "ShardWriter") -> dict[str, object]:
     """A report of the work so far, in totals since the start."""
     tally = {name: value for name, value in asdict(selfplay.tally).items() if not name.startswith("batch")}
     return {
@@ -199,7 +201,7 @@ class ShardWriter:
             self._write_shard(self._pending)
             self._pending = []
 
-    def pack_spool(self, *, force: bool = False) -> None:
+    def pack_spool_if_due(self, *, force: bool = False) -> None:
         """Pack the spool, if there is one and it is due."""
         if self._spec.spool is not None:
             now, interval_s = datetime.now(UTC).timestamp(), self._spec.pack_seconds or PACK_S

@@ -64,7 +64,7 @@ class OpponentSpec(BaseSpec):
     share: Annotated[float, Field(gt=0, le=1)]
 
 
-class RecordingSpec(BaseSpec):
+class GameRecordingSpec(BaseSpec):
     """Where a job records some of its games with their search data (docs/formats/recorded-game.md)."""
 
     folder: Path
@@ -98,7 +98,7 @@ class SelfplaySpec(BaseSpec):
     pack_seconds: Annotated[float, Field(gt=0, le=60)] | None = None  # between two batches of `spool`; None: a minute
     may_compile: bool = True  # switch to a compiled net on a GPU where that is faster
     unfinished: Path | None = None  # folder in which a stopped job leaves its games to the next one; None: lost
-    record: RecordingSpec | None = None  # None: no game is recorded with search data
+    record: GameRecordingSpec | None = None  # None: no game is recorded with search data
     device: Device = "auto"
     deterministic: bool = False
 
@@ -121,7 +121,7 @@ def resolve_playout_cap(sims: int, cheap_sims: int | None, full_share: float | N
     return (sims // CHEAP_SIMS_DIVISOR if cheap_sims is None else cheap_sims), full_share
 
 
-class RivalSpec(BaseSpec):
+class LargerRivalNetSpec(BaseSpec):
     """A larger net that is trained as well."""
 
     size: str
@@ -149,7 +149,7 @@ class TrainingSpec(Hyperparameters, BaseSpec):
     parent: Path | None = None  # the checkpoint to start from; None: random weights
     size: Annotated[str | None, CaseInsensitive] = None  # of the net, at least the parent's; None: the parent's
     net_version: NetVersion | None = None  # at least; None: that of the unfinished run in `out`, else the newest
-    rival: RivalSpec | None = None  # a larger net that competes with this one (net_size_contest.py)
+    rival: LargerRivalNetSpec | None = None  # a larger net that competes with this one (net_size_contest.py)
     rounds: Path | None = None  # folder through which other machines may make some of the steps (diloco_coordinator.py)
     helps: Path | None = None  # folder through which this job makes steps for another run (training_helper.py)
     group: DdpGroupSpec | None = None  # None: no DDP across machines
@@ -179,7 +179,7 @@ class RequiredWinRates(BaseSpec):
     champion: Rate | None = None
 
     @property
-    def thresholds(self) -> GateThresholds:
+    def to_gate_thresholds(self) -> GateThresholds:
         """The gate's thresholds with these win rates."""
         rates = {name: rate for name, rate in self if rate is not None}
         return replace(DEFAULT_THRESHOLDS, **rates)
@@ -204,7 +204,7 @@ class GauntletSpec(BaseSpec):
     qualify_games: Annotated[int, Field(ge=0)] = 64  # in the match before the gate; 0: no such match
     sims: Annotated[int, Field(ge=0, le=100_000)] = NET_SIMS  # of all nets; the gate promotes only with the default
     search: SearchVersion = 1  # also selects the opening book
-    record: RecordingSpec | None = None  # as in selfplay
+    record: GameRecordingSpec | None = None  # as in selfplay
     device: Device = "auto"
     deterministic: bool = False
 
@@ -220,7 +220,7 @@ class GauntletPartSpec(BaseSpec):
     out: Path  # folder for the games
 
 
-class VerificationSpec(BaseSpec):
+class GauntletVerificationSpec(BaseSpec):
     """Check a gauntlet that guest machines have played, as a whole or in part."""
 
     kind: Literal["evidence"] = "evidence"
@@ -248,7 +248,7 @@ class CanarySpec(BaseSpec):
     deterministic: bool = False
 
 
-class TrialSpec(BaseSpec):
+class ExperimentTrialSpec(BaseSpec):
     """Play the variants of an experiment against its base, after training their nets if it has runs."""
 
     kind: Literal["trial"]
@@ -266,15 +266,23 @@ def get_spec_kind(value: object) -> str:
     return str(value.get("kind", "selfplay") if isinstance(value, dict) else getattr(value, "kind", ""))
 
 
-AnySpec = SelfplaySpec | TrainingSpec | GauntletSpec | GauntletPartSpec | VerificationSpec | CanarySpec | TrialSpec
+AnySpec = (
+    SelfplaySpec
+    | TrainingSpec
+    | GauntletSpec
+    | GauntletPartSpec
+    | GauntletVerificationSpec
+    | CanarySpec
+    | ExperimentTrialSpec
+)
 TaggedSpec = Annotated[
     Annotated[SelfplaySpec, Tag("selfplay")]
     | Annotated[TrainingSpec, Tag("training")]
     | Annotated[GauntletSpec, Tag("gauntlet")]
     | Annotated[GauntletPartSpec, Tag("part")]
-    | Annotated[VerificationSpec, Tag("evidence")]
+    | Annotated[GauntletVerificationSpec, Tag("evidence")]
     | Annotated[CanarySpec, Tag("canary")]
-    | Annotated[TrialSpec, Tag("trial")],
+    | Annotated[ExperimentTrialSpec, Tag("trial")],
     Discriminator(get_spec_kind),
 ]
 SPEC_ADAPTER: TypeAdapter[AnySpec] = TypeAdapter(TaggedSpec)

@@ -23,7 +23,7 @@ from typing import IO, Self
 
 import psutil
 
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.ddp.network_interface import LOOPBACK, NetworkInterface, require_interface, serve_tcp_store
 from ringrift_core.jobs.runtime.job_control import EmitReport, JobControl, exit_with_parent
@@ -76,7 +76,7 @@ def count_visible_gpus() -> int:
 
 def is_torchrun_worker() -> bool:
     """Whether torchrun started this process; a job that only supervises ranks need not import torch to know."""
-    return "TORCHELASTIC_RUN_ID" in process_environment()
+    return "TORCHELASTIC_RUN_ID" in copy_environment()
 
 
 def build_torchrun_command(spec: Path, processes: int, rendezvous: Rendezvous = ONE_MACHINE) -> Sequence[str]:
@@ -116,7 +116,7 @@ class TorchrunProcess:
     ) -> None:
         """Node 0 serves the store on a free port of `interface`."""
         if rendezvous.node_rank == 0:
-            descriptor, port = interface.listen()
+            descriptor, port = interface.listen_on_free_port()
             rendezvous = replace(rendezvous, address=interface.address, port=port, listen_fd=descriptor)
         descriptors = () if rendezvous.listen_fd is None else (rendezvous.listen_fd,)
         become_subreaper()
@@ -127,7 +127,7 @@ class TorchrunProcess:
                 stderr=subprocess.PIPE,
                 text=True,
                 errors="replace",
-                env=interface.confine_environment(rank_environment()),
+                env=interface.gloo_nccl_environment(rank_environment()),
                 pass_fds=descriptors,
                 process_group=0,  # a signal for the job's group is passed on once, to those that can save
             )
@@ -252,7 +252,7 @@ def rank_environment() -> dict[str, str]:
         small = shutil.disk_usage(SHARED_MEMORY).free < NCCL_SHARED_BYTES
     except OSError:  # not on every system
         small = False
-    return {**({"NCCL_SHM_DISABLE": "1"} if small else {}), **process_environment()}
+    return {**({"NCCL_SHM_DISABLE": "1"} if small else {}), **copy_environment()}
 
 
 def become_subreaper() -> None:

@@ -23,13 +23,13 @@ import torch.distributed as dist
 from ringrift_core.errors import DivergedError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.ddp.process_group import StopAllReduce, broadcast_file, join_process_group, rank_device
+from ringrift_core.jobs.ddp.process_group import CollectiveStopVote, broadcast_file, join_process_group, rank_device
 from ringrift_core.jobs.ddp.step_rate import StepRateReporter
 from ringrift_core.jobs.diloco_coordinator import DilocoCoordinator
 from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease, pause_other_gpu_jobs
 from ringrift_core.jobs.runtime.job_control import EmitReport
 from ringrift_core.jobs.spec import TrainingSpec
-from ringrift_core.nn.autotune.speed_measurement import RunSettings
+from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, round_to_bfloat16, save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
@@ -39,20 +39,20 @@ from ringrift_core.nn.weight_transfer import grow_net, upgrade_net_version
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, remove_temporary_files, write_atomic
 from ringrift_core.training.autotune import (
-    StepTimer,
     ThreadTuner,
+    TrainingStepBenchmark,
     TuningOptions,
-    make_benchmark_batches,
+    make_benchmark_source,
     tune_training_settings,
 )
-from ringrift_core.training.loading.batch_builder import Batch, BatchBuilder
+from ringrift_core.training.loading.batch_builder import Batch, BatchTensorBuilder
 from ringrift_core.training.loading.batch_feed import choose_loader_count, open_batch_feed
 from ringrift_core.training.loading.sample_stream import SampleStream
 from ringrift_core.training.losses import Losses
 from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
 from ringrift_core.training.replay_window.window import (
-    DataTotals,
+    GeneratedDataTotals,
     ReplayWindow,
     ShardReader,
     build_replay_window,
@@ -101,13 +101,13 @@ class TrainingSession:
     def prepare(self) -> None:
         """Prepare the run, and load the last saved state if its folder has one."""
         spec, rank = self._spec, self._rank
-        self._identity = self._claim_run_folder()
+        self._identity = self._write_or_check_run_json()
         self._steps = self._plan_steps(self._window)
         settings = TrainerSettings(steps=self._steps, ema=spec.ema, **spec.hyperparameters)
-        self._stream = self._make_stream(self._window)
-        self._builder = BatchBuilder(self._key, self._device, self._net.arch.version)
+        self._stream = self._make_sample_stream(self._window)
+        self._builder = BatchTensorBuilder(self._key, self._device, self._net.arch.version)
         self._cores = max(1, spec.threads // rank.local_rank.world_size)
-        tuned = self._autotune()
+        tuned = self._tune_precision_threads()
         alone_on_cores = rank.world_size == 1 and self._device.type == "cpu"
         self._threads = ThreadTuner(tuned.threads, self._cores if alone_on_cores else 1)
         self.trainer = Trainer(
@@ -126,21 +126,23 @@ class TrainingSession:
 
     def check_resumable(self) -> None:
         """StorageError when this run cannot continue from the state in its folder; needs no shards."""
-        self._identity = self._claim_run_folder()
+        self._identity = self._write_or_check_run_json()
         self._steps = self._plan_steps(self._window)
-        self._stream = self._make_stream(self._window)
+        self._stream = self._make_sample_stream(self._window)
         self.trainer = Trainer(self._net, TrainerSettings(steps=self._steps), self._device)
         self._load_state()
         if self.trainer.step_number > self._steps or not self.trainer.has_finite_weights():
             raise StorageError(f"{self._spec.out / folder.STATE_FILE}: not a resumable training state")
 
-    def _autotune(self) -> RunSettings:
+    def _tune_precision_threads(self) -> TunedSettings:
         """The fastest precision and number of threads here; one rank per machine measures while the others wait."""
         spec, rank = self._spec, self._rank.local_rank
         if not rank.is_main:
             self._barrier()
-        sample = make_benchmark_batches(self._make_stream(self._window), self._builder)
-        steps = StepTimer(self._net, self._device, spec.batch // rank.world_size, sample, pause_other_gpu_jobs)
+        sample = make_benchmark_source(self._make_sample_stream(self._window), self._builder)
+        steps = TrainingStepBenchmark(
+            self._net, self._device, spec.batch // rank.world_size, sample, pause_other_gpu_jobs
+        )
         threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
         tuned = tune_training_settings(steps, TuningOptions(spec.precision, threads), spec.out / folder.TUNED_FILE)
         if rank.is_main:
@@ -152,7 +154,7 @@ class TrainingSession:
         out = self._spec.out
         if self.trainer.step_number >= self._steps and (out / folder.CANDIDATE_FILE).exists():
             candidate = load_checkpoint(out / folder.CANDIDATE_FILE, self._key)
-            self._publish_candidate(candidate.head, candidate.net.arch.name, candidate.sha256)
+            self._register_candidate(candidate.head, candidate.net.arch.name, candidate.sha256)
             return
         metrics = MetricsWriter(out, self.trainer.step_number) if self._rank.is_main else None
         try:
@@ -175,11 +177,11 @@ class TrainingSession:
 
     def _run_steps(self, batches: Iterator[Batch], metrics: MetricsWriter | None, stopped: Callable[[], bool]) -> bool:
         """Make steps; True when all are made, False when the run was stopped before."""
-        trainer, vote = self.trainer, StopAllReduce(self._rank)
+        trainer, vote = self.trainer, CollectiveStopVote(self._rank)
         reported, since = monotonic(), trainer.step_number
         logged, logged_step = reported, since
         pending: list[Losses] = []
-        self.report("device", device=trainer.computed_on)
+        self.report("device", device=trainer.device_name)
         shared, every = self._spec.rounds, self._spec.save_every
         rounds = None if shared is None else DilocoCoordinator(shared, trainer, self._rank, self.report)
         speed = None if self._spec.group is None else StepRateReporter(self.report)
@@ -226,9 +228,9 @@ class TrainingSession:
             metrics.write(self._steps, "validation", validation)
         net, metadata = self.trainer.average, self._candidate_metadata(validation)
         sha256 = save_checkpoint(self._spec.out / folder.CANDIDATE_FILE, net, metadata)
-        self._publish_candidate(metadata, net.arch.name, sha256)
+        self._register_candidate(metadata, net.arch.name, sha256)
 
-    def _publish_candidate(self, metadata: CheckpointMetadata, arch: str, sha256: str) -> None:
+    def _register_candidate(self, metadata: CheckpointMetadata, arch: str, sha256: str) -> None:
         """Register the finished candidate if the spec names a registry, then report it."""
         if not self._rank.is_main:
             return
@@ -295,7 +297,7 @@ class TrainingSession:
             past, cores, now = parent_data_totals(self._parent), self._spec.threads, datetime.now(UTC)
             window = given or build_replay_window(self._store, self._key, now, age_max, selector, past, cores)
             self._plan_steps(window)
-            next(self._make_stream(window).batches())
+            next(self._make_sample_stream(window).batches())
             make_folder(self._spec.out)
             write_atomic(path, window.to_json())
         self._barrier()
@@ -320,7 +322,7 @@ class TrainingSession:
         return plan_training_steps(
             rows_total=self._samples_generated(window),
             window=window.sample_count,
-            samples_before=samples_trained(self._parent),
+            samples_before=lineage_samples_trained(self._parent),
             batch=self._spec.batch,
             passes=self._spec.passes,
             wanted=self._spec.steps,
@@ -330,10 +332,10 @@ class TrainingSession:
         """How many samples were ever generated, deleted ones included."""
         return max(self._spec.rows_made, window.rows_total)
 
-    def _make_stream(self, window: ReplayWindow) -> SampleStream:
+    def _make_sample_stream(self, window: ReplayWindow) -> SampleStream:
         return SampleStream(self._store, window, self._spec.batch, self._spec.seed, self._spec.root_share)
 
-    def _claim_run_folder(self) -> str:
+    def _write_or_check_run_json(self) -> str:
         """Write `run.json`, or compare it with this run; returns its digest. StorageError when it is another run."""
         settings = self._spec.model_dump(mode="json", exclude={*folder.CHANGEABLE_FIELDS, "net_version"})
         if self._net.arch.version > 1:  # earlier releases can continue a run without this field
@@ -351,7 +353,7 @@ class TrainingSession:
             fsync_folder(path.parent)
         self._barrier()
         stored = read_bounded(path, folder.RUN_BYTES_MAX)
-        if folder.parse_fixed_settings(stored) != folder.parse_fixed_settings(content):
+        if folder.parse_immutable_settings(stored) != folder.parse_immutable_settings(content):
             raise StorageError(
                 f"{path}: the run in this folder has different settings, a different parent or a different data "
                 "window; continue with the command that started it, or choose another folder"
@@ -385,7 +387,7 @@ class TrainingSession:
     def _build_initial_net(self) -> Net:
         """The parent's net, in the spec's size and version, or a new one; the same on all ranks and after a stop."""
         size, parent = self._spec.size, self._parent
-        version = self._spec.net_version or folder.default_net_version(self._spec.out)
+        version = self._spec.net_version or folder.run_or_newest_net_version(self._spec.out)
         with torch.random.fork_rng(devices=[]):
             torch.manual_seed(self._spec.seed)
             if parent is None:
@@ -396,7 +398,7 @@ class TrainingSession:
     def _candidate_metadata(self, validation: dict[str, float]) -> CheckpointMetadata:
         spec, window, parent = self._spec, self._window, self._parent
         samples = self._steps * spec.batch
-        before = spent_sample_budget(samples_trained(parent), self._samples_generated(window), spec.passes)
+        before = spent_sample_budget(lineage_samples_trained(parent), self._samples_generated(window), spec.passes)
         return CheckpointMetadata(
             version=1 if parent is None else parent.head.version + 1,
             trained_at=datetime.now(UTC).isoformat(timespec="seconds"),
@@ -431,15 +433,15 @@ class TrainingSession:
             self._emit({"event": event, **position, **values})
 
 
-def samples_trained(parent: Checkpoint | None) -> int:
+def lineage_samples_trained(parent: Checkpoint | None) -> int:
     """The number of samples on which a net and its ancestors were trained."""
     return 0 if parent is None else get_count_field(parent.head.train, "samples_total")
 
 
-def parent_data_totals(parent: Checkpoint | None) -> DataTotals:
+def parent_data_totals(parent: Checkpoint | None) -> GeneratedDataTotals:
     """The totals of the data that had been generated when a net was trained."""
     data = {} if parent is None else parent.head.data
-    return DataTotals(get_count_field(data, "rows_total"), get_count_field(data, "evaluations"))
+    return GeneratedDataTotals(get_count_field(data, "rows_total"), get_count_field(data, "evaluations"))
 
 
 def get_count_field(fields: Mapping[str, object], name: str) -> int:

@@ -21,7 +21,7 @@ POLL_S = 0.02
 WARMUP_STEPS = 10  # a helper joins with a new optimiser, whose first steps are too long
 
 
-def run_ddp_rank(spec: TrainingSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
+def run_ddp_helper_rank(spec: TrainingSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Train with the group; outside one, make a trial step, which also tunes this machine and compiles its kernels."""
     with join_process_group(spec) as rank:
         run = TrainingSession(spec, rank, emit, read_window(spec.out / WINDOW_FILE))
@@ -31,7 +31,7 @@ def run_ddp_rank(spec: TrainingSpec, emit: EmitReport, stopped: Callable[[], boo
             return
         with run.open_batches() as batches:
             run.trainer.step(*next(batches), rate=0.0)
-        run.report("device", device=run.trainer.computed_on)
+        run.report("device", device=run.trainer.device_name)
 
 
 def run_diloco_helper(spec: TrainingSpec, folder: Path, emit: EmitReport, stopped: Callable[[], bool]) -> None:
@@ -42,12 +42,12 @@ def run_diloco_helper(spec: TrainingSpec, folder: Path, emit: EmitReport, stoppe
         count = sum(it.numel() for it in run.trainer.net.parameters())
         with run.open_batches() as batches:
             run.trainer.step(*next(batches), rate=0.0)  # the first step is slow, and would hold up a round
-            run.report("device", device=run.trainer.computed_on)
+            run.report("device", device=run.trainer.device_name)
             run.report("ready")
             while _wait_for_file(folder / START_FILE, stopped):
                 header, start = read_weights(folder / START_FILE, count)
                 run.trainer.load_flat_weights(start)
-                steps = _train_round(run.trainer, batches, header, stopped)
+                steps = _train_diloco_round(run.trainer, batches, header, stopped)
                 if rank.is_main:
                     (folder / START_FILE).unlink()
                     delta_header = header.model_copy(update={"steps": steps})
@@ -65,7 +65,9 @@ def _wait_for_file(path: Path, stopped: Callable[[], bool]) -> bool:
         sleep(POLL_S)
 
 
-def _train_round(trainer: Trainer, batches: Iterator[Batch], header: RoundHeader, stopped: Callable[[], bool]) -> int:
+def _train_diloco_round(
+    trainer: Trainer, batches: Iterator[Batch], header: RoundHeader, stopped: Callable[[], bool]
+) -> int:
     """Make the steps of a round, as far as its time allows; returns how many."""
     until = monotonic() + header.seconds
     for made in range(1, header.steps + 1):

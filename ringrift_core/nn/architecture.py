@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Self
 
-from ringrift_core.config.net_sizes import NAMED_SIZES, NET_VERSION, normalize_size, parse_size
+from ringrift_core.config.net_sizes import NAMED_SIZES, NET_VERSION, normalize_size, parse_net_size
 from ringrift_core.errors import InvalidArgumentError
 
 POOL_EVERY = 3  # blocks 2, 5, 8, ... have a global pooling branch
@@ -24,7 +24,7 @@ class NetArch:
     version: int = NET_VERSION
 
     @property
-    def value_units(self) -> int:
+    def value_hidden_width(self) -> int:
         """The width of the value head's hidden layer."""
         return HIDDEN if self.version == 1 else 2 * max(HIDDEN, self.channels)
 
@@ -32,7 +32,7 @@ class NetArch:
     def parse(cls, size: str, version: int = NET_VERSION) -> Self:
         """The architecture with a named size or BLOCKSxCHANNELS; InvalidArgumentError for any other text."""
         try:
-            return cls(normalize_size(size), *parse_size(size), version)
+            return cls(normalize_size(size), *parse_net_size(size), version)
         except ValueError as error:
             raise InvalidArgumentError(str(error)) from None
 

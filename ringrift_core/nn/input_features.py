@@ -111,7 +111,7 @@ COUNT_INDEX = tuple(GLOBAL_FIELDS.index(field) for field in COUNT_FIELDS)
 GLOBALS = len(GLOBAL_PAIRS) + len(COUNT_FIELDS)
 
 
-def count_normalizers(rings: int, rings_to_win: int, territory_to_win: int) -> list[float]:
+def count_field_divisors(rings: int, rings_to_win: int, territory_to_win: int) -> list[float]:
     """The divisor of each of COUNT_FIELDS: the ring supply, the number that wins, or a typical largest count."""
     scales = {"hand": rings, "rings": rings, "eliminated": rings_to_win, "territory": territory_to_win, **COUNT_SCALES}
     return [float(scales[field.rpartition("_")[0]]) for field in COUNT_FIELDS]

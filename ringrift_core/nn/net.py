@@ -267,18 +267,18 @@ class Net(nn.Module):
         board = Board.of(key.board_type)
         channels, players = self.arch.channels, key.players
         rings = board.shape.rings_per_player
-        scales = input_features.count_normalizers(rings, rings * (players + 1) // 3, board.cell_count // players + 1)
+        scales = input_features.count_field_divisors(rings, rings * (players + 1) // 3, board.cell_count // players + 1)
         self.grid = BoardGrid(board)
         self.stem = Stem(channels, scales, input_features.CELL_INPUTS[version])
         self.blocks = nn.ModuleList(
             ResidualBlock(channels, pools=number % POOL_EVERY == 1) for number in range(self.arch.blocks)
         )
         self.policy = PolicyHead(board, channels)
-        self.hidden = nn.Linear(2 * channels + input_features.GLOBALS, self.arch.value_units)
-        self.win = nn.Linear(self.arch.value_units, players)
-        self.score = nn.Linear(self.arch.value_units, 2 * players)
+        self.hidden = nn.Linear(2 * channels + input_features.GLOBALS, self.arch.value_hidden_width)
+        self.win = nn.Linear(self.arch.value_hidden_width, players)
+        self.score = nn.Linear(self.arch.value_hidden_width, 2 * players)
         self.ownership = nn.Linear(channels, players + 1)
-        self.finish = nn.Linear(self.arch.value_units, players * len(FINISH_ROUNDS)) if version > 1 else None
+        self.finish = nn.Linear(self.arch.value_hidden_width, players * len(FINISH_ROUNDS)) if version > 1 else None
         nn.init.zeros_(self.win.weight)
 
     @torch.no_grad()

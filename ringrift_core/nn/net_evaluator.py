@@ -113,7 +113,7 @@ class NetEvaluator:
             np.concatenate([part.values for part in parts]) if parts else np.zeros((0, key.players), np.float32),
         )
 
-    def compile(self) -> None:
+    def enable_compilation(self) -> None:
         """Use a compiled net from now on; the next call of `evaluate` compiles it."""
         self.compiled, self._gpu_backend = True, None
 
@@ -128,7 +128,7 @@ class NetEvaluator:
                 f" (net versions {net.arch.version} and {self.net.arch.version})"
             )
         if dtype != self.dtype:
-            self.release_memory()
+            self.release_gpu_memory()
         self.net, self.dtype = net, dtype
         if self.device.type == CPU:
             self._build_backend()
@@ -137,7 +137,7 @@ class NetEvaluator:
         else:
             self._gpu_backend = None
 
-    def release_memory(self) -> None:
+    def release_gpu_memory(self) -> None:
         """Return the net's GPU memory to the driver; a later evaluation makes a new, uncompiled copy there."""
         if self.device.type == CPU:
             return

@@ -20,7 +20,7 @@ ROUNDED_WEIGHTS_MIN = 1_000_000  # training publishes nets from `small` up round
 
 
 @dataclass(frozen=True, slots=True)
-class LayerShape:
+class LinearLayerShape:
     """A linear map with a bias, applied `times` to evaluate a position."""
 
     inputs: int
@@ -39,13 +39,13 @@ def count_parameters(game: str, size: str, version: int = NET_VERSION) -> int:
     return sum(layer.parameter_count for layer in layer_shapes(game, size, version))
 
 
-def inference_cost(game: str, size: str) -> float:
+def inference_multiplications(game: str, size: str) -> float:
     """Multiplications to evaluate a position, to compare sizes and games; hex cells count with nine neighbours too."""
     return float(sum(layer.inputs * layer.outputs * layer.times for layer in layer_shapes(game, size)))
 
 
 @lru_cache
-def layer_shapes(game: str, size: str, version: int = NET_VERSION) -> tuple[LayerShape, ...]:
+def layer_shapes(game: str, size: str, version: int = NET_VERSION) -> tuple[LinearLayerShape, ...]:
     """The layers of a net; RulesError for an unknown game, InvalidArgumentError for an unknown size."""
     key, arch = ConfigKey.parse(game), NetArch.parse(size, version)
     shape, channels = geo.SHAPES[key.board_type], arch.channels
@@ -54,15 +54,21 @@ def layer_shapes(game: str, size: str, version: int = NET_VERSION) -> tuple[Laye
     planes = at.PLACE_MAX + 2 * len(axes) + 1 + at.REGION_COLOURS
     pools = len(range(1, arch.blocks, POOL_EVERY))
     return (
-        LayerShape(PLANES[version] + GLOBALS, channels),
-        *[LayerShape(TAPS * channels, channels, cells)] * (2 * arch.blocks),
-        *[LayerShape(2 * channels, channels)] * pools,
-        LayerShape(channels, planes + 2 * RAY_WIDTH, cells),
-        LayerShape(2 * channels, at.SPECIALS),
-        LayerShape(0, len(directions) * DISTANCES),  # the biases of rays
-        LayerShape(2 * channels + GLOBALS, arch.value_units),
-        LayerShape(arch.value_units, key.players),
-        LayerShape(arch.value_units, 2 * key.players, times=0),  # this head and the next ones are for training only
-        LayerShape(channels, key.players + 1, times=0),
-        *([LayerShape(arch.value_units, key.players * len(FINISH_ROUNDS), times=0)] if version > 1 else []),
+        LinearLayerShape(PLANES[version] + GLOBALS, channels),
+        *[LinearLayerShape(TAPS * channels, channels, cells)] * (2 * arch.blocks),
+        *[LinearLayerShape(2 * channels, channels)] * pools,
+        LinearLayerShape(channels, planes + 2 * RAY_WIDTH, cells),
+        LinearLayerShape(2 * channels, at.SPECIALS),
+        LinearLayerShape(0, len(directions) * DISTANCES),  # the biases of rays
+        LinearLayerShape(2 * channels + GLOBALS, arch.value_hidden_width),
+        LinearLayerShape(arch.value_hidden_width, key.players),
+        LinearLayerShape(
+            arch.value_hidden_width, 2 * key.players, times=0
+        ),  # this head and the next ones are for training only
+        LinearLayerShape(channels, key.players + 1, times=0),
+        *(
+            [LinearLayerShape(arch.value_hidden_width, key.players * len(FINISH_ROUNDS), times=0)]
+            if version > 1
+            else []
+        ),
     )

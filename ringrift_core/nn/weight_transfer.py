@@ -1,6 +1,6 @@
 """Transfers the weights of a trained net to a larger size, a newer version or another game configuration.
 
-`adapt_net`: all weights carry over, since none depends on the size of a board. A seat that the net has never seen
+`adapt_net_to_game`: all weights carry over, since none depends on the size of a board. A seat that the net has never seen
 begins as a copy of the last one that it knows: to a net for two players, every other player is the opponent.
 
 `upgrade_net_version` and `grow_net` give a net with the same results until it is trained. A grown net's new parts start
@@ -42,7 +42,7 @@ CELL_BIAS = 0.15  # more than an empty cell can subtract: new channels are posit
 
 
 @torch.no_grad()
-def adapt_net(net: Net, key: ConfigKey) -> Net:
+def adapt_net_to_game(net: Net, key: ConfigKey) -> Net:
     """A net for another configuration, with the weights of this one.
 
     InvalidArgumentError if the boards differ in shape: a hexagonal one has other directions than a square one.
@@ -87,7 +87,7 @@ def upgrade_net_version(net: Net, version: int) -> Net:
     if net.arch.version >= version:
         return net
     converted = Net(net.key, net.arch.name, version)
-    old, units = net.state_dict(), net.arch.value_units
+    old, units = net.state_dict(), net.arch.value_hidden_width
     # relu(x) = (leaky(x) + LEAKY_SLOPE * leaky(-x)) / (1 - LEAKY_SLOPE^2), so each value unit becomes a pair
     for name in ("hidden.weight", "hidden.bias"):
         added = converted.get_parameter(name)[2 * units :]
@@ -118,12 +118,14 @@ def grow_net(net: Net, arch: str) -> Net:
     known = net.state_dict()
     for name, weight in larger.state_dict().items():
         if name in VALUE_OUTPUTS:
-            _copy_into_wider_layer(known[name], weight, old.value_units, larger.arch.value_units)
+            _copy_into_wider_layer(known[name], weight, old.value_hidden_width, larger.arch.value_hidden_width)
         elif name in known:
             _copy_into_wider_layer(known[name], weight, old.channels, larger.arch.channels)
-    if larger.arch.value_units > old.value_units:
+    if larger.arch.value_hidden_width > old.value_hidden_width:
         for weight in larger.hidden.parameters():  # the head subtracts the mean of its units, which must stay the same
-            weight[old.value_units :] += weight[: old.value_units].mean(0) - weight[old.value_units :].mean(0)
+            weight[old.value_hidden_width :] += weight[: old.value_hidden_width].mean(0) - weight[
+                old.value_hidden_width :
+            ].mean(0)
     return larger
 
 

@@ -29,7 +29,7 @@ from ringrift_core.play.decisive_positions import find_decisive_positions, find_
 from ringrift_core.play.engine import PlayEngine
 from ringrift_core.play.game_archive import GameArchive, GameFolders, MissingGameError
 from ringrift_core.play.games_query import GamesQuery
-from ringrift_core.play.lesson_attempt import build_lesson_state
+from ringrift_core.play.lesson_attempt import replay_lesson_attempt
 from ringrift_core.play.lessons import find_lesson
 from ringrift_core.play.play_sessions import GameStateError, MissingSessionError, PlaySessions, SessionPlayer
 
@@ -58,7 +58,7 @@ class PlayRequestHandler:
         self.analyses = AnalysisQueue(PlayEngine(np.random.default_rng()))
         self.missing_kernels: set[KernelSet] = set()  # not compiled yet
 
-    def handle(self, request: dict[str, Any]) -> tuple[int, bytes]:
+    def dispatch_request(self, request: dict[str, Any]) -> tuple[int, bytes]:
         """The HTTP status and the JSON of the response."""
         action = request.pop("do")
         if (needed := KERNELS_BY_REQUEST.get(action, KernelSet.ALL)) is not None and needed in self.missing_kernels:
@@ -125,11 +125,11 @@ class PlayRequestHandler:
 
     def do_undo(self, table: str) -> BaseModel:
         """Take back a choice."""
-        return self.sessions.undo(table)
+        return self.sessions.undo_last_choice(table)
 
     def do_takeback(self, table: str) -> BaseModel:
         """Take back a turn."""
-        return self.sessions.takeback(table)
+        return self.sessions.undo_last_turn(table)
 
     def do_resign(self, table: str) -> BaseModel:
         """Give up a game."""
@@ -141,17 +141,17 @@ class PlayRequestHandler:
 
     def do_save(self, table: str) -> BaseModel:
         """Save a finished game."""
-        return self.sessions.save(table)
+        return self.sessions.save_finished_game(table)
 
     def do_end(self, table: str) -> BaseModel:
         """End a game."""
-        return PlayEndResponse(ended=self.sessions.end_game(table))
+        return PlayEndResponse(ended=self.sessions.discard_session(table))
 
     # ---- learning ----
 
     def do_lesson(self, lesson: str, plies: list[str]) -> BaseModel:
         """A lesson after the plies of a learner."""
-        return build_lesson_state(find_lesson(lesson), plies)
+        return replay_lesson_attempt(find_lesson(lesson), plies)
 
     def do_study(self, kind: str, game: str, key: str = "", plies: list[str] | None = None) -> BaseModel:
         """The review or the puzzles of a finished game, as far as they are done; `plies` starts the analysis."""
@@ -173,7 +173,7 @@ def unix_time() -> float:
 def serve_requests(handler: PlayRequestHandler, requests: BinaryIO, responses: BinaryIO) -> None:
     """Handle requests until the input ends."""
     for line in requests:
-        status, content = handler.handle(json.loads(line))
+        status, content = handler.dispatch_request(json.loads(line))
         responses.write(b"%d %d\n%s" % (status, len(content), content))
         responses.flush()
 

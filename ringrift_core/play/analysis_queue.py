@@ -30,7 +30,7 @@ class MissingAnalysisError(RingriftError):
 
 
 @dataclass(slots=True)
-class GameAnalysis:
+class AnalysisTask:
     """The analysis of one game."""
 
     work: Analyser
@@ -49,8 +49,8 @@ class AnalysisQueue:
 
     def __init__(self, engine: PlayEngine) -> None:
         self._engine = engine
-        self._analyses: dict[tuple[str, str], GameAnalysis] = {}  # by kind and id of the game
-        self._waiting: SimpleQueue[GameAnalysis] = SimpleQueue()
+        self._analyses: dict[tuple[str, str], AnalysisTask] = {}  # by kind and id of the game
+        self._waiting: SimpleQueue[AnalysisTask] = SimpleQueue()
 
     def enqueue(self, kind: str, game_id: str, key: str, plies: Sequence[str]) -> None:
         """Queue an analysis unless it exists; PlayBusyError if too many are waiting."""
@@ -59,7 +59,7 @@ class AnalysisQueue:
         if self._waiting.qsize() >= WAITING_MAX:
             raise PlayBusyError("this node is busy analysing other games; try again in a minute")
         work, response = KINDS[kind]
-        analysis = self._analyses[kind, game_id] = GameAnalysis(work, key, plies, response(progress=0))
+        analysis = self._analyses[kind, game_id] = AnalysisTask(work, key, plies, response(progress=0))
         self._waiting.put(analysis)
         if len(self._analyses) > CACHED_MAX:
             del self._analyses[next(iter(self._analyses))]

@@ -44,7 +44,7 @@ def find_decisive_positions(path: Path) -> DecisivePositionsResponse:
     """The positions of a stored match, those late in a game first, because openings decide least."""
     match = read_match(path)
     decisive = (split for split in sorted(iter_divergences(match), reverse=True) if _is_decisive(match, split))
-    positions = (_build_position(path.stem, match, split) for split in islice(decisive, POSITIONS_MAX))
+    positions = (_describe_divergence(path.stem, match, split) for split in islice(decisive, POSITIONS_MAX))
     return DecisivePositionsResponse(positions=tuple(positions))
 
 
@@ -63,21 +63,21 @@ def _is_decisive(match: StoredMatch, split: GameDivergence) -> bool:
     """Whether the new net is to move in the game that it won, and a net that lost in the other."""
     won, lost = match.games[split.won], match.games[split.lost]
     replay = GameReplay(match.config_key)
-    replay.play_recorded(won.decisions[: split.at], {}, complete=True)
+    replay.replay_decisions(won.decisions[: split.at], {}, complete=True)
     agent = replay.game.agent_of_seat[replay.game.player - 1]
-    in_won, in_lost = (agent_to_player(game, agent, match.players) for game in (won, lost))
+    in_won, in_lost = (agent_to_match_player(game, agent, match.players) for game in (won, lost))
     return in_won == NEW and in_lost not in {NEW, lost.winner}
 
 
-def agent_to_player(game: StoredGame, agent: int, players: int) -> int:
+def agent_to_match_player(game: StoredGame, agent: int, players: int) -> int:
     """The number of the player that is an agent of a game."""
     return (agent - 1 + game.rotation) % players
 
 
-def _build_position(stem: str, match: StoredMatch, split: GameDivergence) -> DecisivePosition:
+def _describe_divergence(stem: str, match: StoredMatch, split: GameDivergence) -> DecisivePosition:
     games = match.games
     new, old = (_replay_ply_at(match, games[number].decisions, split.at) for number in (split.won, split.lost))
-    players = NEW, agent_to_player(games[split.lost], old.agent, match.players)
+    players = NEW, agent_to_match_player(games[split.lost], old.agent, match.players)
     names = [short_player_name(match.agents[player].name) for player in players]
     game_id, says = f"{stem}.{split.won}", f"{names[0]} {new.says} and wins. {names[1]} {old.says} and loses."
     return DecisivePosition(id=game_id, ply=new.ply, seat=new.seat, new=new.choice, old=old.choice, says=says)
@@ -94,10 +94,10 @@ class _ReplayedPly(NamedTuple):
 def _replay_ply_at(match: StoredMatch, decisions: Sequence[int], at: int) -> _ReplayedPly:
     """The ply that the decision number `at` begins."""
     replay = GameReplay(match.config_key)
-    replay.play_recorded(decisions[:at], {}, complete=True)
+    replay.replay_decisions(decisions[:at], {}, complete=True)
     game, number, state = replay.game, len(replay.plies), replay.game.row
     seat, agent = game.player, game.agent_of_seat[game.player - 1]
-    replay.play_recorded(decisions[at:], {}, complete=True, plies=number + 1)
+    replay.replay_decisions(decisions[at:], {}, complete=True, plies=number + 1)
     text = replay.plies[number].text
     choice = NetMoveChoice(text=text, cells=parse_ply_cells(replay.board, text), values=None)
     return _ReplayedPly(agent, seat, number, choice, describe_ply(replay.board, state, text))

@@ -18,7 +18,7 @@ from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.game.state_vector import GameVariant, StateVector
 from ringrift_core.play.api_records import HintResponse
 from ringrift_core.play.game_file import SearchSummary
-from ringrift_core.play.replay import preview_turn, searched_plies, win_chance_by_seat
+from ringrift_core.play.replay import describe_planned_turn, most_visited_plies, win_chance_by_seat
 from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
 from ringrift_core.players.factory import NamedEvaluator, build_player, load_evaluator
@@ -106,7 +106,9 @@ class PlayEngine:
         search = create_search(position.board, position.variant.players, 1, SETTINGS)
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
         sims_max = sims or 0 if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
-        roots = SearchLimit(sims_max, seconds).run(search, loaded.evaluator, ONLY_INDEX, position.state[None], seeds)
+        roots = SearchLimit(sims_max, seconds).run_search(
+            search, loaded.evaluator, ONLY_INDEX, position.state[None], seeds
+        )
         summary = summarize_root(search, roots, 0, 0)
         findings = SearchSummary(values=tuple(summary.values), top=tuple(summary.top))
         return EngineMove(int(roots.best[0]), findings, _build_analysis(search, roots, 0, position).line)
@@ -122,7 +124,7 @@ class PlayEngine:
         for begin in range(0, len(positions), slots):
             part = positions[begin : begin + slots]
             states, seeds = np.stack([it.state for it in part]), np.ones(len(part), np.int64)
-            roots = SearchLimit(sims).run(search, evaluator, np.arange(len(part)), states, seeds)
+            roots = SearchLimit(sims).run_search(search, evaluator, np.arange(len(part)), states, seeds)
             yield from (_build_analysis(search, roots, slot, it) for slot, it in enumerate(part))
 
     def playout_win_rate(self, start: Game, agent: int, level: str, games: int) -> float:
@@ -156,7 +158,7 @@ def _build_analysis(
     search: BatchedSearch, roots: RootResults, slot: int, position: PositionSnapshot
 ) -> PositionAnalysis:
     ids, best = roots.legal[slot].tolist(), int(roots.best[slot])
-    branches = search.branches(slot)
+    branches = search.root_branches(slot)
     chosen = branches.get(best)
     return PositionAnalysis(
         values=roots.values[slot].tolist() if chosen is None else chosen.values,
@@ -172,10 +174,10 @@ def compute_hint(game: Game, engine: PlayEngine, who: str) -> HintResponse:
     move = engine.choose_move(position, who, HINT_SIMS)
     assert move.findings is not None, "a search was asked for"
     values = win_chance_by_seat(position.state, move.findings)
-    plies = preview_turn(game, move.line or [move.decision])
+    plies = describe_planned_turn(game, move.line or [move.decision])
     return HintResponse(
         values=values,
-        searched=searched_plies(Position(position.board, position.state), move.findings),
+        searched=most_visited_plies(Position(position.board, position.state), move.findings),
         says=f"In your place, the computer {'. Then it '.join(ply.says for ply in plies)}. Against itself it would win "
         f"{values[game.player - 1]:.0%} of the games from here.",
         plies=tuple(ply.text for ply in plies),

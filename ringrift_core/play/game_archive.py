@@ -29,7 +29,7 @@ from ringrift_core.play.api_records import (
 )
 from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, GameFile, SearchSummary, read_game
 from ringrift_core.play.games_query import GamesQuery, matches_query
-from ringrift_core.play.replay import GameReplay, build_board_shape, describe_ending, game_limits
+from ringrift_core.play.replay import GameReplay, build_board_shape, describe_ending, game_rule_thresholds
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import Shard, read_shard
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
@@ -88,18 +88,18 @@ class GameArchive:
                 end = format_cursor(source.at, "")
                 break
             unread -= source.path not in self._row_cache
-            rows += self._matching_rows(source, query)
+            rows += self._list_matching_games(source, query)
         return paginate_games(rows, end, query.limit)
 
     def list_live_games(self) -> tuple[GameRow, ...]:
         """The games that jobs of this node play now, with their plies so far."""
         rows = []
-        for path in self._live_files()[:LIVE_MAX]:
+        for path in self._prune_and_list_live_files()[:LIVE_MAX]:
             with suppress(StorageError):
-                rows.append(build_game_row(*self._replay_file(path)))
+                rows.append(build_game_list_entry(*self._replay_file(path)))
         return tuple(rows)
 
-    def _live_files(self) -> list[Path]:
+    def _prune_and_list_live_files(self) -> list[Path]:
         files = []
         for path in (self._folders.games / LIVE).glob("*"):
             with suppress(OSError):
@@ -114,7 +114,7 @@ class GameArchive:
         """Shards and matches count only if all games of a net are requested, or if none has search data."""
         folders = self._folders
         for kind in KINDS if query.kind is None else (query.kind,):
-            recorded = list(_scan_folder(folders.games / kind, SUFFIX, None, GameArchive._list_game_file))
+            recorded = list(_scan_folder(folders.games / kind, SUFFIX, None, GameArchive._summarize_game_file))
             yield from recorded
             sampled = set() if query.model else {source.game for source in recorded}
             for game in map(str, CONFIG_KEYS) if query.game is None else (query.game,):
@@ -125,7 +125,7 @@ class GameArchive:
                 if kind == "selfplay" and game not in sampled:
                     yield from _scan_folder(folders.shards / game, MANIFEST_SUFFIX, game, GameArchive._list_shard_games)
 
-    def _matching_rows(self, source: GameSourceFile, query: GamesQuery) -> tuple[GameRow, ...]:
+    def _list_matching_games(self, source: GameSourceFile, query: GamesQuery) -> tuple[GameRow, ...]:
         if query.game not in {None, source.game}:
             return ()
         at, rows = self._row_cache.pop(source.path, (-1.0, ()))
@@ -141,19 +141,19 @@ class GameArchive:
             del self._row_cache[next(iter(self._row_cache))]
         return tuple(row for row in (rows if query.model else rows[-PER_FILE:]) if matches_query(row, query))
 
-    def _list_game_file(self, source: GameSourceFile) -> tuple[GameRow, ...]:
+    def _summarize_game_file(self, source: GameSourceFile) -> tuple[GameRow, ...]:
         game = read_game(source.path)
         end = game.end
         if end is None:
             return ()
-        meta = self._file_metadata(source.path, game, source.at)
+        meta = self._game_file_metadata(source.path, game, source.at)
         chances = (it.values[end.winner - 1] for it in game.findings.values())
         return (GameRow(**dict(meta), plies=end.plies, surprise=_upset_score(chances)),)
 
     def _list_match_games(self, source: GameSourceFile) -> tuple[GameRow, ...]:
         match = read_match(source.path)
         return tuple(
-            GameRow(**dict(self._match_metadata(match, number, source)), plies=game.plies)
+            GameRow(**dict(self._match_game_metadata(match, number, source)), plies=game.plies)
             for number, game in enumerate(match.games)
         )
 
@@ -164,7 +164,7 @@ class GameArchive:
         values = np.split(columns.root_values, searched[np.cumsum(columns.counts[:-1], dtype=np.int64)])
         return tuple(
             GameRow(
-                **dict(self._shard_metadata(shard, number, source.at)),
+                **dict(self._shard_game_metadata(shard, number, source.at)),
                 plies=plies,
                 surprise=_upset_score(values[number][:, columns.winners[number] - 1].tolist()),
             )
@@ -197,7 +197,7 @@ class GameArchive:
         return GameRecording(
             **dict(meta),
             board=build_board_shape(replay.board),
-            limits=game_limits(replay.game),
+            limits=game_rule_thresholds(replay.game),
             ending=describe_ending(replay.game, meta.reason),
             start={},
             plies=tuple(replay.plies[first:]),
@@ -220,11 +220,11 @@ class GameArchive:
         replay = self._replays.pop(path.name, None)
         if replay is None or tuple(it.id for it in replay.choices) != game.choices[: len(replay.choices)]:
             replay = GameReplay(game.config_key)
-        replay.play_recorded(game.choices[len(replay.choices) :], game.findings, complete=False)
+        replay.replay_decisions(game.choices[len(replay.choices) :], game.findings, complete=False)
         self._replays[path.name] = replay
         while len(self._replays) > CACHED_REPLAYS_MAX:
             del self._replays[next(iter(self._replays))]
-        meta = self._file_metadata(path, game, at)
+        meta = self._game_file_metadata(path, game, at)
         return _verify_replay(meta, replay, None if game.end is None else game.end.plies)
 
     def _replay_from_match(self, path: Path, number: int) -> tuple[GameMetadata, GameReplay]:
@@ -232,9 +232,9 @@ class GameArchive:
         if number >= len(match.games):
             raise MissingGameError(f"the game {path.stem}.{number}")
         played, replay = match.games[number], GameReplay(match.config_key)
-        replay.play_recorded(played.decisions, {}, complete=True)
+        replay.replay_decisions(played.decisions, {}, complete=True)
         source = GameSourceFile(at, path, match.config_key, GameArchive._list_match_games)
-        return _verify_replay(self._match_metadata(match, number, source), replay, played.plies)
+        return _verify_replay(self._match_game_metadata(match, number, source), replay, played.plies)
 
     def _find_merged_shard(self, stem: str) -> Iterator[tuple[Path, int]]:
         """The merged shard that has the games of a former one, and the number of its first game there."""
@@ -261,12 +261,12 @@ class GameArchive:
         values = columns.root_values[sample : sample + len(full)].astype(float).tolist()
         findings = {int(at): SearchSummary(values=tuple(it)) for at, it in zip(full, values, strict=True)}
         replay = GameReplay(header.config_key, swap=header.swap)
-        replay.play_recorded(columns.choices[chosen].tolist(), findings, complete=False)
-        return _verify_replay(self._shard_metadata(shard, number, at), replay, int(columns.plies[number]))
+        replay.replay_decisions(columns.choices[chosen].tolist(), findings, complete=False)
+        return _verify_replay(self._shard_game_metadata(shard, number, at), replay, int(columns.plies[number]))
 
     # ---- metadata: seats are those of the start, and the winner is an agent, until a replay has seen a swap ----
 
-    def _file_metadata(self, path: Path, game: GameFile, at: float) -> GameMetadata:
+    def _game_file_metadata(self, path: Path, game: GameFile, at: float) -> GameMetadata:
         return GameMetadata(
             id=f"{path.name.removesuffix(SUFFIX).rpartition('-')[2]}~{self._folders.node}",
             game=game.config_key,
@@ -280,7 +280,7 @@ class GameArchive:
             searched=any(it.top for it in game.findings.values()),
         )
 
-    def _match_metadata(self, match: StoredMatch, number: int, source: GameSourceFile) -> GameMetadata:
+    def _match_game_metadata(self, match: StoredMatch, number: int, source: GameSourceFile) -> GameMetadata:
         game, players = match.games[number], match.players
         return GameMetadata(
             id=f"{source.path.stem}.{number}",
@@ -295,7 +295,7 @@ class GameArchive:
             searched=False,
         )
 
-    def _shard_metadata(self, shard: Shard, number: int, at: float) -> GameMetadata:
+    def _shard_game_metadata(self, shard: Shard, number: int, at: float) -> GameMetadata:
         columns, manifest = shard.columns, shard.manifest
         return GameMetadata(
             id=f"{manifest.stem}.{number}",
@@ -332,7 +332,7 @@ def parse_game_id(game_id: str) -> tuple[str, int | None, str]:
     return stem, None if number is None else int(number), node or ""
 
 
-def build_game_row(meta: GameMetadata, replay: GameReplay) -> GameRow:
+def build_game_list_entry(meta: GameMetadata, replay: GameReplay) -> GameRow:
     """The row of a game that was replayed."""
     return GameRow(**dict(meta), plies=len(replay.plies))
 

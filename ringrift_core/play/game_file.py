@@ -16,7 +16,7 @@ import orjson
 from pydantic import Field, ValidationError, model_validator
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.result_file import FrozenModel, GameName
+from ringrift_core.evaluation.result_file import FrozenRecordBase, GameName
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.play.api_records import GameKind, SeatInfo
@@ -34,7 +34,7 @@ ActionId = Annotated[int, Field(ge=0, lt=1 << 16)]
 Share = Annotated[float, Field(ge=-1e-3, le=1.001)]
 
 
-class SearchSummary(FrozenModel):
+class SearchSummary(FrozenRecordBase):
     """What a search found before a decision."""
 
     values: Annotated[tuple[Share, ...], Field(min_length=2, max_length=4)]  # chance to win, by agent
@@ -42,7 +42,7 @@ class SearchSummary(FrozenModel):
     # id, prior, visits; most visits first
 
 
-class GameEnd(FrozenModel):
+class GameEnd(FrozenRecordBase):
     """How a game ended."""
 
     winner: Annotated[int, Field(ge=1, le=4)]  # agent
@@ -50,7 +50,7 @@ class GameEnd(FrozenModel):
     plies: int
 
 
-class GameFile(FrozenModel):
+class GameFile(FrozenRecordBase):
     """A recorded game. Agent i is the one that began on seat i."""
 
     form: Literal["ringrift.game/1"] = GAME_FORMAT

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from ringrift_core.game import Game
 from ringrift_core.play.api_records import Mistake, PlyDetails, ReviewResponse
 from ringrift_core.play.engine import PlayEngine, PositionAnalysis, PositionSnapshot
-from ringrift_core.play.replay import GameReplay, narrate_plies, preview_turn
+from ringrift_core.play.replay import GameReplay, describe_planned_turn, narrate_plies
 
 SMALL_CELLS = 100
 SIMS = 192  # for each position of a small board
@@ -34,7 +34,7 @@ SEARCH_SHARE = 0.55  # in all searches
 ProgressCallback = Callable[[float], None]  # gets the share of the work that is done
 
 
-class ChosenPly(NamedTuple):
+class UnforcedPly(NamedTuple):
     """A ply that was chosen among several."""
 
     number: int
@@ -45,7 +45,7 @@ class ChosenPly(NamedTuple):
 class EvaluatedPly(NamedTuple):
     """A ply as the short search sees it."""
 
-    played: ChosenPly
+    played: UnforcedPly
     chance: float  # of its player before it
     next_chance: float
     relative_prior: float  # its prior, as a share of the highest one
@@ -56,14 +56,14 @@ def review_game(
     key: str, plies: Sequence[str], engine: PlayEngine, report: ProgressCallback, sims: int | None = None
 ) -> ReviewResponse:
     """The review of a game; RulesError if a ply is not legal."""
-    choices, end = list_chosen_plies(key, plies)
+    choices, end = list_unforced_plies(key, plies)
     is_small = end.board.cell_count <= SMALL_CELLS
     sims = sims or (SIMS if is_small else LARGE_SIMS)
     searched = []
     for analysis in engine.analyse([PositionSnapshot.from_game(it.before) for it in choices], sims):
         searched.append(analysis)
         report(FIRST_SHARE * len(searched) / len(choices))
-    values = [*(it.values for it in searched), *evaluate_games([end], engine, sims)]
+    values = [*(it.values for it in searched), *estimate_win_chances([end], engine, sims)]
     steps = [_evaluate_ply(played, searched[i], values[i + 1]) for i, played in enumerate(choices)]
     suspects = sorted(steps, key=lambda it: it.next_chance - it.chance)[:SUSPECTS_MAX]
     mistakes = _find_mistakes_by_search([it.played for it in suspects], engine, RECHECK_FACTOR * sims, report)
@@ -79,12 +79,12 @@ def review_game(
     return ReviewResponse(progress=1, values=tuple(curve), mistakes=tuple(sorted(worst, key=lambda it: it.ply)))
 
 
-def list_chosen_plies(key: str, plies: Sequence[str]) -> tuple[list[ChosenPly], Game]:
+def list_unforced_plies(key: str, plies: Sequence[str]) -> tuple[list[UnforcedPly], Game]:
     """The plies of a game that were not forced, and its last position."""
     game, choices = Game.start(key), []
     for number, text in enumerate(plies):
         if len(game.legal_decisions()) > 1:
-            choices.append(ChosenPly(number, text, GameReplay(game).game))
+            choices.append(UnforcedPly(number, text, GameReplay(game).game))
         game.play(text)
     return choices, game_after_plies(game, ())
 
@@ -98,7 +98,7 @@ def game_after_plies(start: Game, plies: Iterable[str]) -> Game:
     return game
 
 
-def evaluate_games(games: Sequence[Game], engine: PlayEngine, sims: int) -> list[Sequence[float]]:
+def estimate_win_chances(games: Sequence[Game], engine: PlayEngine, sims: int) -> list[Sequence[float]]:
     """The chances by agent in games that are at a choice or over."""
     searched = engine.analyse([PositionSnapshot.from_game(it) for it in games if not it.over], sims)
     return [
@@ -109,23 +109,27 @@ def evaluate_games(games: Sequence[Game], engine: PlayEngine, sims: int) -> list
     ]
 
 
-def _evaluate_ply(played: ChosenPly, found: PositionAnalysis, next_values: Sequence[float]) -> EvaluatedPly:
+def _evaluate_ply(played: UnforcedPly, found: PositionAnalysis, next_values: Sequence[float]) -> EvaluatedPly:
     agent = PositionSnapshot.from_game(played.before).agent_to_move - 1
     prior = found.priors[played.before.ids_of(played.text)[0]] / max(found.priors.values())
-    return EvaluatedPly(played, found.values[agent], next_values[agent], prior, preview_turn(played.before, found.line))
+    return EvaluatedPly(
+        played, found.values[agent], next_values[agent], prior, describe_planned_turn(played.before, found.line)
+    )
 
 
 def _find_mistakes_by_search(
-    suspects: Sequence[ChosenPly], engine: PlayEngine, sims: int, report: ProgressCallback
+    suspects: Sequence[UnforcedPly], engine: PlayEngine, sims: int, report: ProgressCallback
 ) -> list[Mistake]:
     analyses = engine.analyse([PositionSnapshot.from_game(it.before) for it in suspects], sims)
-    turns = ((played, preview_turn(played.before, it.line)) for played, it in zip(suspects, analyses, strict=True))
+    turns = (
+        (played, describe_planned_turn(played.before, it.line)) for played, it in zip(suspects, analyses, strict=True)
+    )
     differing = [(played, turn) for played, turn in turns if turn[0].text != played.text]
     report((FIRST_SHARE + SEARCH_SHARE) / 2)
     ends = [
         game_after_plies(played.before, [text]) for played, turn in differing for text in (played.text, turn[0].text)
     ]
-    values = evaluate_games(ends, engine, sims)
+    values = estimate_win_chances(ends, engine, sims)
     mistakes = []
     for (played, turn), worse, better in zip(differing, values[::2], values[1::2], strict=True):
         agent = PositionSnapshot.from_game(played.before).agent_to_move - 1
@@ -167,7 +171,7 @@ def _find_mistakes_by_playout(
 
 
 def _build_mistake(
-    played: ChosenPly, chance: float, turn: Sequence[PlyDetails], better: float, level: str = ""
+    played: UnforcedPly, chance: float, turn: Sequence[PlyDetails], better: float, level: str = ""
 ) -> Mistake:
     return Mistake(
         ply=played.number,

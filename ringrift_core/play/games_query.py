@@ -26,10 +26,10 @@ def matches_query(row: GameRow, query: GamesQuery) -> bool:
     is_later = query.after is None or newest_first_key(row) > (-query.after[0], query.after[1])
     is_of_length = query.plies_min <= row.plies and (query.plies_max is None or row.plies <= query.plies_max)
     is_surprising = (row.surprise or 0) >= query.surprise_min
-    return is_of_model and is_later and is_of_length and is_surprising and _matches_result(row, query)
+    return is_of_model and is_later and is_of_length and is_surprising and _passes_result_filter(row, query)
 
 
-def _matches_result(row: GameRow, query: GamesQuery) -> bool:
+def _passes_result_filter(row: GameRow, query: GamesQuery) -> bool:
     """A net that played against itself has both won and lost."""
     if query.result in {"won", "lost"}:
         seats = (seat for number, seat in enumerate(row.seats, 1) if (number == row.winner) == (query.result == "won"))

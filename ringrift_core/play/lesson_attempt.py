@@ -11,7 +11,7 @@ from ringrift_core.game.state_vector import initial_state
 from ringrift_core.play.api_records import LessonState, LessonVerdict
 from ringrift_core.play.lessons import GAME, Lesson
 from ringrift_core.play.play_sessions import build_legal_ply
-from ringrift_core.play.replay import GameReplay, build_board_shape, changed_cells, game_limits, seat_scores
+from ringrift_core.play.replay import GameReplay, build_board_shape, changed_cells, game_rule_thresholds, seat_scores
 
 
 class LessonAttempt:
@@ -28,7 +28,7 @@ class LessonAttempt:
         self._tasks_done = 0
 
     @property
-    def message(self) -> str:
+    def feedback_text(self) -> str:
         """The present task, the help after a wrong ply, or what was achieved."""
         if self.verdict == "solved":
             return self.lesson.success
@@ -48,7 +48,7 @@ class LessonAttempt:
         if self.verdict != "open":
             raise PreconditionError("this attempt has ended; start the lesson again")
         solutions, number = self.solutions, len(self.replay.plies)
-        self.replay.play(text)
+        self.replay.play_ply(text)
         self.replay.play_forced()
         if self.replay.plies[number].text not in solutions:
             self.verdict = "wrong"
@@ -58,7 +58,7 @@ class LessonAttempt:
             self.verdict = "solved"
 
 
-def build_lesson_state(lesson: Lesson, plies: Sequence[str]) -> LessonState:
+def replay_lesson_attempt(lesson: Lesson, plies: Sequence[str]) -> LessonState:
     """A lesson after the plies that a learner has chosen."""
     attempt = LessonAttempt(lesson)
     for text in plies:
@@ -68,12 +68,12 @@ def build_lesson_state(lesson: Lesson, plies: Sequence[str]) -> LessonState:
     legal = game.legal_plies() if attempt.verdict == "open" else []
     return LessonState(
         board=build_board_shape(board),
-        limits=game_limits(game),
+        limits=game_rule_thresholds(game),
         cells=changed_cells(board, initial_state(board, game.variant), state),
         standing=seat_scores(state),
         plies=tuple(attempt.replay.plies),
         verdict=attempt.verdict,
-        says=attempt.message,
+        says=attempt.feedback_text,
         legal=tuple(build_legal_ply(board, state, text) for text in legal),
         solution=next(iter(attempt.solutions), None),
     )

@@ -24,7 +24,7 @@ from ringrift_core.play.replay import (
     GameReplay,
     build_board_shape,
     describe_ending,
-    game_limits,
+    game_rule_thresholds,
     parse_ply_cells,
     seat_scores,
 )
@@ -135,7 +135,7 @@ class PlaySessions:
         if len(agents) != replay.game.variant.players:
             raise InvalidArgumentError(f"{game} has {replay.game.variant.players} seats, not {len(agents)}")
         for text in plies:
-            replay.play(text)
+            replay.play_ply(text)
         replay.play_forced()
         seats = replay.game.agent_of_seat  # a swap may be among the plies
         agents = [agents[seats.index(agent)] for agent in sorted(seats)]
@@ -143,7 +143,7 @@ class PlaySessions:
             self._evict_idle_if_full()
             session = PlaySession(new_game_id(), replay, agents, hints_by, self._wall())
             self._sessions[session.id] = session
-            return self._commit_change(session, 0)
+            return self._queue_move_and_get_state(session, 0)
 
     def state(self, session_id: str, first: int) -> api_records.PlayState:
         """The game now, with its plies from `first` on."""
@@ -155,12 +155,12 @@ class PlaySessions:
         with self._lock:
             session = self._require_human_turn(session_id)
             number = len(session.replay.plies)
-            session.replay.play(text)
+            session.replay.play_ply(text)
             session.replay.play_forced()
             session.chosen.append(number)
-            return self._commit_change(session, number)
+            return self._queue_move_and_get_state(session, number)
 
-    def undo(self, session_id: str) -> api_records.PlayState:
+    def undo_last_choice(self, session_id: str) -> api_records.PlayState:
         """Undo a person's last choice in this turn, and everything that followed."""
         with self._lock:
             session = self._get_session(session_id)
@@ -168,9 +168,9 @@ class PlaySessions:
                 raise GameStateError("nothing to undo: finished turns cannot be undone")
             number = session.chosen.pop()
             session.replay.rewind_to_ply(number)
-            return self._commit_change(session, number)
+            return self._queue_move_and_get_state(session, number)
 
-    def takeback(self, session_id: str) -> api_records.PlayState:
+    def undo_last_turn(self, session_id: str) -> api_records.PlayState:
         """Undo all choices of the latest turn in which a person made one, and everything that followed."""
         with self._lock:
             session = self._get_session(session_id)
@@ -180,14 +180,14 @@ class PlaySessions:
             number = next(it for it in session.chosen if plies[it].turn == plies[session.chosen[-1]].turn)
             del session.chosen[session.chosen.index(number) :]
             session.replay.rewind_to_ply(number)
-            return self._commit_change(session, number)
+            return self._queue_move_and_get_state(session, number)
 
     def resign(self, session_id: str) -> api_records.PlayState:
         """End the game as a loss for the person to move."""
         with self._lock:
             session = self._require_human_turn(session_id)
             session.resigned = session.replay.game.player
-            return self._commit_change(session, len(session.replay.plies))
+            return self._queue_move_and_get_state(session, len(session.replay.plies))
 
     def hint(self, session_id: str) -> api_records.HintResponse:
         """What a search finds in the present position."""
@@ -196,7 +196,7 @@ class PlaySessions:
             game = GameReplay(session.replay.game).game
         return compute_hint(game, self._engine, session.hints_by)
 
-    def save(self, session_id: str) -> api_records.GameRow:
+    def save_finished_game(self, session_id: str) -> api_records.GameRow:
         """Save a finished game among the recorded ones; once saved, it stays the same one."""
         with self._lock:
             session = self._get_session(session_id)
@@ -211,7 +211,7 @@ class PlaySessions:
                 session.saved = api_records.GameRow(**dict(meta), plies=len(session.replay.plies))
             return session.saved
 
-    def end_game(self, session_id: str) -> bool:
+    def discard_session(self, session_id: str) -> bool:
         """End a game; whether there was one."""
         with self._lock:
             return self._sessions.pop(session_id, None) is not None
@@ -236,7 +236,7 @@ class PlaySessions:
             return
         with self._lock:
             if session.changes == changes:
-                session.replay.decide(move.decision, move.findings)
+                session.replay.apply_decision(move.decision, move.findings)
                 session.replay.play_forced()
                 self._queue_computer_move(session)
 
@@ -268,7 +268,7 @@ class PlaySessions:
             raise PlayBusyError(f"this node has reached its limit of {SESSIONS_MAX} games; use another node")
         del self._sessions[oldest.id]
 
-    def _commit_change(self, session: PlaySession, first: int) -> api_records.PlayState:
+    def _queue_move_and_get_state(self, session: PlaySession, first: int) -> api_records.PlayState:
         self._queue_computer_move(session)
         return self._build_play_state(session, first)
 
@@ -286,7 +286,7 @@ class PlaySessions:
         return api_records.PlayState(
             **dict(self._build_metadata(session)),
             board=build_board_shape(game.board),
-            limits=game_limits(game),
+            limits=game_rule_thresholds(game),
             ending=describe_ending(game, end and end[1]),
             start={},
             plies=tuple(session.replay.plies[first:]),

@@ -12,14 +12,14 @@ from ringrift_core.game.ply_descriptions import turn_prompt
 from ringrift_core.play.api_records import Difficulty, Puzzle, PuzzleOption, PuzzlesResponse
 from ringrift_core.play.engine import PlayEngine, PositionAnalysis, PositionSnapshot
 from ringrift_core.play.game_review import (
-    ChosenPly,
     ProgressCallback,
-    evaluate_games,
+    UnforcedPly,
+    estimate_win_chances,
     game_after_plies,
-    list_chosen_plies,
+    list_unforced_plies,
 )
 from ringrift_core.play.play_sessions import build_legal_ply
-from ringrift_core.play.replay import GameReplay, narrate_plies, preview_turn
+from ringrift_core.play.replay import GameReplay, describe_planned_turn, narrate_plies
 
 LEGAL_PLY_COUNTS = range(4, 25)  # legal ones in a puzzle: fewer can be guessed, more take too long to check
 POSITIONS_MAX = 24  # the last of a game that have this many plies: games are decided late
@@ -36,20 +36,22 @@ def find_puzzles(
     key: str, plies: Sequence[str], engine: PlayEngine, report: ProgressCallback, sims: int = SIMS
 ) -> PuzzlesResponse:
     """The puzzles of a game; RulesError if a ply is not legal."""
-    choices = [it for it in list_chosen_plies(key, plies)[0] if _is_puzzle_candidate(it.before)][-POSITIONS_MAX:]
+    choices = [it for it in list_unforced_plies(key, plies)[0] if _is_puzzle_candidate(it.before)][-POSITIONS_MAX:]
     analyses = engine.analyse([PositionSnapshot.from_game(it.before) for it in choices], sims // 2)
     pairs = zip(choices, analyses, strict=True)
-    promising = [pair for pair in pairs if _has_clear_winner(pair[1].chances.values(), 0.1)]
+    promising = [pair for pair in pairs if _has_single_winning_ply(pair[1].chances.values(), 0.1)]
     promising.sort(key=lambda pair: pair[1].priors[pair[1].line[0]])  # hard ones are rare, so they come first
     puzzles: dict[Difficulty, Puzzle] = {}  # one of each: within a game the same idea often wins turn after turn
     for number, (played, first) in enumerate(promising[:CHECKED_MAX], 1):
         report(number / (CHECKED_MAX + 1))
         if _rate_difficulty(first.priors[first.line[0]]) in puzzles:
             continue
-        if not _has_clear_winner(win_chance_by_ply(played.before, engine, sims // PRESCREEN_DIVISOR).values(), 0.05):
+        if not _has_single_winning_ply(
+            win_chance_by_ply(played.before, engine, sims // PRESCREEN_DIVISOR).values(), 0.05
+        ):
             continue
         chances = win_chance_by_ply(played.before, engine, sims)
-        if _has_clear_winner(chances.values()):
+        if _has_single_winning_ply(chances.values()):
             puzzle = _build_puzzle(played, chances, first, engine, sims)
             puzzles[puzzle.difficulty] = puzzle
     return PuzzlesResponse(progress=1, puzzles=tuple(puzzles.values()))
@@ -58,7 +60,7 @@ def find_puzzles(
 def win_chance_by_ply(game: Game, engine: PlayEngine, sims: int) -> dict[str, float]:
     """The chance of the player to move after each legal ply."""
     legal, agent = game.legal_plies(), PositionSnapshot.from_game(game).agent_to_move
-    values = evaluate_games([game_after_plies(game, [text]) for text in legal], engine, sims)
+    values = estimate_win_chances([game_after_plies(game, [text]) for text in legal], engine, sims)
     return {text: it[agent - 1] for text, it in zip(legal, values, strict=True)}
 
 
@@ -68,14 +70,14 @@ def _is_puzzle_candidate(game: Game) -> bool:
     return count in LEGAL_PLY_COUNTS and all(len(ids) == 1 for ids in game.legal().values())
 
 
-def _has_clear_winner(chances: Iterable[float], slack: float = 0.0) -> bool:
+def _has_single_winning_ply(chances: Iterable[float], slack: float = 0.0) -> bool:
     """Whether one chance wins and stands out; short searches get some `slack`."""
     best, second, *_ = *sorted(chances, reverse=True), 0.0
     return best >= WIN_CHANCE_MIN - slack and best - second >= GAP_MIN - 2 * slack
 
 
 def _build_puzzle(
-    played: ChosenPly, chances: dict[str, float], first: PositionAnalysis, engine: PlayEngine, sims: int
+    played: UnforcedPly, chances: dict[str, float], first: PositionAnalysis, engine: PlayEngine, sims: int
 ) -> Puzzle:
     game, solution = played.before, max(chances, key=chances.__getitem__)
     (decision,), solved = game.ids_of(solution), game_after_plies(game, [solution])
@@ -86,7 +88,7 @@ def _build_puzzle(
         difficulty=_rate_difficulty(first.priors[decision]),
         asks=turn_prompt(game, chances),
         solution=solution,
-        says=narrate_plies(preview_turn(game, [decision, *line])),
+        says=narrate_plies(describe_planned_turn(game, [decision, *line])),
         tries=tuple(build_puzzle_option(game, text, chance) for text, chance in chances.items()),
     )
 
@@ -98,7 +100,7 @@ def _rate_difficulty(prior: float) -> Difficulty:
 def build_puzzle_option(game: Game, text: str, chance: float) -> PuzzleOption:
     """A legal ply with what it changes."""
     replay = GameReplay(game)
-    replay.play(text)
+    replay.play_ply(text)
     (played,) = replay.plies
     ply = build_legal_ply(game.board, game.row, text)
     return PuzzleOption(ply=ply, changes=played.changes, standing=played.standing, chance=round(chance, 3))

@@ -29,7 +29,7 @@ PHASES: Mapping[str, Phase] = {
 
 
 @dataclass(frozen=True, slots=True)
-class RecordedChoice:
+class UnforcedDecision:
     """A decision that was not forced."""
 
     ply: int  # number of the ply that it belongs to
@@ -47,7 +47,7 @@ class GameReplay:
         else:
             self.game = Game.start(start, swap=swap)
         self.plies: list[PlyDetails] = []
-        self.choices: list[RecordedChoice] = []
+        self.choices: list[UnforcedDecision] = []
         self._state = self.game.row  # before the unfinished ply
         self._findings: SearchSummary | None = None  # of its first decision
         self._is_mid_ply = False  # the last decision has completed no ply
@@ -57,10 +57,10 @@ class GameReplay:
         """The board."""
         return self.game.board
 
-    def decide(self, action_id: int, findings: SearchSummary | None = None, *, forced: bool = False) -> None:
+    def apply_decision(self, action_id: int, findings: SearchSummary | None = None, *, forced: bool = False) -> None:
         """Play a legal decision; `findings` is what a search found before it."""
         if not forced:
-            self.choices.append(RecordedChoice(len(self.plies), action_id, findings))
+            self.choices.append(UnforcedDecision(len(self.plies), action_id, findings))
         self._findings = self._findings or findings
         game = self.game
         seat, phase, turn = game.player, game.phase, game.turn
@@ -79,7 +79,9 @@ class GameReplay:
             changes=changed_cells(self.board, before, after),
             standing=seat_scores(after),
             values=None if found is None else win_chance_by_seat(before, found),
-            searched=searched_plies(Position(self.board, before), found) if found is not None and found.top else None,
+            searched=most_visited_plies(Position(self.board, before), found)
+            if found is not None and found.top
+            else None,
             forced=not self.choices or self.choices[-1].ply != len(self.plies),
         )
         self.plies.append(ply)
@@ -88,12 +90,12 @@ class GameReplay:
     def play_forced(self) -> None:
         """Play forced decisions up to the next choice or the end."""
         while len(legal := self.game.legal_decisions()) == 1:
-            self.decide(legal[0], forced=True)
+            self.apply_decision(legal[0], forced=True)
 
-    def play(self, text: str) -> None:
+    def play_ply(self, text: str) -> None:
         """Play a ply in text notation; RulesError if it is not legal."""
         for action_id in self.game.ids_of(text):
-            self.decide(action_id, forced=len(self.game.legal_decisions()) == 1)
+            self.apply_decision(action_id, forced=len(self.game.legal_decisions()) == 1)
 
     def rewind_to_ply(self, plies: int) -> None:
         """Take back all plies from this number on, and an unfinished one."""
@@ -107,7 +109,7 @@ class GameReplay:
             self.choices.pop()
         self._state, self._findings = self.game.row, None
 
-    def play_recorded(
+    def replay_decisions(
         self, decisions: Iterable[int], findings: Mapping[int, SearchSummary], *, complete: bool, plies: float = inf
     ) -> None:
         """Play recorded decisions, until the game has `plies` plies; StorageError names the first illegal one.
@@ -122,7 +124,7 @@ class GameReplay:
                 return
             if action_id not in legal:
                 raise StorageError(f"the recorded game has an illegal decision after ply {len(self.plies)}")
-            self.decide(action_id, None if forced else findings.get(len(self.choices)), forced=forced)
+            self.apply_decision(action_id, None if forced else findings.get(len(self.choices)), forced=forced)
 
 
 def encode_cell(board: Board, state: StateVector, cell: int) -> str:
@@ -149,17 +151,17 @@ def narrate_ply(board: Board, text: str, before: StateVector, after: StateVector
     return describe_ply(board, before, text) + describe_gains(text, *score_gains(int(before[at.PLAYER]), before, after))
 
 
-def preview_turn(start: Game, line: Iterable[int]) -> list[PlyDetails]:
+def describe_planned_turn(start: Game, line: Iterable[int]) -> list[PlyDetails]:
     """The plies of this turn that do something, as far as the principal variation `line` shows them."""
     replay = GameReplay(start)
     for action_id in line:
-        replay.decide(action_id)
+        replay.apply_decision(action_id)
         replay.play_forced()
         is_swapped = replay.game.agent_of_seat != start.agent_of_seat  # the turn continues, but with the other player
         if replay.game.over or replay.game.turn != start.turn or is_swapped:
             break
     while not replay.plies:  # the search has not reached the end of a recovery slide
-        replay.decide(replay.game.legal_decisions()[0])
+        replay.apply_decision(replay.game.legal_decisions()[0])
     first, *rest = (ply for ply in replay.plies if ply.turn == start.turn)
     return [first, *(ply for ply in rest if ply.text not in PASSES)]
 
@@ -181,7 +183,7 @@ def seat_scores(state: StateVector) -> tuple[SeatScore, ...]:
     return tuple(SeatScore(eliminated=e, territory=t, hand=h) for e, t, h in zip(*columns, strict=True))
 
 
-def searched_plies(position: Position, findings: SearchSummary) -> tuple[SearchedPly, ...]:
+def most_visited_plies(position: Position, findings: SearchSummary) -> tuple[SearchedPly, ...]:
     """The plies that a search visited in a position, most visits first."""
     texts = (decision_to_ply_text(position, id_) for id_, _, _ in findings.top)
     return tuple(
@@ -197,7 +199,7 @@ def win_chance_by_seat(state: StateVector, findings: SearchSummary) -> tuple[flo
 
 def decision_to_ply_text(position: Position, action_id: int) -> str:
     """The text of the ply that a decision begins; of several, which differ in later decisions, the first."""
-    if not position.leaves_ply_open(action_id):
+    if not position.leaves_ply_unfinished(action_id):
         return format_ply(position, (action_id,))
     return format_ply(position, next(ids for ids in iter_legal_plies(position) if ids[0] == action_id))
 
@@ -221,7 +223,7 @@ def build_board_shape(board: Board) -> BoardShape:
     )
 
 
-def game_limits(game: Game) -> GameLimits:
+def game_rule_thresholds(game: Game) -> GameLimits:
     """What a seat begins with and what it needs to win."""
     board, players = game.board, game.variant.players
     return GameLimits(

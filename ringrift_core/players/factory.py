@@ -29,7 +29,7 @@ from ringrift_core.players.names import (
     UNIFORM_DIGEST,
     expert_net_path,
     format_search_options,
-    normalize_player,
+    normalize_player_name,
     parse_player,
     parse_search_options,
     require_net_file,
@@ -37,11 +37,11 @@ from ringrift_core.players.names import (
 from ringrift_core.players.names import SECONDS_MAX as SECONDS_MAX  # noqa: PLC0414 - released under this module
 from ringrift_core.players.names import SIMS_MAX as SIMS_MAX  # noqa: PLC0414
 from ringrift_core.players.player import (
+    ArgmaxPolicyPlayer,
     EpsilonGreedyPlayer,
     GreedyPlayer,
     HeuristicPlayer,
     Player,
-    PolicyPlayer,
     RandomPlayer,
 )
 from ringrift_core.players.search_player import SearchPlayer
@@ -72,7 +72,7 @@ class NamedEvaluator:
     evaluations: int | None = None  # of a net: positions evaluated by nets in the selfplay before it, if recorded
 
     @property
-    def computed_on(self) -> str:
+    def device_id(self) -> str:
         """The device that runs its net: "cpu" or the UUID of a GPU; "" before the first evaluation or without a net."""
         return getattr(self.evaluator, "computed_on", "")
 
@@ -93,7 +93,7 @@ class Agent:
 
 def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False) -> NamedEvaluator:
     """Create the evaluator with a name; InvalidArgumentError or StorageError if that fails."""
-    name = normalize_player(name)
+    name = normalize_player_name(name)
     if name == "random":
         return NamedEvaluator("uniform", UNIFORM_DIGEST, UniformEvaluator(), BATCH)
     if name == "heuristic":
@@ -131,7 +131,7 @@ def build_player_and_evaluator(
     if not isinstance(effort, float):
         agent = load_agent(text, key)
         return agent.player(rng), agent.evaluator
-    named = _load_search_evaluator(name, key)
+    named = _load_searchable_evaluator(name, key)
     label = _player_label(named, f"{effort:g}s", options)
     return SearchPlayer(label, named.evaluator, SIMS_MAX, rng, parse_search_options(options), seconds=effort), named
 
@@ -163,13 +163,13 @@ def load_agent(
     if sims is None and name in BUILT_IN_PLAYERS:
         known = BUILT_IN_PLAYERS[name]
         return Agent(MatchAgent(name=known.label, sha256=known.sha256, sims=None), PLAYER_FACTORIES[name])
-    named = _load_search_evaluator(name, key, device=device, deterministic=deterministic)
+    named = _load_searchable_evaluator(name, key, device=device, deterministic=deterministic)
     number = net_sims if sims is None else sims
     label, settings = _player_label(named, str(number), options), parse_search_options(options, search)
 
     def player(rng: np.random.Generator) -> Player:
         if number == 0:
-            return PolicyPlayer(label, named.evaluator, rng, drawn_turns)
+            return ArgmaxPolicyPlayer(label, named.evaluator, rng, drawn_turns)
         return SearchPlayer(label, named.evaluator, number, rng, settings, drawn_turns)
 
     identity = MatchAgent(
@@ -191,7 +191,7 @@ def _create_level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Ag
     return Agent(MatchAgent(name=name, sha256=sha256, sims=None), player, expert)
 
 
-def _load_search_evaluator(
+def _load_searchable_evaluator(
     name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False
 ) -> NamedEvaluator:
     if name.startswith(LEVEL_PREFIX):

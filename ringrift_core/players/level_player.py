@@ -1,4 +1,4 @@
-"""LevelPlayer: samples from a net's policy without a search, so it sometimes plays a move that only looks good.
+"""PolicySamplingPlayer: samples from a net's policy without a search, so it sometimes plays a move that only looks good.
 
 It does not look ahead, so it misses threats, and it never plays a decision that the net rules out.
 """
@@ -9,7 +9,7 @@ import numpy as np
 
 from ringrift_core.game.batch import GameBatch, IntArray, RaggedIds
 from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, LEVEL_SEARCH, DifficultyLevel
-from ringrift_core.players.player import Player, argmax_legal_ids, to_positions
+from ringrift_core.players.player import Player, argmax_legal_ids, to_evaluator_input
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.settings import default_settings
@@ -17,7 +17,7 @@ from ringrift_core.search.settings import default_settings
 PLAUSIBLE_PRIOR_MIN = 0.002  # a decision is ruled out if its prior is below this share of the highest one
 
 
-class LevelPlayer:
+class PolicySamplingPlayer:
     """Samples decisions from the plausible part of an evaluator's policy."""
 
     def __init__(self, name: str, evaluator: Evaluator, temperature: float, rng: np.random.Generator) -> None:
@@ -28,7 +28,7 @@ class LevelPlayer:
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
         """A plausible decision for each game."""
-        positions = to_positions(batch, rows)
+        positions = to_evaluator_input(batch, rows)
         logits = self._evaluator.evaluate(positions).logits
         return sample_plausible(positions.legal, logits, self._temperature, self._rng)
 
@@ -38,7 +38,7 @@ def create_level_player(level: DifficultyLevel, expert: Evaluator, rng: np.rando
     name = f"{LEVEL_PREFIX}{level.name}"
     if level.sims:
         return SearchPlayer(name, expert, level.sims, rng, default_settings(LEVEL_SEARCH))
-    return LevelPlayer(name, expert, level.temperature, rng)
+    return PolicySamplingPlayer(name, expert, level.temperature, rng)
 
 
 def sample_plausible(legal: RaggedIds, logits: Float32Array, temperature: float, rng: np.random.Generator) -> IntArray:

@@ -29,7 +29,7 @@ NET_SIMS = 64  # simulations per decision of nets in gauntlets, and wherever no 
 
 
 @dataclass(frozen=True, slots=True)
-class BuiltInPlayer:
+class BuiltInPlayerInfo:
     """A built-in player without search, as stored matches identify it."""
 
     label: str
@@ -37,16 +37,16 @@ class BuiltInPlayer:
     elo: int  # with two players, the mean of the two small boards (benchmarks/heuristic.py)
 
 
-def _built_in_player(name: str, elo: int) -> BuiltInPlayer:
-    return BuiltInPlayer(name, hashlib.sha256(name.encode()).hexdigest(), elo)
+def _make_built_in_info(name: str, elo: int) -> BuiltInPlayerInfo:
+    return BuiltInPlayerInfo(name, hashlib.sha256(name.encode()).hexdigest(), elo)
 
 
 BUILT_IN_PLAYERS = {  # the weakest first
-    "random": _built_in_player("random", 500),
-    "greedy": _built_in_player("greedy", 660),
-    "beginner": _built_in_player("beginner", 775),
-    "casual": _built_in_player("casual", 1025),
-    "heuristic": BuiltInPlayer("heuristic-v1", HEURISTIC_V1_DIGEST, 1200),
+    "random": _make_built_in_info("random", 500),
+    "greedy": _make_built_in_info("greedy", 660),
+    "beginner": _make_built_in_info("beginner", 775),
+    "casual": _make_built_in_info("casual", 1025),
+    "heuristic": BuiltInPlayerInfo("heuristic-v1", HEURISTIC_V1_DIGEST, 1200),
 }
 EXPERT = "expert"  # a trained net that comes with RingRift, for every game
 EXPERT_V1 = "expert-v1"  # the expert of 0.3.0; it never changes, because the levels are calibrated with it
@@ -79,7 +79,7 @@ class PlayerSpec(NamedTuple):
     options: tuple[str, ...]  # for `parse_search_options`
 
 
-def normalize_player(text: str) -> str:
+def normalize_player_name(text: str) -> str:
     """Normalise the typed name of a built-in player: ` Heuristic : 64` becomes `heuristic:64`.
 
     Paths and other texts are returned unchanged, and so is the name of an existing file, since a net's file may have
@@ -113,7 +113,7 @@ def parse_player(text: str) -> PlayerSpec:
     """Split a player's text into its parts; InvalidArgumentError if the effort or an option is invalid."""
     player, options = _split_options(text)
     parse_search_options(options)
-    name, effort = _split_effort(player)
+    name, effort = _split_name_and_budget(player)
     if _split_options(name)[1]:
         raise InvalidArgumentError(f"{text!r}: search options go last, as in {EXPERT}:64:search=1")
     if options and (effort == 0 or (effort is None and (name in BUILT_IN_PLAYERS or name.startswith(LEVEL_PREFIX)))):
@@ -134,7 +134,9 @@ def parse_search_options(options: Sequence[str], default_version: int = NEWEST_S
     if version not in (versions := [str(number) for number in range(1, NEWEST_SEARCH + 1)]):
         raise InvalidArgumentError(f"unknown search version {version!r}; choose {' or '.join(versions)}")
     defaults = default_settings(int(version))
-    types = {name: kind for name, kind in type(defaults).__annotations__.items() if name in _option_values(defaults)}
+    types = {
+        name: kind for name, kind in type(defaults).__annotations__.items() if name in _settings_to_options(defaults)
+    }
     changes: dict[str, Any] = {}
     for name, value in values.items():
         if name not in types:
@@ -147,8 +149,8 @@ def parse_search_options(options: Sequence[str], default_version: int = NEWEST_S
 
 def format_search_options(settings: AnySettings) -> tuple[str, ...]:
     """`NAME=VALUE` for each setting that differs from its version's default; equal settings give equal texts."""
-    defaults = _option_values(default_settings(settings.VERSION))
-    values = sorted(_option_values(settings).items())
+    defaults = _settings_to_options(default_settings(settings.VERSION))
+    values = sorted(_settings_to_options(settings).items())
     return tuple(f"{name}={value}".removesuffix(".0") for name, value in values if value != defaults[name])
 
 
@@ -163,8 +165,8 @@ def _split_options(text: str) -> tuple[str, tuple[str, ...]]:
     return text, options
 
 
-def _split_effort(text: str) -> tuple[str, int | float | None]:
-    match = re.fullmatch(r"(.+?)(?::([0-9]{1,7})([.][0-9]+)?(s?))?", normalize_player(text))
+def _split_name_and_budget(text: str) -> tuple[str, int | float | None]:
+    match = re.fullmatch(r"(.+?)(?::([0-9]{1,7})([.][0-9]+)?(s?))?", normalize_player_name(text))
     if match is None:
         raise InvalidArgumentError(
             f"unknown player {text!r}; choose {', '.join(BUILT_IN_PLAYERS)}, {EXPERT}, or a net's path, "
@@ -185,7 +187,7 @@ def _split_effort(text: str) -> tuple[str, int | float | None]:
     return name, int(whole)
 
 
-def _option_values(settings: AnySettings) -> dict[str, float]:
+def _settings_to_options(settings: AnySettings) -> dict[str, float]:
     return {name: value for name, value in asdict(settings).items() if name not in HIDDEN_FIELDS}
 
 

@@ -34,7 +34,7 @@ class RandomPlayer:
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
         """A random legal decision for each game."""
-        return random_legal_ids(batch.legal(rows), self._rng)
+        return pick_random_legal_ids(batch.legal(rows), self._rng)
 
 
 class OnePlyPlayer:
@@ -49,11 +49,11 @@ class OnePlyPlayer:
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
         """The decisions with the highest scores."""
-        positions = to_positions(batch, rows)
+        positions = to_evaluator_input(batch, rows)
         chosen = argmax_legal_ids(positions.legal, score_positions(self._weights, positions).scores, self._rng)
         if self._epsilon > 0.0:
             stray = self._rng.random(len(rows)) < self._epsilon
-            chosen = np.where(stray, random_legal_ids(positions.legal, self._rng), chosen)
+            chosen = np.where(stray, pick_random_legal_ids(positions.legal, self._rng), chosen)
         return chosen
 
 
@@ -78,7 +78,7 @@ class GreedyPlayer(OnePlyPlayer):
         super().__init__("greedy", GREEDY, rng)
 
 
-class PolicyPlayer:
+class ArgmaxPolicyPlayer:
     """Chooses the decision with the highest policy logit of an evaluator, without search."""
 
     def __init__(self, name: str, evaluator: Evaluator, rng: np.random.Generator, drawn_turns: int = 0) -> None:
@@ -90,7 +90,7 @@ class PolicyPlayer:
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
         """The decisions with the highest logits."""
-        positions = to_positions(batch, rows)
+        positions = to_evaluator_input(batch, rows)
         logits = self._evaluator.evaluate(positions).logits
         if self._drawn_turns:
             early = np.repeat(is_in_first_turns(batch, rows, self._drawn_turns), np.diff(positions.legal.offsets))
@@ -105,13 +105,13 @@ def is_in_first_turns(batch: GameBatch, rows: IntArray, turns: int) -> npt.NDArr
     return early
 
 
-def to_positions(batch: GameBatch, rows: IntArray) -> Positions:
+def to_evaluator_input(batch: GameBatch, rows: IntArray) -> Positions:
     """The games in `rows` as input of an evaluator."""
     states = batch.states[rows]
     return Positions(batch.board, batch.variant.players, states, np.arange(len(rows)), batch.legal(rows))
 
 
-def random_legal_ids(legal: RaggedIds, rng: np.random.Generator) -> IntArray:
+def pick_random_legal_ids(legal: RaggedIds, rng: np.random.Generator) -> IntArray:
     """One id of each list, all equally likely."""
     chosen: IntArray = legal.ids[legal.offsets[:-1] + rng.integers(np.diff(legal.offsets))].astype(np.int64)
     return chosen

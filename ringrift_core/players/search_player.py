@@ -59,17 +59,17 @@ class SearchPlayer:
         chosen = np.zeros(len(rows), np.int64)
         for first in range(0, len(rows), self._slots_max):
             part = rows[first : first + self._slots_max]
-            search = self._ensure_search(batch, len(part))
+            search = self._get_or_create_search(batch, len(part))
             slots = np.arange(len(part))
             seeds = self._rng.integers(1, LEHMER_MODULUS, len(part))
-            roots = self._limit.run(search, self._evaluator, slots, batch.states[part], seeds)
+            roots = self._limit.run_search(search, self._evaluator, slots, batch.states[part], seeds)
             if first == 0:
                 self.last_summary = summarize_root(search, roots, 0, 0)
             early = is_in_first_turns(batch, part, self._drawn_turns)
             chosen[first : first + self._slots_max] = np.where(early, roots.drawn, roots.best)
         return chosen
 
-    def _ensure_search(self, batch: GameBatch, games: int) -> BatchedSearch:
+    def _get_or_create_search(self, batch: GameBatch, games: int) -> BatchedSearch:
         search = self._search
         players = batch.variant.players
         if search is None or (search.board, search.players) != (batch.board, players) or search.slots < games:

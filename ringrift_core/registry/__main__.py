@@ -11,7 +11,7 @@ from pathlib import Path
 
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.net_admission import ADAPT, RECHECK, adapt_and_admit, admit_net, recheck_and_admit
+from ringrift_core.registry.net_admission import ADAPT, RECHECK, adapt_and_register, admit_net, recheck_and_register
 
 NO_TORCH = "PyTorch is not installed; nets cannot be read without it"
 NICE = 10  # as jobs: the node and its consensus come first
@@ -25,22 +25,22 @@ def main() -> int:
     try:
         key, at = ConfigKey.parse(game) if game else None, datetime.fromisoformat(now)
         if how and key is not None:
-            net = {ADAPT: adapt_and_admit, RECHECK: recheck_and_admit}[how[0]](Path(models), Path(path), key, at)
+            net = {ADAPT: adapt_and_register, RECHECK: recheck_and_register}[how[0]](Path(models), Path(path), key, at)
         else:
             net = admit_net(Path(models), Path(path), key, at)
     except RingriftError as error:
-        return report_refusal(str(error))
+        return print_rejection_reason(str(error))
     except MemoryError:
-        return report_refusal(NO_MEMORY)
+        return print_rejection_reason(NO_MEMORY)
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] != "torch":
             raise
-        return report_refusal(NO_TORCH)
+        return print_rejection_reason(NO_TORCH)
     print(net.model_dump_json())  # noqa: T201 - what the parent reads
     return 0
 
 
-def report_refusal(reason: str) -> int:
+def print_rejection_reason(reason: str) -> int:
     """Print in one line why the net was not admitted; returns the exit code."""
     print(f"error: {reason}", file=sys.stderr)  # noqa: T201
     return 2

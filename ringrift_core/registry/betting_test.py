@@ -29,7 +29,7 @@ def log_capital_factors(claimed: npt.ArrayLike, scores: npt.ArrayLike) -> FloatA
     return factors
 
 
-def log_evidence(capital: FloatArray) -> FloatArray:
+def log_e_value(capital: FloatArray) -> FloatArray:
     """The logarithm of the mean capital, [...], from the logarithms of the capitals by stake, [..., stakes]."""
     top = capital.max(axis=-1)
     mean = np.exp(capital - top[..., None]).mean(axis=-1)
@@ -37,7 +37,7 @@ def log_evidence(capital: FloatArray) -> FloatArray:
     return evidence
 
 
-def log_capital(claimed: npt.ArrayLike, scores: npt.ArrayLike, counts: npt.ArrayLike) -> FloatArray:
+def log_betting_capital(claimed: npt.ArrayLike, scores: npt.ArrayLike, counts: npt.ArrayLike) -> FloatArray:
     """The logarithms of the capitals, [..., stakes]; claimed, scores, counts are [..., distinct scores]."""
     weights = np.asarray(counts, np.float64)[..., None]
     capital: FloatArray = (weights * log_capital_factors(claimed, scores)).sum(axis=-2)
@@ -54,6 +54,6 @@ def mean_lower_bound(counts: npt.ArrayLike, alpha: float) -> FloatArray:
     low, high = np.zeros(counts.shape[:-1]), np.ones(counts.shape[:-1])
     for _ in range(BISECTION_STEPS):
         middle = (low + high) / 2
-        refuted = log_evidence(log_capital(middle[..., None], lost, counts)) >= -math.log(alpha)
+        refuted = log_e_value(log_betting_capital(middle[..., None], lost, counts)) >= -math.log(alpha)
         low, high = np.where(refuted, low, middle), np.where(refuted, middle, high)
     return 1 - high

@@ -100,7 +100,7 @@ class CanaryScores:
         return CanaryScores(*(column[mask] for column in columns))
 
 
-def strength_scores(observations: Observations, alpha: float) -> CanaryScores:
+def canary_win_scores(observations: Observations, alpha: float) -> CanaryScores:
     """Blocks as shares of won games, against baselines from `baseline_win_rates`."""
     expected = baseline_win_rates(observations, alpha)
     measured = {baseline.opponent for baseline in observations.baselines}

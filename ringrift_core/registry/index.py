@@ -52,7 +52,7 @@ class PendingInstall:
 
 
 class RegistryIndex:
-    """The registry's SQLite file; it is reopened for each `read` and `write`, so there is nothing to close."""
+    """The registry's SQLite file; it is reopened for each `read_transaction` and `write_transaction`, so there is nothing to close."""
 
     def __init__(self, path: Path) -> None:
         self._database = SqliteDatabase(path, DATABASE_FORMAT)
@@ -63,20 +63,20 @@ class RegistryIndex:
         return self._database.path
 
     @contextmanager
-    def read(self) -> "Iterator[RegistryTables]":
+    def read_transaction(self) -> "Iterator[RegistryTables]":
         """Open a consistent view, an empty one if the index does not exist yet; StorageError when it is damaged."""
         with self._database.read_transaction() as connection:
             yield RegistryTables(connection)
 
     @contextmanager
-    def write(self) -> "Iterator[RegistryTables]":
+    def write_transaction(self) -> "Iterator[RegistryTables]":
         """Run the block as one exclusive transaction, rolled back when it raises. Creates a missing index."""
         with self._database.write_transaction() as connection:
             yield RegistryTables(connection)
 
     def quick_check(self) -> str | None:
         """The first fault that SQLite's own check finds in the file, or None."""
-        with self.read() as tables:
+        with self.read_transaction() as tables:
             found = tables.quick_check()
         return None if found == "ok" else found
 
@@ -94,7 +94,7 @@ class RegistryTables:
         rows = self._db.execute(f"SELECT * FROM versions{where} ORDER BY config_key, version", _key_params(key))  # noqa: S608
         return tuple(_decode_version(row) for row in rows)
 
-    def version(self, key: ConfigKey, version: int) -> ModelVersion | None:
+    def get_version(self, key: ConfigKey, version: int) -> ModelVersion | None:
         """One version by its number; None also for a number that SQLite cannot hold."""
         if not 0 < version <= VERSION_MAX:
             return None
@@ -112,13 +112,13 @@ class RegistryTables:
         query = "SELECT * FROM versions WHERE substr(sha256, 1, ?) = ? LIMIT 2"
         return tuple(_decode_version(row) for row in self._db.execute(query, (len(prefix), prefix)))
 
-    def production(self, key: ConfigKey) -> ModelVersion | None:
+    def production_version(self, key: ConfigKey) -> ModelVersion | None:
         """The production version of a configuration."""
         query = "SELECT * FROM versions WHERE config_key = ? AND stage = 'production'"
         row = self._db.execute(query, (str(key),)).fetchone()
         return None if row is None else _decode_version(row)
 
-    def next_version(self, key: ConfigKey) -> int:
+    def next_version_number(self, key: ConfigKey) -> int:
         """The number of the next version: 1, 2, 3 .. within a configuration."""
         query = "SELECT coalesce(max(version), 0) + 1 FROM versions WHERE config_key = ?"
         return int(self._db.execute(query, (str(key),)).fetchone()[0])
@@ -174,21 +174,21 @@ class RegistryTables:
         rows = self._db.execute(f"SELECT * FROM installs{where}", _key_params(key))  # noqa: S608
         return tuple(_decode_install(row) for row in rows)
 
-    def begin_install(self, install: PendingInstall) -> None:
+    def add_pending_install(self, install: PendingInstall) -> None:
         """Record that an install begins."""
         row = (str(install.key), install.sha256, format_utc(install.at), install.reason, int(install.restores))
         self._db.execute("INSERT INTO installs VALUES (?, ?, ?, ?, ?)", row)
 
-    def end_install(self, install: PendingInstall) -> None:
+    def remove_pending_install(self, install: PendingInstall) -> None:
         """Remove the record of an install that is finished or abandoned."""
         row = (str(install.key), install.sha256)
         self._db.execute("DELETE FROM installs WHERE config_key = ? AND sha256 = ?", row)
 
-    def block(self, sha256: str, at: datetime, reason: str) -> None:
+    def block_digest(self, sha256: str, at: datetime, reason: str) -> None:
         """Record that a digest must not be installed; if it is blocked already, its first reason is kept."""
         self._db.execute("INSERT OR IGNORE INTO blocked VALUES (?, ?, ?)", (sha256, format_utc(at), reason))
 
-    def unblock(self, sha256: str) -> None:
+    def unblock_digest(self, sha256: str) -> None:
         """Allow a digest to be installed again."""
         self._db.execute("DELETE FROM blocked WHERE sha256 = ?", (sha256,))
 

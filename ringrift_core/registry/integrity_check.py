@@ -13,7 +13,7 @@ def find_faults(files: ModelFiles, index: RegistryIndex) -> tuple[Finding, ...]:
     problem = index.quick_check()
     if problem is not None:
         return (Finding(Fault.DAMAGED_INDEX, index.path, problem),)
-    with index.read() as tables:
+    with index.read_transaction() as tables:
         versions, pending = tables.versions(), tables.pending_installs()
     found = [
         Finding(Fault.UNFINISHED_INSTALL, files.canonical_path(install.key), "reinstall the version, or call repair()")
@@ -22,7 +22,7 @@ def find_faults(files: ModelFiles, index: RegistryIndex) -> tuple[Finding, ...]:
     found += _check_blobs(files, {version.sha256 for version in versions})
     production = {version.key: version.sha256 for version in versions if version.stage is Stage.PRODUCTION}
     for key in CONFIG_KEYS:
-        found += _check_canonical(files, key, production.get(key))
+        found += _check_production_file(files, key, production.get(key))
     found += [Finding(Fault.LEFTOVER, path, "repair() removes it") for path in files.list_temp_files()]
     return tuple(found)
 
@@ -39,8 +39,8 @@ def _check_blobs(files: ModelFiles, known: set[str]) -> Iterator[Finding]:
             yield Finding(Fault.UNKNOWN_BLOB, path, "call repair() to register the file if it is intact")
 
 
-def _check_canonical(files: ModelFiles, key: ConfigKey, production: str | None) -> Iterator[Finding]:
-    canonical, link = files.canonical_path(key), files.link_path(key)
+def _check_production_file(files: ModelFiles, key: ConfigKey, production: str | None) -> Iterator[Finding]:
+    canonical, link = files.canonical_path(key), files.best_symlink_path(key)
     present = file_sha256(canonical)
     if present != production:
         if present is None:

@@ -50,7 +50,7 @@ class ModelFiles:
         """The path of the backup: the canonical file before the current one."""
         return self.backups / f"canonical_{key}{SUFFIX}.bak"
 
-    def link_path(self, key: ConfigKey) -> Path:
+    def best_symlink_path(self, key: ConfigKey) -> Path:
         """The path of the link to the canonical file."""
         return self.root / f"ringrift_best_{key}{SUFFIX}"
 
@@ -76,10 +76,10 @@ class ModelFiles:
 
     def write_canonical(self, key: ConfigKey, content: bytes) -> None:
         """Create or replace the canonical file atomically; the file that it replaces becomes the backup."""
-        self._preserve_older_net(self.canonical_path(key))
+        self._back_up_old_service_net(self.canonical_path(key))
         write_verified(self.canonical_path(key), content, lambda: self._back_up_canonical(key))
 
-    def _preserve_older_net(self, path: Path) -> None:
+    def _back_up_old_service_net(self, path: Path) -> None:
         """Copy a net of the original AI service, which uses the same file names, to where nothing replaces it."""
         if identify_original_data(path) is not None:
             content = read_bounded(path, SIZE_MAX)
@@ -92,7 +92,7 @@ class ModelFiles:
         if not exists(canonical):
             return
         make_folder(self.backups)
-        self._preserve_older_net(backup)
+        self._back_up_old_service_net(backup)
         aside = self.backups / f"{TEMP_PREFIX}{backup.name}-{secrets.token_hex(4)}"
         if canonical.is_symlink() or not _try_hard_link(canonical, aside):
             write_verified(backup, read_bounded(canonical, SIZE_MAX))
@@ -107,16 +107,16 @@ class ModelFiles:
         target = self.canonical_path(key).name
         if self.is_link_valid(key):
             return
-        self._preserve_older_net(self.link_path(key))
-        aside = self.root / f"{TEMP_PREFIX}{self.link_path(key).name}-{secrets.token_hex(4)}"
-        with _wrap_write_errors(self.link_path(key)):
+        self._back_up_old_service_net(self.best_symlink_path(key))
+        aside = self.root / f"{TEMP_PREFIX}{self.best_symlink_path(key).name}-{secrets.token_hex(4)}"
+        with _wrap_write_errors(self.best_symlink_path(key)):
             os.symlink(target, aside)
-            aside.replace(self.link_path(key))
+            aside.replace(self.best_symlink_path(key))
         fsync_folder(self.root)
 
     def is_link_valid(self, key: ConfigKey) -> bool:
         """True when the link exists and points to the canonical file by its plain name."""
-        link = self.link_path(key)
+        link = self.best_symlink_path(key)
         return link.is_symlink() and str(link.readlink()) == self.canonical_path(key).name
 
     def list_blobs(self) -> tuple[Path, ...]:
@@ -128,7 +128,7 @@ class ModelFiles:
         folders = (self.root, self.versions, self.backups)
         return tuple(path for folder in folders for path in _list_folder(folder) if path.name.startswith(TEMP_PREFIX))
 
-    def remove(self, path: Path) -> None:
+    def remove_leftover(self, path: Path) -> None:
         """Delete a leftover, if it still exists."""
         with _wrap_write_errors(path):
             path.unlink(missing_ok=True)
@@ -154,7 +154,7 @@ def write_verified(path: Path, content: bytes, before: Callable[[], None] = lamb
     staged = path.with_name(f"{TEMP_PREFIX}{path.name}-{secrets.token_hex(4)}-staged")
     try:
         write_atomic(staged, content)
-        is_right = has_content(staged, content)
+        is_right = file_content_equals(staged, content)
         if is_right:
             before()
             with _wrap_write_errors(path):
@@ -176,7 +176,7 @@ def _try_hard_link(path: Path, name: Path) -> bool:
     return True
 
 
-def has_content(path: Path, content: bytes) -> bool:
+def file_content_equals(path: Path, content: bytes) -> bool:
     """Whether a file has exactly this content, which is much faster than a digest; False when there is none."""
     try:
         return path.stat().st_size == len(content) and read_bounded(path, len(content)) == content

@@ -17,11 +17,11 @@ from pathlib import Path
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.nn.formats.checkpoint_metadata import NetDescription, parse_description, parse_zip_comment
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointDescription, parse_description, parse_zip_comment
 from ringrift_core.nn.formats.file_detection import needs_conversion
 from ringrift_core.registry.index import PendingInstall, RegistryIndex, RegistryTables
 from ringrift_core.registry.integrity_check import find_faults
-from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles, file_sha256, has_content
+from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles, file_content_equals, file_sha256
 from ringrift_core.registry.model_version import (
     LEGAL_TRANSITIONS,
     Finding,
@@ -75,7 +75,7 @@ class ModelRegistry:
         if stage not in {Stage.DEVELOPMENT, Stage.STAGING}:
             raise InvalidArgumentError(f"a new version must be in development or staging, not {stage.value}")
         measured = None if metrics is None else encode_metrics(metrics)
-        content, sha256, known = self._read_and_look_up(path)
+        content, sha256, known = self._read_and_find_version(path)
         if known is not None and key not in {None, known.key}:
             raise StorageError(f"{path} contains a net for {known.key}, not {key}")
         described = None
@@ -86,12 +86,12 @@ class ModelRegistry:
             described = _load_and_verify(path, sha256, key)
         format_utc(now)
         make_folder(self._files.root)
-        with self._index.write() as tables:
+        with self._index.write_transaction() as tables:
             version = tables.find_by_digest(sha256)
             self._files.add_blob(sha256, content)
             if version is None:
                 described = described or _load_and_verify(path, sha256, key)
-                new = _new_version(tables, described, sha256, len(content), stage, now)
+                new = _build_model_version(tables, described, sha256, len(content), stage, now)
                 version = tables.add_version(new, f"registered from {path.name}")
             if measured is not None:
                 tables.add_metrics(sha256, now, measured)
@@ -105,7 +105,7 @@ class ModelRegistry:
         `is_read` reports that for a digest. None if it returns False or the file has no metadata: then use `register`.
         A net that is registered already needs neither. With `moves` the file is moved into the registry, not copied.
         """
-        content, sha256, known = self._read_and_look_up(path)
+        content, sha256, known = self._read_and_find_version(path)
         if known is not None:
             if known.key != key:
                 raise InvalidArgumentError(f"{path} contains a net for {known.key}, not {key}")
@@ -116,9 +116,9 @@ class ModelRegistry:
             return None
         described = parse_description(path, metadata, key)
         make_folder(self._files.root)
-        with self._index.write() as tables:
+        with self._index.write_transaction() as tables:
             self._store_blob(sha256, content, path, moves=moves)
-            new = _new_version(tables, described, sha256, len(content), Stage.DEVELOPMENT, now)
+            new = _build_model_version(tables, described, sha256, len(content), Stage.DEVELOPMENT, now)
             return tables.find_by_digest(sha256) or tables.add_version(new, f"registered from {path.name}")
 
     def _store_blob(self, sha256: str, content: bytes, path: Path, *, moves: bool) -> None:
@@ -127,23 +127,23 @@ class ModelRegistry:
         else:
             self._files.add_blob(sha256, content)
 
-    def _read_and_look_up(self, path: Path) -> tuple[bytes, str, ModelVersion | None]:
+    def _read_and_find_version(self, path: Path) -> tuple[bytes, str, ModelVersion | None]:
         """Read a file: its content and digest, and the version with this content, if it is registered."""
         content = read_bounded(path, SIZE_MAX)
         sha256 = hashlib.sha256(content).hexdigest()
-        with self._index.read() as tables:
+        with self._index.read_transaction() as tables:
             return content, sha256, tables.find_by_digest(sha256)
 
     def get(self, key: ConfigKey, version: int) -> ModelVersion:
         """One version by its number; InvalidArgumentError when there is none."""
-        with self._index.read() as tables:
+        with self._index.read_transaction() as tables:
             return _require_version(tables, key, version)
 
     def find(self, prefix: str) -> ModelVersion:
         """The version whose SHA-256 begins with `prefix`, 4 to 64 hex digits; InvalidArgumentError unless just one."""
         if not DIGEST_PREFIX.fullmatch(prefix.lower()):
             raise InvalidArgumentError(f"a digest must have 4 to 64 hex digits, not {prefix[:80]!r}")
-        with self._index.read() as tables:
+        with self._index.read_transaction() as tables:
             found = tables.find_by_prefix(prefix.lower())
         if not found:
             raise InvalidArgumentError(f"no version has a digest that begins with {prefix}")
@@ -153,13 +153,13 @@ class ModelRegistry:
 
     def versions(self, key: ConfigKey) -> tuple[ModelVersion, ...]:
         """All versions of a configuration, oldest first."""
-        with self._index.read() as tables:
+        with self._index.read_transaction() as tables:
             return tables.versions(key)
 
     def production(self, key: ConfigKey) -> ModelVersion | None:
         """The version in production, if any; that of an interrupted install does not count yet."""
-        with self._index.read() as tables:
-            return tables.production(key)
+        with self._index.read_transaction() as tables:
+            return tables.production_version(key)
 
     def content(self, sha256: str) -> bytes:
         """The bytes of a version's file, checked against its digest; StorageError when it is missing or damaged."""
@@ -169,7 +169,7 @@ class ModelRegistry:
         """A version with all its ancestors that are registered here; InvalidArgumentError for an unknown digest."""
         chain: dict[str, ModelVersion] = {}
         digest: str | None = sha256
-        with self._index.read() as tables:
+        with self._index.read_transaction() as tables:
             while digest is not None and digest not in chain:
                 version = tables.find_by_digest(digest)
                 if version is None:
@@ -186,7 +186,7 @@ class ModelRegistry:
 
         After a kill in between, `check` reports a missing file, and a second call removes the rest.
         """
-        with self._index.write() as tables:
+        with self._index.write_transaction() as tables:
             version = tables.find_by_digest(sha256)
             if version is None:
                 return False
@@ -197,7 +197,9 @@ class ModelRegistry:
                     f"{version.key} version {version.version} is in production: install another one first"
                 )
             tables.remove_version(sha256)
-            self._files.remove(self._files.blob_path(sha256))  # under the lock, so that nobody registers it meanwhile
+            self._files.remove_leftover(
+                self._files.blob_path(sha256)
+            )  # under the lock, so that nobody registers it meanwhile
         return True
 
     # ---- metrics, stages and blocks ----
@@ -205,18 +207,18 @@ class ModelRegistry:
     def set_metrics(self, key: ConfigKey, version: int, metrics: Mapping[str, object], now: datetime) -> None:
         """Append measured metrics: plain finite values by name; InvalidArgumentError names a value that is not."""
         measured = encode_metrics(metrics)
-        with self._index.write() as tables:
+        with self._index.write_transaction() as tables:
             tables.add_metrics(_require_version(tables, key, version).sha256, now, measured)
 
     def metrics(self, key: ConfigKey, version: int) -> tuple[Measured, ...]:
         """All metrics of a version, in the order in which they were added."""
-        with self._index.read() as tables:
+        with self._index.read_transaction() as tables:
             return tables.metrics(_require_version(tables, key, version).sha256)
 
     def transition(self, key: ConfigKey, version: int, stage: Stage, now: datetime, reason: str) -> ModelVersion:
         """Change a stage; PreconditionError for steps not in LEGAL_TRANSITIONS (only `install` leads to production)."""
         _validate_reason(reason)
-        with self._index.write() as tables:
+        with self._index.write_transaction() as tables:
             chosen = _require_version(tables, key, version)
             if any(install.sha256 == chosen.sha256 for install in tables.pending_installs(key)):
                 raise PreconditionError(
@@ -234,7 +236,7 @@ class ModelRegistry:
 
     def transitions(self, key: ConfigKey, version: int) -> tuple[Transition, ...]:
         """The stages a version went through, oldest first."""
-        with self._index.read() as tables:
+        with self._index.read_transaction() as tables:
             return tables.transitions(_require_version(tables, key, version).sha256)
 
     def block(self, sha256: str, reason: str, now: datetime) -> None:
@@ -243,12 +245,12 @@ class ModelRegistry:
         if len(sha256) != 64 or not DIGEST_PREFIX.fullmatch(sha256):
             raise InvalidArgumentError(f"a digest must have 64 hex digits, not {sha256[:80]!r}")
         make_folder(self._files.root)
-        with self._index.write() as tables:
-            tables.block(sha256, now, reason)
+        with self._index.write_transaction() as tables:
+            tables.block_digest(sha256, now, reason)
 
     def blocked(self) -> Mapping[str, str]:
         """The blocked digests, each with the reason."""
-        with self._index.read() as tables:
+        with self._index.read_transaction() as tables:
             return tables.blocked_digests()
 
     # ---- production ----
@@ -287,10 +289,10 @@ class ModelRegistry:
         """
         make_folder(self._files.root)
         done = list(self._finish_all_pending())
-        done += self._index_unknown_blobs(now)
-        with self._index.write() as tables:
+        done += self._register_unindexed_files(now)
+        with self._index.write_transaction() as tables:
             for path in self._files.list_temp_files():
-                self._files.remove(path)
+                self._files.remove_leftover(path)
                 done.append(f"removed {path.name}, left over from a killed process")
             for key in CONFIG_KEYS:
                 done += self._repair_production(tables, key, now)
@@ -308,12 +310,12 @@ class ModelRegistry:
         """Record the install as pending, then apply it: two transactions, so that a killed one can be finished."""
         _validate_reason(reason)
         key = chosen.key
-        with self._index.write() as tables:
+        with self._index.write_transaction() as tables:
             chosen = _require_version(tables, key, chosen.version)
             _check_installable(tables, chosen, force=force)
             for install in tables.pending_installs(key):  # begun by another process a moment ago
                 self._apply_install(tables, install)
-            tables.begin_install(PendingInstall(key, chosen.sha256, now, reason, restores))
+            tables.add_pending_install(PendingInstall(key, chosen.sha256, now, reason, restores))
         self._finish_pending(key)
         return self.get(key, chosen.version)
 
@@ -325,11 +327,11 @@ class ModelRegistry:
 
     def _finish_pending(self, key: ConfigKey) -> tuple[PendingInstall, ...]:
         """Finish the pending install of a configuration, if any; abandons it when that fails."""
-        with self._index.read() as tables:
+        with self._index.read_transaction() as tables:
             if not tables.pending_installs(key):
                 return ()
         try:
-            with self._index.write() as tables:
+            with self._index.write_transaction() as tables:
                 pending = tables.pending_installs(key)
                 for install in pending:
                     self._apply_install(tables, install)
@@ -340,7 +342,7 @@ class ModelRegistry:
             raise
 
     def _finish_all_pending(self) -> Iterator[str]:
-        with self._index.read() as tables:
+        with self._index.read_transaction() as tables:
             pending = tables.pending_installs()
         for install in pending:
             try:
@@ -353,25 +355,27 @@ class ModelRegistry:
         """Change the files, then the stages; every step may be repeated. Needs a write transaction of the index."""
         key, sha256 = install.key, install.sha256
         content = self._files.read_blob(sha256)
-        if not has_content(self._files.canonical_path(key), content):  # a repeated call must not back up the new net
+        if not file_content_equals(
+            self._files.canonical_path(key), content
+        ):  # a repeated call must not back up the new net
             self._files.write_canonical(key, content)
         self._files.link_to_canonical(key)
         _move_to_production(tables, install)
-        tables.unblock(sha256)  # only force installs a blocked digest
-        tables.end_install(install)
+        tables.unblock_digest(sha256)  # only force installs a blocked digest
+        tables.remove_pending_install(install)
 
     def _abandon_install(self, key: ConfigKey) -> None:
         """Remove the record of an install that has not replaced the canonical file yet."""
-        with self._index.write() as tables:
+        with self._index.write_transaction() as tables:
             for install in tables.pending_installs(key):
                 if file_sha256(self._files.canonical_path(key)) != install.sha256:
-                    tables.end_install(install)
+                    tables.remove_pending_install(install)
 
     # ---- repairing ----
 
-    def _index_unknown_blobs(self, now: datetime) -> Iterator[str]:
+    def _register_unindexed_files(self, now: datetime) -> Iterator[str]:
         """Register undamaged files that the index lacks; leaves the others for `check` to report."""
-        with self._index.read() as tables:
+        with self._index.read_transaction() as tables:
             known = {version.sha256 for version in tables.versions()}
         unknown = [it for it in self._files.list_blobs() if it.stem not in known and file_sha256(it) == it.stem]
         headers = []
@@ -383,7 +387,7 @@ class ModelRegistry:
             yield f"indexed {path.stem[:16]} as {version.key} version {version.version}"
 
     def _repair_production(self, tables: RegistryTables, key: ConfigKey, now: datetime) -> Iterator[str]:
-        production, present = tables.production(key), file_sha256(self._files.canonical_path(key))
+        production, present = tables.production_version(key), file_sha256(self._files.canonical_path(key))
         if production is None and present is not None:
             production = tables.find_by_digest(present)
             if production is None or production.key != key:
@@ -401,10 +405,10 @@ class ModelRegistry:
             yield f"recreated {self._files.canonical_path(key).name}"
         if self._files.canonical_path(key).exists() and not self._files.is_link_valid(key):
             self._files.link_to_canonical(key)
-            yield f"recreated {self._files.link_path(key).name}"
+            yield f"recreated {self._files.best_symlink_path(key).name}"
 
 
-def _load_and_verify(path: Path, sha256: str, key: ConfigKey | None) -> NetDescription:
+def _load_and_verify(path: Path, sha256: str, key: ConfigKey | None) -> CheckpointDescription:
     """Read a checkpoint with its weights; StorageError when its digest is not `sha256`, or the net is unusable."""
     from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
     from ringrift_core.nn.overflow_check import require_finite_outputs  # noqa: PLC0415
@@ -415,10 +419,12 @@ def _load_and_verify(path: Path, sha256: str, key: ConfigKey | None) -> NetDescr
     if not checkpoint.is_standard:
         raise StorageError(f"{path}: not a standard checkpoint; convert it with `ringrift net new --from`")
     require_finite_outputs(path, checkpoint.net)
-    return NetDescription(checkpoint.net.key, checkpoint.net.arch.name, checkpoint.head, checkpoint.net.arch.version)
+    return CheckpointDescription(
+        checkpoint.net.key, checkpoint.net.arch.name, checkpoint.head, checkpoint.net.arch.version
+    )
 
 
-def _convert_checkpoint(path: Path, content: bytes, key: ConfigKey | None) -> tuple[NetDescription, bytes]:
+def _convert_checkpoint(path: Path, content: bytes, key: ConfigKey | None) -> tuple[CheckpointDescription, bytes]:
     """A net as the standard checkpoint that nodes exchange; the same content always gives the same bytes."""
     from ringrift_core.nn.formats.checkpoint import encode_checkpoint, parse_checkpoint  # noqa: PLC0415
     from ringrift_core.nn.overflow_check import require_finite_outputs  # noqa: PLC0415
@@ -427,16 +433,16 @@ def _convert_checkpoint(path: Path, content: bytes, key: ConfigKey | None) -> tu
     net, header = checkpoint.net, checkpoint.head
     require_finite_outputs(path, net)
     standard = content if checkpoint.is_standard else encode_checkpoint(path, net, header)
-    return NetDescription(net.key, net.arch.name, header, net.arch.version), standard
+    return CheckpointDescription(net.key, net.arch.name, header, net.arch.version), standard
 
 
-def _new_version(
-    tables: RegistryTables, described: NetDescription, sha256: str, size_bytes: int, stage: Stage, now: datetime
+def _build_model_version(
+    tables: RegistryTables, described: CheckpointDescription, sha256: str, size_bytes: int, stage: Stage, now: datetime
 ) -> ModelVersion:
     key, header = described.key, described.head
     return ModelVersion(
         key=key,
-        version=tables.next_version(key),
+        version=tables.next_version_number(key),
         sha256=sha256,
         size_bytes=size_bytes,
         stage=stage,
@@ -454,7 +460,7 @@ def _new_version(
 
 
 def _require_version(tables: RegistryTables, key: ConfigKey, version: int) -> ModelVersion:
-    found = tables.version(key, version)
+    found = tables.get_version(key, version)
     if found is None:
         count = len(tables.versions(key))
         raise InvalidArgumentError(
@@ -472,7 +478,7 @@ def _check_installable(tables: RegistryTables, chosen: ModelVersion, *, force: b
 
 
 def _move_to_production(tables: RegistryTables, install: PendingInstall) -> None:
-    old, new = tables.production(install.key), tables.find_by_digest(install.sha256)
+    old, new = tables.production_version(install.key), tables.find_by_digest(install.sha256)
     if old is not None and old.sha256 != install.sha256:
         tables.set_stage(old, Stage.ARCHIVED, install.at, f"replaced by {install.sha256[:16]}: {install.reason}")
     if new is not None and new.stage is not Stage.PRODUCTION:

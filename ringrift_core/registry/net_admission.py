@@ -16,8 +16,8 @@ from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.registry.model_registry import DIGEST_PREFIX, ModelRegistry
 from ringrift_core.registry.model_version import ModelVersion
 
-ADAPT = "adapt"  # makes the child process run `adapt_and_admit`
-RECHECK = "recheck"  # and `recheck_and_admit`
+ADAPT = "adapt"  # makes the child process run `adapt_and_register`
+RECHECK = "recheck"  # and `recheck_and_register`
 COUNT_MAX = 1 << 62  # the limit of counts in the replicated state
 
 
@@ -41,7 +41,7 @@ def admit_net(models: Path, path: Path, key: ConfigKey | None, now: datetime) ->
     return to_admitted_net(ModelRegistry(models).register(path, now, key=key))
 
 
-def recheck_and_admit(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
+def recheck_and_register(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
     """Like `admit_net`, but check the outputs even of a registered net, which releases up to 0.3.0 did not."""
     from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
     from ringrift_core.nn.overflow_check import require_finite_outputs  # noqa: PLC0415
@@ -50,25 +50,25 @@ def recheck_and_admit(models: Path, path: Path, key: ConfigKey, now: datetime) -
     return admit_net(models, path, key, now)
 
 
-def adapt_and_admit(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
+def adapt_and_register(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
     """Register a net for this game that is made from one for a related game; StorageError or RulesError if it is not.
 
     The same file always gives the same net.
     """
     from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint  # noqa: PLC0415
-    from ringrift_core.nn.weight_transfer import adapt_net  # noqa: PLC0415 - torch takes seconds to import
+    from ringrift_core.nn.weight_transfer import adapt_net_to_game  # noqa: PLC0415 - torch takes seconds to import
 
     known = load_checkpoint(path)
     header = CheckpointMetadata(version=0, trained_at=known.head.trained_at, parent=known.sha256, train={"steps": 0})
     made = models / "incoming" / f"{known.sha256}-{key}.pth"
     try:
-        save_checkpoint(made, adapt_net(known.net, key), header)
+        save_checkpoint(made, adapt_net_to_game(known.net, key), header)
         return admit_net(models, made, key, now)
     finally:
         made.unlink(missing_ok=True)
 
 
-def admit_verified(
+def register_verified_net(
     models: Path,
     path: Path,
     key: ConfigKey,

@@ -16,10 +16,10 @@ from ringrift_core.evaluation.gate.thresholds import (
     BETA,
     DEFAULT_THRESHOLDS,
     GateThresholds,
-    MatchupRule,
+    MatchupTestSpec,
     OpponentRole,
     PassRule,
-    candidate_alpha,
+    alpha_for_nth_candidate,
     matchup_rules,
 )
 from ringrift_core.game.config_key import ConfigKey
@@ -86,7 +86,7 @@ class PromotionPolicy:
         """
         if not reason.strip():
             raise InvalidArgumentError("a forced promotion needs a reason")
-        refusal = _state_refusal(key, candidate, rules_digest, present)
+        refusal = _find_state_conflict(key, candidate, rules_digest, present)
         return PromotionDecision(
             promoted=refusal is None,
             reason=refusal or f"{FORCED_PREFIX}{reason}",
@@ -98,7 +98,7 @@ class PromotionPolicy:
 
     def _refusal_reasons(self, result: GauntletResult, present: PresentState) -> Iterator[str]:
         key, candidate = ConfigKey.parse(result.config_key), result.candidate
-        foreign = _state_refusal(key, candidate.sha256, result.rules_digest, present)
+        foreign = _find_state_conflict(key, candidate.sha256, result.rules_digest, present)
         if foreign is not None:
             yield foreign
         if candidate.sha256 in present.blocked:
@@ -109,13 +109,13 @@ class PromotionPolicy:
             yield "the gate requires the same search version for all nets, without search options"
         if not result.rows:
             yield "the gauntlet has no games"
-        alpha = candidate_alpha(result.candidate_number)
+        alpha = alpha_for_nth_candidate(result.candidate_number)
         for matchup in result.rows:
-            yield from _matchup_refusals(matchup, self._rules[key.players][matchup.opponent], alpha)
-        yield from _opponent_refusals(result, present)
+            yield from _matchup_refusal_reasons(matchup, self._rules[key.players][matchup.opponent], alpha)
+        yield from _wrong_opponent_reasons(result, present)
 
 
-def _matchup_refusals(matchup: MatchupResult, rule: MatchupRule, alpha: float) -> Iterator[str]:
+def _matchup_refusal_reasons(matchup: MatchupResult, rule: MatchupTestSpec, alpha: float) -> Iterator[str]:
     who = f"against {matchup.opponent} {matchup.agent.sha256[:16]}"
     score = f"{matchup.share:.1%} of {matchup.games} games"
     if not matchup.games or not any(matchup.blocks):
@@ -126,7 +126,7 @@ def _matchup_refusals(matchup: MatchupResult, rule: MatchupRule, alpha: float) -
         yield f"failed {who}: {score}"
     if not matchup.passes:
         yield f"undecided {who}: {score}"
-    if _is_too_lenient(matchup, rule, alpha):
+    if _is_test_too_lenient(matchup, rule, alpha):
         yield (
             f"tested {who} with H0 {matchup.h0:.4f}, H1 {matchup.h1:.4f}, alpha {matchup.alpha:.6f}, beta "
             f"{matchup.beta:.6f}, which is too lenient; the gate requires {rule.h0:.4f}, {rule.h1:.4f}, "
@@ -146,7 +146,7 @@ def _matchup_refusals(matchup: MatchupResult, rule: MatchupRule, alpha: float) -
         yield f"tested {who} with {matchup.agent.sims} simulations for that opponent, but the gate requires {NET_SIMS}"
 
 
-def _is_too_lenient(matchup: MatchupResult, rule: MatchupRule, alpha: float) -> bool:
+def _is_test_too_lenient(matchup: MatchupResult, rule: MatchupTestSpec, alpha: float) -> bool:
     if rule.needs is PassRule.PROOF:
         return matchup.h0 < rule.h0 - ROUNDING or matchup.alpha > alpha + ROUNDING
     return matchup.h1 < rule.h1 - ROUNDING or matchup.beta < BETA - ROUNDING
@@ -160,7 +160,7 @@ def _recompute_outcome(matchup: MatchupResult) -> SprtOutcome | None:
         return None
 
 
-def _opponent_refusals(result: GauntletResult, present: PresentState) -> Iterator[str]:
+def _wrong_opponent_reasons(result: GauntletResult, present: PresentState) -> Iterator[str]:
     met = [matchup.opponent for matchup in result.rows]
     needed = [OpponentRole.RANDOM, OpponentRole.HEURISTIC]
     if present.champion is not None:
@@ -176,7 +176,7 @@ def _opponent_refusals(result: GauntletResult, present: PresentState) -> Iterato
         )
 
 
-def _state_refusal(key: ConfigKey, candidate: str, rules_digest: str, present: PresentState) -> str | None:
+def _find_state_conflict(key: ConfigKey, candidate: str, rules_digest: str, present: PresentState) -> str | None:
     if key != present.key:
         return f"a net for {key} cannot be champion of {present.key}"
     if rules_digest != present.rules_digest:

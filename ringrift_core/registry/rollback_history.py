@@ -39,7 +39,7 @@ class RollbackEvent(BaseModel):
 
     @field_validator("reason", "model_id")
     @classmethod
-    def _check_encodable(cls, value: str) -> str:
+    def _require_utf8(cls, value: str) -> str:
         value.encode()
         return value
 

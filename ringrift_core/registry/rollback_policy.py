@@ -17,7 +17,7 @@ import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.elo_conversion import win_rate_after_drop
-from ringrift_core.registry.betting_test import BISECTION_STEPS, FloatArray, log_capital, log_evidence
+from ringrift_core.registry.betting_test import BISECTION_STEPS, FloatArray, log_betting_capital, log_e_value
 from ringrift_core.registry.canary_observations import (
     HOUR_S,
     Baseline,
@@ -25,9 +25,9 @@ from ringrift_core.registry.canary_observations import (
     CanaryScores,
     JobReport,
     Observations,
+    canary_win_scores,
     estimated_drop_elo,
     job_success_scores,
-    strength_scores,
 )
 
 __all__ = [
@@ -150,7 +150,7 @@ class EvidenceWindow:
     recent: bool  # the last window must be bad too
 
 
-def open_windows(now_h: float, window_h: float, budget: FalseAlarmBudget) -> Iterator[EvidenceWindow]:
+def active_test_windows(now_h: float, window_h: float, budget: FalseAlarmBudget) -> Iterator[EvidenceWindow]:
     """The tests at `now_h` hours after the install: since the install, and over the one or two open windows."""
     yield EvidenceWindow("since the install", -math.inf, budget.reign, recent=True)
     step_h = window_h / 2
@@ -176,26 +176,28 @@ class RollbackPolicy:
             return RollbackDecision(Action.KEEP, None, reason, None, RollbackStatistics())
         now_h = (now - observations.installed_at).total_seconds() / HOUR_S
         limits = self.thresholds
-        blocks, jobs = strength_scores(observations, ALPHA_BASELINES), job_success_scores(observations)
+        blocks, jobs = canary_win_scores(observations, ALPHA_BASELINES), job_success_scores(observations)
         strength = _DegradationTest.from_scores(blocks, now_h, limits, STRENGTH_BUDGET, limits.claimed_share)
         errors = _DegradationTest.from_scores(jobs, now_h, limits, ERROR_BUDGET, limits.claimed_success)
         found = _build_statistics(strength, errors)
-        if errors.rejecting_windows:
+        if errors.degraded_window_names:
             trigger, bound = Trigger.AUTO_ERROR, found.error_bound
             reason = (
                 f"{found.error_rate:.1%} of {found.error_games} games failed, significantly more than "
-                f"{limits.error_rate_threshold:.1%} (tested {errors.rejecting_windows})"
+                f"{limits.error_rate_threshold:.1%} (tested {errors.degraded_window_names})"
             )
-        elif strength.rejecting_windows:
+        elif strength.degraded_window_names:
             trigger, bound = Trigger.AUTO_ELO, found.drop_bound_elo
             reason = (
                 f"about {found.drop_elo:.0f} Elo lost over {found.games} games, significantly more than "
                 f"{limits.elo_drop_threshold:g} Elo or {limits.win_rate_drop_threshold:.1%} of the games (tested "
-                f"{strength.rejecting_windows})"
+                f"{strength.degraded_window_names})"
             )
         else:
-            return RollbackDecision(Action.KEEP, None, self._keep_reason(found), None, found)
-        return _halt_if_futile(observations, now, RollbackDecision(Action.ROLL_BACK, trigger, reason, bound, found))
+            return RollbackDecision(Action.KEEP, None, self._explain_no_rollback(found), None, found)
+        return _choose_rollback_or_halt(
+            observations, now, RollbackDecision(Action.ROLL_BACK, trigger, reason, bound, found)
+        )
 
     def manual(self, reason: str) -> RollbackDecision:
         """A rollback that a user requests; no limit applies to it. InvalidArgumentError without a reason."""
@@ -203,7 +205,7 @@ class RollbackPolicy:
             raise InvalidArgumentError("a manual rollback needs a reason")
         return RollbackDecision(Action.ROLL_BACK, Trigger.MANUAL, reason, None, RollbackStatistics())
 
-    def _keep_reason(self, found: RollbackStatistics) -> str:
+    def _explain_no_rollback(self, found: RollbackStatistics) -> str:
         least = self.thresholds.min_games_for_evaluation
         if found.games < least and found.error_games < least:
             return (
@@ -234,17 +236,17 @@ class _DegradationTest:
         seen = scores.in_time_range(0.0, now_h)
         spans = tuple(
             span
-            for span in open_windows(now_h, thresholds.elo_drop_window_hours, budget)
+            for span in active_test_windows(now_h, thresholds.elo_drop_window_hours, budget)
             if seen.in_time_range(span.start_h, now_h).games.sum() >= thresholds.min_games_for_evaluation
         )
         return _DegradationTest(seen, now_h, thresholds.elo_drop_window_hours, claim, spans)
 
     @property
-    def rejecting_windows(self) -> str:
+    def degraded_window_names(self) -> str:
         """The names of the tests that reject the claim; "" when none does."""
-        return " and ".join(span.name for span in self.spans if self._rejects_claim(span))
+        return " and ".join(span.name for span in self.spans if self._shows_degradation(span))
 
-    def _rejects_claim(self, span: EvidenceWindow) -> bool:
+    def _shows_degradation(self, span: EvidenceWindow) -> bool:
         if span.recent:
             last = self.scores.in_time_range(self.now_h - self.window_h, self.now_h)
             above = last.scores - self.claim(last.expected)
@@ -254,7 +256,7 @@ class _DegradationTest:
 
     def drop_lower_bound(self, after: Callable[[FloatArray, float], FloatArray], most: float) -> float | None:
         """The largest drop, within -most .. most, that a test rejects; None when there is none."""
-        found = [_largest_rejected_drop(self._window_scores(span), span.alpha, after, most) for span in self.spans]
+        found = [_largest_proven_drop(self._window_scores(span), span.alpha, after, most) for span in self.spans]
         return max((bound for bound in found if bound is not None), default=None)
 
     def _window_scores(self, span: EvidenceWindow) -> CanaryScores:
@@ -299,11 +301,11 @@ class _ScoreCounts:
         """
         claimed = np.clip(claim(self.expected), CLAIM_MARGIN, 1 - CLAIM_MARGIN)
         exact = self.counts * (1 - self.measured)
-        capitals = [log_capital(claimed, self.scores, chosen) for chosen in (self.counts, exact)]
-        return float(log_evidence(np.concatenate(capitals, axis=-1)))
+        capitals = [log_betting_capital(claimed, self.scores, chosen) for chosen in (self.counts, exact)]
+        return float(log_e_value(np.concatenate(capitals, axis=-1)))
 
 
-def _largest_rejected_drop(
+def _largest_proven_drop(
     scores: CanaryScores, alpha: float, after: Callable[[FloatArray, float], FloatArray], most: float
 ) -> float | None:
     """The largest drop within -most .. most that the test rejects, by bisection; None when it rejects none.
@@ -324,7 +326,7 @@ def _largest_rejected_drop(
     return low
 
 
-def _halt_if_futile(observations: Observations, now: datetime, decision: RollbackDecision) -> RollbackDecision:
+def _choose_rollback_or_halt(observations: Observations, now: datetime, decision: RollbackDecision) -> RollbackDecision:
     """The wanted rollback, or a halt when recent ones did not help or no previous net exists."""
     recent = sum(timedelta(0) <= now - at < DAY for at in observations.rollbacks)
     if recent >= ROLLBACKS_MAX:

@@ -203,7 +203,7 @@ class BatchedSearch(ABC):
         """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""
 
     @abstractmethod
-    def branches(self, slot: int) -> dict[int, RootBranch]:
+    def root_branches(self, slot: int) -> dict[int, RootBranch]:
         """What each visited decision of a slot's root leads to."""
 
     @abstractmethod
@@ -224,7 +224,7 @@ class BatchedSearch(ABC):
 
     def _check_begin_args(self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray) -> int:
         """Return the largest number of decisions in one of the states."""
-        self._check_slots(slots)
+        self._validate_slot_indices(slots)
         k = len(slots)
         if states.shape != (k, self._states.shape[1]) or budgets.shape != (k,) or seeds.shape != (k,):
             raise InvalidArgumentError(f"each of the {k} slots needs a game state, a budget and a seed")
@@ -243,11 +243,11 @@ class BatchedSearch(ABC):
         return int(counts.max(initial=1))
 
     def _require_started(self, slots: IntArray) -> None:
-        self._check_slots(slots)
+        self._validate_slot_indices(slots)
         if (self._slot[slots, tree.BUDGET] == NOT_STARTED).any():
             raise PreconditionError("no search has been started in that slot")
 
-    def _check_slots(self, slots: IntArray) -> None:
+    def _validate_slot_indices(self, slots: IntArray) -> None:
         if len(slots) and not (0 <= slots.min() <= slots.max() < self.slots and len(slots) <= self.slots):
             raise InvalidArgumentError(f"a search can start only in the slots 0..{self.slots - 1}")
 

@@ -95,7 +95,7 @@ class GumbelSearch(BatchedSearch):
         count = self._slot[slot, tree.NODES]
         return self._trees["node"][slot, :count], self._trees["stat"][slot, :count]
 
-    def branches(self, slot: int) -> dict[int, RootBranch]:
+    def root_branches(self, slot: int) -> dict[int, RootBranch]:
         """What each visited decision of a slot's root leads to."""
         ids = self._trees["root_ids"][slot, : self._trees["node"][slot, 0, tree.COUNT]].tolist()
         return extract_branches(*self.nodes(slot), ids, self.players)

@@ -19,7 +19,7 @@ from ringrift_core.search.evaluator import Float32Array
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels import tree
 from ringrift_core.search.kernels.graph_batches import PREFETCH_MAX, collect_leaves, feed_leaves
-from ringrift_core.search.kernels.graph_proofs import EFFORT_MAX, MID_TURN_FACTOR, SharedArrays
+from ringrift_core.search.kernels.graph_proofs import EFFORT_MAX, MID_TURN_FACTOR, CrossSlotArrays
 from ringrift_core.search.kernels.graph_results import read_results
 from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.search.settings import PuctSettings
@@ -79,7 +79,7 @@ class PuctSearch(BatchedSearch):
         """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""
         return self._trees["priors"][slot, : self._trees["node"][slot, gr.ROOT, gr.FIRST_CHOICE]].copy()
 
-    def branches(self, slot: int) -> dict[int, RootBranch]:
+    def root_branches(self, slot: int) -> dict[int, RootBranch]:
         """What each visited decision of a slot's root leads to."""
         node, stat, ids = (self._trees[name][slot] for name in ("node", "stat", "ids"))
         edges = self._trees["edge"][slot, : self._slot[slot, gr.EDGES]]
@@ -145,7 +145,7 @@ class PuctSearch(BatchedSearch):
         )
         self._nodes, self._states = nodes, self._trees["states"].reshape(-1, words)
         arrays = {name: _kernel_arrays_by_slot(rows) for name, rows in self._trees.items()}
-        self._graphs = gr.Graphs(_kernel_arrays_by_slot(self._slot), **arrays)
+        self._graphs = gr.AllSlotGraphs(_kernel_arrays_by_slot(self._slot), **arrays)
         self._grow_caches(min(max(self.slots * budget, CACHED_NODES_MIN), CACHED_NODES_MAX))
 
     def _grow_caches(self, nodes: int) -> None:
@@ -154,7 +154,7 @@ class PuctSearch(BatchedSearch):
             cache = allocate_cache(entries, nodes * CACHE_LOGITS_PER_CELL * self.board.cell_count)
             verdicts = jit.as_kernel_arg(np.zeros(entries + 1, np.int64))
             legal, counters = jit.as_kernel_arg(self._out), jit.as_kernel_arg(self._counters)
-            self._shared = SharedArrays(cache, verdicts, self._solver, legal, counters)
+            self._shared = CrossSlotArrays(cache, verdicts, self._solver, legal, counters)
 
 
 def _kernel_arrays_by_slot(array: npt.NDArray[Any]) -> Any:  # noqa: ANN401 - as jit.as_kernel_arg

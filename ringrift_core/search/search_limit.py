@@ -23,7 +23,7 @@ class SearchLimit:
     sims: int
     seconds: float | None = None
 
-    def run(
+    def run_search(
         self, search: BatchedSearch, evaluator: Evaluator, slots: IntArray, states: Int16Array, seeds: IntArray
     ) -> RootResults:
         """Search the positions `states` [k, words] in `slots` without noise.

@@ -68,12 +68,12 @@ def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays
     return SolverArrays(*(jit.as_kernel_arg(array) for array in arrays))
 
 
-def can_find_wins(key: ConfigKey) -> bool:
+def is_small_enough_to_solve(key: ConfigKey) -> bool:
     """Whether the board is small enough to look for such wins at every decision."""
     return Board.of(key.board_type).cell_count <= WIN_CELLS_MAX
 
 
-def winning_decisions(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bool_]:
+def winning_decision_mask(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bool_]:
     """For each id of `batch.legal(rows)`, whether a win in this turn was found after it."""
     legal, states, board = batch.legal(rows), batch.states[rows], batch.board
     wins = np.zeros(len(legal.ids), np.int8)
@@ -94,7 +94,7 @@ def winning_decisions(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bool_]
 
 def override_with_wins(roots: RootResults, batch: GameBatch, rows: IntArray) -> RootResults:
     """The results of searches in these games; where the mover can win in this turn, only such decisions count."""
-    wins, offsets = winning_decisions(batch, rows), roots.legal.offsets
+    wins, offsets = winning_decision_mask(batch, rows), roots.legal.offsets
     target, values, surprise = roots.target.copy(), roots.values.copy(), roots.surprise.copy()
     best, drawn = roots.best.copy(), roots.drawn.copy()
     for i in np.flatnonzero(np.logical_or.reduceat(wins, offsets[:-1])):

@@ -47,7 +47,7 @@ class ConcurrentGameLimit:
         self._peak_games = self.count  # games so far, which the used memory is for
         self._evaluated, self._since = 0, 0.0
 
-    def update(self, now: float, evaluated: int) -> int:
+    def recompute_limit(self, now: float, evaluated: int) -> int:
         """The number of games from now on; `evaluated` positions were evaluated since the start, `now` in seconds."""
         if not self._since:
             self._evaluated, self._since = evaluated, now
@@ -60,11 +60,11 @@ class ConcurrentGameLimit:
             self._evaluated, self._since = evaluated, now
             wanted = max(min(GAMES_MIN, self._slots), min(2 * self.count, self._slots, int(in_time)))
             floor = min(GAMES_MIN, self._slots) if self._on_gpu else 1  # a node with little memory runs fewer processes
-            self.count = max(floor, min(wanted, self._memory_capacity()))
+            self.count = max(floor, min(wanted, self._games_fitting_in_memory()))
             self._peak_games = max(self._peak_games, self.count)
         return self.count
 
-    def _memory_capacity(self) -> int:
+    def _games_fitting_in_memory(self) -> int:
         """How many games fit into the memory, by what those so far have taken."""
         if self._memory_bytes_max is None:
             return self._slots

@@ -215,7 +215,7 @@ class Selfplay:
                     self._start_game(idle.pop(), number)
             playing = len(self._games) - len(idle)
             waiting = [slot for slot in np.flatnonzero(self._searching < 0).tolist() if self._games[slot] is not None]
-            over = self._advance_to_search(np.array(waiting, np.int64))
+            over = self._advance_to_next_search(np.array(waiting, np.int64))
             done = self._finish_games(over)
             idle += over
             self._step_searches(in_play=playing if supply else 0)
@@ -223,7 +223,7 @@ class Selfplay:
 
     # ---- one tick ----
 
-    def _advance_to_search(self, slots: IntArray) -> list[int]:
+    def _advance_to_next_search(self, slots: IntArray) -> list[int]:
         """Advance games without a running search to their next search; returns the slots of finished games."""
         over: list[int] = []
         to_search = []

@@ -69,15 +69,15 @@ class PlayedGame:
     takeover: int | None = None  # choices that earlier nets or jobs made; None if unknown
 
     @property
-    def has_policy_target(self) -> npt.NDArray[np.bool_]:
+    def policy_target_mask(self) -> npt.NDArray[np.bool_]:
         """Which choices have a policy target, [choices]."""
         full: npt.NDArray[np.bool_] = (self.flags & FULL) != 0
         return full
 
 
-def check_game(game: PlayedGame, key: ConfigKey, table_size: int) -> None:
+def check_record_consistency(game: PlayedGame, key: ConfigKey, table_size: int) -> None:
     """InvariantError when the parts of a game do not fit together. It is not replayed here."""
-    samples = int(game.has_policy_target.sum())
+    samples = int(game.policy_target_mask.sum())
     sizes = (
         game.choices.dtype == np.uint16 and game.choices.ndim == 1 and 0 < len(game.choices) <= CHOICES_MAX,
         game.flags.dtype == np.uint8 and game.flags.shape == game.choices.shape,

@@ -1,6 +1,6 @@
 """`python -m ringrift_core.selfplay.reader` reads shards for a node, which loads no numerical code.
 
-Each input line is a `ShardReadRequest`, each output line its `ShardReadResponse`. It exits when its input closes.
+Each input line is a `ShardCheckRequest`, each output line its `ShardCheckResponse`. It exits when its input closes.
 """
 
 import os
@@ -12,17 +12,17 @@ from time import monotonic
 import numba
 import numpy as np
 
-from ringrift_core.audit.shard_search import compare_with_search, count_auditable
+from ringrift_core.audit.shard_search import audit_by_repeat_search, count_auditable_samples
 from ringrift_core.audit.shard_verdict import LAST_SAMPLES, AuditCounts, CheatingTest
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
-from ringrift_core.selfplay.reader_protocol import ShardReadRequest, ShardReadResponse
+from ringrift_core.selfplay.reader_protocol import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_check import check_shard
 from ringrift_core.selfplay.shard_columns import IntArray
-from ringrift_core.selfplay.shard_merge import find_merged_parts
+from ringrift_core.selfplay.shard_merge import find_contained_shards
 from ringrift_core.storage import is_read_error
 
 NICE = 10  # as jobs: what is read later counts later
@@ -30,41 +30,41 @@ BATCH_GAMES_MAX = 256  # whose samples are in memory at once
 EVALUATIONS_MAX = 10_000  # for one decision: more than any search takes
 
 
-def handle_request(request: ShardReadRequest) -> ShardReadResponse:
+def handle_request(request: ShardCheckRequest) -> ShardCheckResponse:
     """Read the files that a request names."""
-    response = ShardReadResponse()
+    response = ShardCheckResponse()
     if request.replay:
         verdict = check_shard(request.shard)
         if verdict.is_unreadable:
-            return ShardReadResponse(problem=verdict.reason, is_unreadable=True)
+            return ShardCheckResponse(problem=verdict.reason, is_unreadable=True)
         if verdict.fault is not None or verdict.manifest is None:
-            return ShardReadResponse(problem=verdict.reason.removeprefix(f"{request.shard}: "), is_false=True)
+            return ShardCheckResponse(problem=verdict.reason.removeprefix(f"{request.shard}: "), is_false=True)
         counts, header = verdict.manifest.counts, verdict.manifest.header
         claimed = header.evaluations if verdict.manifest.searched_by_net else 0
         evaluations = min(claimed, EVALUATIONS_MAX * counts.decisions)
-        response = ShardReadResponse(games=counts.games, rows=counts.samples, evaluations=evaluations)
+        response = ShardCheckResponse(games=counts.games, rows=counts.samples, evaluations=evaluations)
         began = monotonic()
         try:
             compared = audit_shard(request) if request.player else AuditCounts()
-            is_auditable = request.player and not verdict.manifest.lacks_takeovers
-            auditable = int(count_auditable(read_shard(request.shard)).sum()) if is_auditable else 0
+            is_auditable = request.player and not verdict.manifest.may_have_older_net_samples
+            auditable = int(count_auditable_samples(read_shard(request.shard)).sum()) if is_auditable else 0
         except StorageError as error:
             is_unreadable = is_read_error(error)
-            return ShardReadResponse(problem=str(error), is_false=not is_unreadable, is_unreadable=is_unreadable)
+            return ShardCheckResponse(problem=str(error), is_false=not is_unreadable, is_unreadable=is_unreadable)
         audit = {"compared": compared, "auditable": auditable, "searched_s": monotonic() - began}
         response = response.model_copy(update=audit)
     try:
-        found = find_merged_parts(request.shard, request.parts) if request.parts else []
+        found = find_contained_shards(request.shard, request.parts) if request.parts else []
     except StorageError as error:
-        return ShardReadResponse(problem=str(error), is_unreadable=is_read_error(error))
+        return ShardCheckResponse(problem=str(error), is_unreadable=is_read_error(error))
     return response.model_copy(update={"found": tuple(found)})
 
 
-def audit_shard(request: ShardReadRequest) -> AuditCounts:
+def audit_shard(request: ShardCheckRequest) -> AuditCounts:
     """Search some of a shard's games again; the sender cannot know which."""
     shard, rng = read_shard(request.shard), np.random.default_rng(secrets.randbits(64))
     number = min(request.games_max, int(request.share * len(shard) + rng.random()))
-    samples = count_auditable(shard)
+    samples = count_auditable_samples(shard)
     named = _try_load_evaluator(request.player, shard.manifest.header.config_key) if number and samples.any() else None
     if named is None:
         return AuditCounts()
@@ -73,7 +73,7 @@ def audit_shard(request: ShardReadRequest) -> AuditCounts:
     batch = last - first if named.on_gpu else 1  # a GPU takes about as long for all games as for one
     while first < last:
         began, batch = monotonic(), min(batch, BATCH_GAMES_MAX)
-        compared += compare_with_search(shard, first, min(last, first + batch), named.evaluator, rng)
+        compared += audit_by_repeat_search(shard, first, min(last, first + batch), named.evaluator, rng)
         first, game_s = first + batch, (monotonic() - began) / batch
         batch = min(2 * batch, int((deadline - monotonic()) / game_s))
         if batch < 1 or CheatingTest().find_violation(compared):
@@ -107,7 +107,7 @@ def main() -> None:
     responses = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # so that nothing else gets between the responses
     for line in sys.stdin:
-        request = ShardReadRequest.model_validate_json(line)
+        request = ShardCheckRequest.model_validate_json(line)
         if request.replay:
             ensure_compiled(KernelSet.FIRST, lambda text: print(text, file=sys.stderr))  # noqa: T201 - for a person
         print(handle_request(request).model_dump_json(), file=responses, flush=True)

@@ -8,7 +8,7 @@ from ringrift_core.audit.shard_verdict import AuditCounts
 from ringrift_core.selfplay.shard_manifest import GAMES_MAX
 
 
-class ShardReadRequest(BaseModel):
+class ShardCheckRequest(BaseModel):
     """What to do with a shard: replay its games, and look for those of `parts`, other shards, in it.
 
     With a `player` (heuristic, random or the file of a net) a `share` of the games is searched again, `games_max` at
@@ -27,7 +27,7 @@ class ShardReadRequest(BaseModel):
     parts: tuple[Path, ...] = ()
 
 
-class ShardReadResponse(BaseModel):
+class ShardCheckResponse(BaseModel):
     """What was found; the counts are those of replayed games."""
 
     model_config = ConfigDict(frozen=True)

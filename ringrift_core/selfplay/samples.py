@@ -96,11 +96,11 @@ def _encode_observations(replayer: ShardReplayer, states: Int16Array) -> tuple[I
 def _agents_by_relative_seat(states: Int16Array, seats: int) -> IntArray:
     """Agent, from 0, on each relative seat, [B, players]."""
     seat_of = (states[:, at.PLAYER, None] - 1 + np.arange(seats)) % seats
-    agents: IntArray = np.take_along_axis(_per_seat(states, at.AGENT, seats), seat_of, axis=1) - 1
+    agents: IntArray = np.take_along_axis(_read_per_seat_values(states, at.AGENT, seats), seat_of, axis=1) - 1
     return agents
 
 
-def _per_seat(states: Int16Array, block: int, seats: int) -> IntArray:
+def _read_per_seat_values(states: Int16Array, block: int, seats: int) -> IntArray:
     """The words of a state that hold one value per seat, seat 1 first, [B, players]."""
     return states[:, block + 1 : block + 1 + seats].astype(np.int64)
 
@@ -111,7 +111,7 @@ def _ownership_targets(
     seats, finals = replayer.seats, replayed.finals
     owners = finals[:, at.CODE : at.CODE + replayer.board.cell_count].astype(np.int64) - at.COLLAPSED
     owners[owners < 0] = 0
-    final_agents = _per_seat(finals, at.AGENT, seats) - 1
+    final_agents = _read_per_seat_values(finals, at.AGENT, seats) - 1
     relative = np.argsort(agents, axis=1)  # relative seat of each agent at the sample
     seen = np.zeros((len(agents), seats + 1), np.int8)  # by final seat, 0 = nobody
     seen[:, 1:] = np.take_along_axis(relative, final_agents[game_of], axis=1) + 1
@@ -123,9 +123,11 @@ def _score_targets(replayer: ShardReplayer, finals: Int16Array) -> Float32Array:
     """Rings eliminated and territory by agent, as fractions of the amount that wins, [games, players, 2]."""
     board, seats = replayer.board, replayer.seats
     stalemate = finals[:, at.REASON, None] >= at.STALEMATE_TERRITORY
-    rings = _per_seat(finals, at.ELIMINATED, seats) + stalemate * _per_seat(finals, at.HAND, seats)  # R176
-    territory = _per_seat(finals, at.TERRITORY, seats)
+    rings = _read_per_seat_values(finals, at.ELIMINATED, seats) + stalemate * _read_per_seat_values(
+        finals, at.HAND, seats
+    )  # R176
+    territory = _read_per_seat_values(finals, at.TERRITORY, seats)
     by_seat = np.stack([rings / board.rings_to_win(seats), territory / board.territory_to_win(seats)], axis=2)
-    seat_of = np.argsort(_per_seat(finals, at.AGENT, seats), axis=1)
+    seat_of = np.argsort(_read_per_seat_values(finals, at.AGENT, seats), axis=1)
     scores: Float32Array = np.take_along_axis(by_seat, seat_of[:, :, None], axis=1).astype(np.float32)
     return scores

@@ -17,7 +17,7 @@ from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay import shard_manifest
-from ringrift_core.selfplay.played_game import PlayedGame, check_game
+from ringrift_core.selfplay.played_game import PlayedGame, check_record_consistency
 from ringrift_core.selfplay.samples import Samples, build_samples
 from ringrift_core.selfplay.shard_columns import ShardColumns
 from ringrift_core.selfplay.shard_errors import ShardError, ShardFault
@@ -49,7 +49,7 @@ class Shard:
         """The training samples of the games first .. last - 1 (None: all); ShardError when one does not replay."""
         return self._build_samples(self.replayer(), first, len(self) if last is None else last)
 
-    def sample_batches(self, games: int) -> Iterator[Samples]:
+    def iter_sample_batches(self, games: int) -> Iterator[Samples]:
         """Yield the training samples of all games, `games` games at a time; ShardError when one does not replay."""
         if games < 1:
             raise InvariantError("a batch of samples needs at least one game")
@@ -76,21 +76,21 @@ def write_shard(folder: Path, games: Sequence[PlayedGame], head: shard_manifest.
     if not 0 < len(head.players) <= shard_manifest.PLAYERS_MAX:
         raise InvariantError(f"a shard needs a table of 1 to {shard_manifest.PLAYERS_MAX} players")
     for game in games:
-        check_game(game, head.config_key, len(head.players))
+        check_record_consistency(game, head.config_key, len(head.players))
     columns = ShardColumns.from_games(games)
     try:
         ShardReplayer(head.config_key, columns, swap=head.swap).check_all_games()
     except StorageError as error:
         raise InvariantError(f"not written: {error}") from error
     takeovers = tuple(game.takeover for game in games if game.takeover is not None)
-    return write_columns(folder, columns, head, takeovers=takeovers if len(takeovers) == len(games) else None)
+    return write_shard_columns(folder, columns, head, takeovers=takeovers if len(takeovers) == len(games) else None)
 
 
-def write_columns(
+def write_shard_columns(
     folder: Path,
     columns: ShardColumns,
     header: shard_manifest.ShardHeader,
-    parts: tuple[shard_manifest.ShardPart, ...] = (),
+    parts: tuple[shard_manifest.MergedSourceShard, ...] = (),
     takeovers: tuple[int, ...] | None = None,
 ) -> Path:
     """Write columns without checking them: first the arrays, then the manifest. `parts`: of a merged shard."""

@@ -67,7 +67,7 @@ class ShardColumns:
 
     @staticmethod
     def from_games(games: Sequence[PlayedGame]) -> "ShardColumns":
-        """The columns of some games that have passed `check_game`."""
+        """The columns of some games that have passed `check_record_consistency`."""
         samples = [target for game in games for target in game.targets]
         endings = [game.ending for game in games]
         return ShardColumns(
@@ -251,13 +251,13 @@ def _validate_columns(columns: ShardColumns, manifest: ShardManifest) -> None:
         ("a game's winner is not one of its players", ((winners >= 1) & (winners <= seats)).all()),
         ("a rank is not between 1 and the number of players", ((ranks >= 1) & (ranks <= seats)).all()),
         ("a game ended for an unknown reason", ((reasons >= 1) & (reasons < len(END_REASONS))).all()),
-        ("the largest entry of each policy target must be 255", _has_full_scale_peaks(columns)),
+        ("the largest entry of each policy target must be 255", _is_policy_max_scaled(columns)),
     ):
         if not sound:
             raise StorageError(f"invalid shard: {problem}")
 
 
-def _has_full_scale_peaks(columns: ShardColumns) -> bool:
+def _is_policy_max_scaled(columns: ShardColumns) -> bool:
     if not len(columns.policy_counts):
         return True
     starts = counts_to_offsets(columns.policy_counts)[:-1]

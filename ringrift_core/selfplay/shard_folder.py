@@ -27,10 +27,10 @@ def list_shard_paths(folder: Path) -> list[Path]:
 def list_abandoned_files(folder: Path, now_s: float) -> list[Path]:
     """Files of killed writers: unfinished ones, and arrays without a manifest, that have not changed for an hour."""
     files = _list_files(folder)
-    return [path for path in files if _is_unfinished(path) and _age_s(path, now_s) >= LEFTOVER_AGE_S]
+    return [path for path in files if _is_partly_written(path) and _age_s(path, now_s) >= LEFTOVER_AGE_S]
 
 
-def _is_unfinished(path: Path) -> bool:
+def _is_partly_written(path: Path) -> bool:
     if path.name.startswith(TEMP_PREFIX):
         return True
     return path.suffix == ARRAYS_SUFFIX and not exists(path.with_suffix(MANIFEST_SUFFIX)) and _may_be_shard(path)

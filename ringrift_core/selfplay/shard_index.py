@@ -48,7 +48,7 @@ FROM shards WHERE state != 'quarantined'
 ShardIndexRow = tuple[str, str, int, int, int, str, str]  # of the table `shards`
 
 
-class ShardState(StrEnum):
+class ShardPresence(StrEnum):
     """Whether a shard still exists."""
 
     KEPT = "kept"
@@ -77,7 +77,7 @@ class RefusedShard:
 
 
 @dataclass(frozen=True, slots=True)
-class ShardScan:
+class ShardScanResult:
     """The result of a scan; totals include all folders that were ever scanned."""
 
     totals: Mapping[str, ShardTotals]  # by config key
@@ -115,7 +115,7 @@ class ShardIndex:
     def __init__(self, path: Path) -> None:
         self._database = SqliteDatabase(path, DATABASE_FORMAT)
 
-    def scan(self, folder: Path, most: int | None = None, names: Set[str] | None = None) -> ShardScan:
+    def scan(self, folder: Path, most: int | None = None, names: Set[str] | None = None) -> ShardScanResult:
         """Update the index from a folder; StorageError when the folder cannot be listed or the index is damaged.
 
         It adds at most `most` shards, by default all that are new. With `names` the folder is not listed, but taken to
@@ -134,11 +134,13 @@ class ShardIndex:
                 totals = _query_totals(connection)
         else:
             with self._database.write_transaction() as connection:
-                _write_diff(connection, place, change)
+                _apply_diff_to_index(connection, place, change)
                 totals = _query_totals(connection)
         suffix = shard_manifest.MANIFEST_SUFFIX
         refused = tuple(RefusedShard(f"{stem}{suffix}", change.refused[stem][1]) for stem in sorted(change.refused))
-        return ShardScan(totals, len(change.found), len(change.gone), refused, is_complete=len(change.found) != most)
+        return ShardScanResult(
+            totals, len(change.found), len(change.gone), refused, is_complete=len(change.found) != most
+        )
 
     def totals(self, key: ConfigKey) -> ShardTotals:
         """The totals of a configuration in all scanned folders."""
@@ -228,18 +230,20 @@ def _read_valid_manifest(path: Path) -> shard_manifest.ShardManifest:
     return manifest
 
 
-def _write_diff(connection: sqlite3.Connection, place: str, change: _FolderDiff) -> None:
+def _apply_diff_to_index(connection: sqlite3.Connection, place: str, change: _FolderDiff) -> None:
     connection.executemany(
         "INSERT INTO shards VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (stem) DO UPDATE SET state = excluded.state, "
         "created_at = min(created_at, excluded.created_at)",
         [_shard_row(manifest) for manifest in change.found],
     )
-    parts = [row for manifest in change.found for row in _part_rows(manifest)]
+    parts = [row for manifest in change.found for row in _merged_source_rows(manifest)]
     connection.executemany("INSERT OR IGNORE INTO shards VALUES (?, ?, ?, ?, ?, ?, ?)", parts)
     added = [(place, manifest.stem) for manifest in change.found]
     connection.executemany("INSERT OR IGNORE INTO places VALUES (?, ?)", added)
     connection.executemany("DELETE FROM places WHERE folder = ? AND stem = ?", [(place, stem) for stem in change.gone])
-    states = [(ShardState.QUARANTINED if it in change.quarantined else ShardState.DELETED, it) for it in change.gone]
+    states = [
+        (ShardPresence.QUARANTINED if it in change.quarantined else ShardPresence.DELETED, it) for it in change.gone
+    ]
     connection.executemany(
         "UPDATE shards SET state = ?1 WHERE stem = ?2 AND NOT EXISTS (SELECT 1 FROM places WHERE stem = ?2)", states
     )
@@ -252,17 +256,17 @@ def _shard_row(manifest: shard_manifest.ShardManifest) -> ShardIndexRow:
     """The entry of a shard; a merged one adds nothing to the totals, since its parts have entries."""
     counts, evaluations = manifest.counts, manifest.header.evaluations
     made = (0, 0, 0) if manifest.parts else (counts.games, counts.samples, evaluations)
-    return _build_row(manifest, manifest.stem, made, ShardState.KEPT)
+    return _build_row(manifest, manifest.stem, made, ShardPresence.KEPT)
 
 
-def _part_rows(manifest: shard_manifest.ShardManifest) -> Iterator[ShardIndexRow]:
+def _merged_source_rows(manifest: shard_manifest.ShardManifest) -> Iterator[ShardIndexRow]:
     """The entries of the parts of a merged shard, for an index that has never seen them."""
     for part in manifest.parts:
-        yield _build_row(manifest, part.stem, (part.games, part.samples, part.evaluations), ShardState.DELETED)
+        yield _build_row(manifest, part.stem, (part.games, part.samples, part.evaluations), ShardPresence.DELETED)
 
 
 def _build_row(
-    manifest: shard_manifest.ShardManifest, stem: str, made: tuple[int, int, int], state: ShardState
+    manifest: shard_manifest.ShardManifest, stem: str, made: tuple[int, int, int], state: ShardPresence
 ) -> ShardIndexRow:
     games, samples, evaluations = made
     created_at = manifest.header.created_at.astimezone(UTC).strftime(shard_manifest.TIME_FORMAT)

@@ -75,7 +75,7 @@ class ShardCounts:
 
 
 @dataclass(frozen=True, slots=True)
-class ShardPart:
+class MergedSourceShard:
     """A shard whose games a merged one has taken over."""
 
     stem: str  # its name
@@ -92,7 +92,7 @@ class ShardManifest:
     header: ShardHeader
     rules_digest: str
     counts: ShardCounts
-    parts: tuple[ShardPart, ...] = ()  # of a merged shard, in the order of their games
+    parts: tuple[MergedSourceShard, ...] = ()  # of a merged shard, in the order of their games
     takeovers: tuple[int, ...] | None = None  # `PlayedGame.takeover` of each game, if recorded
 
     @property
@@ -106,7 +106,7 @@ class ShardManifest:
         return self.header.players[0].sha256 not in NET_FREE_DIGESTS
 
     @property
-    def lacks_takeovers(self) -> bool:
+    def may_have_older_net_samples(self) -> bool:
         """Whether any of its samples may come from an earlier net, as in the shards of releases before 0.4.0."""
         return self.takeovers is None and self.searched_by_net
 
@@ -150,7 +150,7 @@ class ShardManifest:
     def parse(content: bytes) -> "ShardManifest":
         """Decode the JSON; StorageError names what is wrong with it."""
         try:
-            data = json.loads(content, parse_constant=_reject_json_constant)
+            data = json.loads(content, parse_constant=_reject_nan_and_infinity)
         except (ValueError, RecursionError) as error:
             raise StorageError(f"manifest: not JSON: {error}") from None
         if not isinstance(data, dict) or data.get("schema") != SCHEMA:
@@ -179,8 +179,8 @@ class ShardManifest:
             header=reader.read_header(),
             rules_digest=reader.read_digest("rules_digest"),
             counts=counts,
-            parts=() if version == VERSION else reader.read_parts(counts),
-            takeovers=reader.read_takeovers(counts),
+            parts=() if version == VERSION else reader.read_merged_sources(counts),
+            takeovers=reader.read_net_takeover_points(counts),
         )
 
 
@@ -226,7 +226,7 @@ class _ManifestReader:
             for reader in readers
         )
 
-    def read_takeovers(self, counts: ShardCounts) -> tuple[int, ...] | None:
+    def read_net_takeover_points(self, counts: ShardCounts) -> tuple[int, ...] | None:
         """Where the first player took over each game; call it after `read_players`."""
         takeovers = self.data["players"][0].get("takeovers")
         if takeovers is None:
@@ -237,7 +237,7 @@ class _ManifestReader:
             raise StorageError(f"manifest: players.takeovers: must be integers 0..{counts.decisions}")
         return tuple(takeovers)
 
-    def read_parts(self, counts: ShardCounts) -> tuple[ShardPart, ...]:
+    def read_merged_sources(self, counts: ShardCounts) -> tuple[MergedSourceShard, ...]:
         """The parts of a merged shard, which together have its `counts`."""
         table = self.data["parts"]
         if not isinstance(table, list) or not 1 < len(table) <= PARTS_MAX:
@@ -274,7 +274,7 @@ class _ManifestReader:
         return value
 
 
-def _parse_part(entry: object) -> ShardPart:
+def _parse_part(entry: object) -> MergedSourceShard:
     """One entry of the list of parts. Folders have very many, so it is not read key by key."""
     part = entry if isinstance(entry, dict) else {}
     stem = part.get("stem")
@@ -284,8 +284,8 @@ def _parse_part(entry: object) -> ShardPart:
         value = part.get(key)
         if type(value) is not int or not 0 <= value <= most:
             raise StorageError(f"manifest: parts.{key}: must be an integer 0..{most}")
-    return ShardPart(stem, part["games"], part["samples"], part["evaluations"])
+    return MergedSourceShard(stem, part["games"], part["samples"], part["evaluations"])
 
 
-def _reject_json_constant(name: str) -> object:
+def _reject_nan_and_infinity(name: str) -> object:
     raise ValueError(f"{name} is not valid JSON")

@@ -2,7 +2,7 @@
 
 A merged shard has the same games, and its manifest names its parts (docs/formats/shard.md). The parts stay where they
 are: code that deletes them must know that the merged shard is safe. A manifest may come from another node and name any
-shards, so such code compares the games first (`find_merged_parts`).
+shards, so such code compares the games first (`find_contained_shards`).
 """
 
 import json
@@ -16,11 +16,11 @@ import numpy as np
 
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay.merge_limits import PARTS_MIN, is_merge_due, merged_samples_max
-from ringrift_core.selfplay.shard import Shard, read_manifest, read_shard, write_columns
+from ringrift_core.selfplay.shard import Shard, read_manifest, read_shard, write_shard_columns
 from ringrift_core.selfplay.shard_columns import ShardColumns
 from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_folder import list_shard_paths
-from ringrift_core.selfplay.shard_manifest import PARTS_MAX, PLAYERS_MAX, ShardManifest, ShardPart, ShardPlayer
+from ringrift_core.selfplay.shard_manifest import PARTS_MAX, PLAYERS_MAX, MergedSourceShard, ShardManifest, ShardPlayer
 from ringrift_core.storage import is_read_error
 
 BYTES_MAX = 16 << 20  # of the parts of a merged shard
@@ -72,7 +72,7 @@ def reindex_players(shard: Shard, table: Sequence[ShardPlayer]) -> ShardColumns:
     return replace(shard.columns, players=number[shard.columns.players])
 
 
-def find_merged_parts(merged: Path, parts: Iterable[Path]) -> list[str]:
+def find_contained_shards(merged: Path, parts: Iterable[Path]) -> list[str]:
     """Return the names of those shards whose games are all in a merged one, equal in every column.
 
     ShardError when a read fails or the merged one is invalid; a missing or damaged part is not found.
@@ -81,7 +81,9 @@ def find_merged_parts(merged: Path, parts: Iterable[Path]) -> list[str]:
     named = whole.manifest.parts
     firsts = dict(zip((part.stem for part in named), accumulate((it.games for it in named), initial=0), strict=False))
     ranges = {it.stem: (firsts[it.stem], firsts[it.stem] + it.games) for it in named}
-    return [path.stem for path in parts if path.stem in ranges and _contains_part(whole, *ranges[path.stem], path)]
+    return [
+        path.stem for path in parts if path.stem in ranges and _contains_shard_games(whole, *ranges[path.stem], path)
+    ]
 
 
 def _created_at_s(manifest: ShardManifest) -> float:
@@ -111,11 +113,11 @@ def _write_merged(folder: Path, group: Sequence[ShardManifest]) -> Path | None:
         evaluations=sum(it.header.evaluations for it in group),
     )
     columns = ShardColumns.concatenate([reindex_players(shard, table) for shard in shards])
-    parts = tuple(ShardPart(it.stem, it.counts.games, it.counts.samples, it.header.evaluations) for it in group)
-    return write_columns(folder, columns, header, parts)
+    parts = tuple(MergedSourceShard(it.stem, it.counts.games, it.counts.samples, it.header.evaluations) for it in group)
+    return write_shard_columns(folder, columns, header, parts)
 
 
-def _contains_part(whole: Shard, first: int, last: int, path: Path) -> bool:
+def _contains_shard_games(whole: Shard, first: int, last: int, path: Path) -> bool:
     try:
         part = read_shard(path)
     except ShardError as error:

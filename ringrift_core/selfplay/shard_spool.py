@@ -16,7 +16,7 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.merge_limits import MERGED_SAMPLES_MAX
-from ringrift_core.selfplay.shard import read_shard, write_columns
+from ringrift_core.selfplay.shard import read_shard, write_shard_columns
 from ringrift_core.selfplay.shard_check import quarantine_shard
 from ringrift_core.selfplay.shard_columns import ShardColumns
 from ringrift_core.selfplay.shard_errors import ShardError
@@ -74,13 +74,13 @@ def _pack_pending_batch(spool: Path, out: Path, now: float) -> list[Path]:
     """Pack the batch that is stored, if there is one, and delete what has been packed."""
     packed = list[Path]()
     if exists(spool / PACKING):
-        for group in _group_by_settings(list(_read_batch(spool))):
+        for group in _group_by_settings(list(_read_pending_manifests(spool))):
             evaluations = sum(it.header.evaluations for it in group)
             made_at = min(now, max(manifest.header.created_at.timestamp() for manifest in group) + DATE_LAG_S)
             header = replace(group[0].header, created_at=datetime.fromtimestamp(made_at, UTC), evaluations=evaluations)
             columns = ShardColumns.concatenate([read_shard(spool / it.stem).columns for it in group])
             takeovers = tuple(choice for manifest in group for choice in manifest.takeovers or ())
-            packed.append(write_columns(out, columns, header, (), takeovers or None))
+            packed.append(write_shard_columns(out, columns, header, (), takeovers or None))
         move_atomic(spool / PACKING, spool / PACKED)
     for name in (spool / PACKED).read_text().split() if (spool / PACKED).exists() else ():
         for suffix in (MANIFEST_SUFFIX, ARRAYS_SUFFIX):
@@ -88,7 +88,7 @@ def _pack_pending_batch(spool: Path, out: Path, now: float) -> list[Path]:
     return packed
 
 
-def _read_batch(spool: Path) -> Iterator[ShardManifest]:
+def _read_pending_manifests(spool: Path) -> Iterator[ShardManifest]:
     for name in (spool / PACKING).read_text().split():
         try:
             yield read_shard(spool / name).manifest

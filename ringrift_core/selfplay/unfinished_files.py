@@ -12,7 +12,7 @@ BYTES_MAX = 1 << 27
 FILES_MAX = 64  # in a folder, enough for all processes that leave a GPU at once; the oldest are deleted
 
 
-def split_unfinished_file(content: bytes) -> tuple[ShardManifest, bytes]:
+def split_manifest_and_arrays(content: bytes) -> tuple[ShardManifest, bytes]:
     """The manifest and the arrays in a file; StorageError if they do not belong together."""
     line, _, arrays = content.partition(b"\n")
     manifest = ShardManifest.parse(line)
@@ -21,9 +21,9 @@ def split_unfinished_file(content: bytes) -> tuple[ShardManifest, bytes]:
     return manifest, arrays
 
 
-def store_unfinished(folder: Path, content: bytes) -> None:
+def store_unfinished_file(folder: Path, content: bytes) -> None:
     """Store what is, or was, the content of such a file; StorageError if it is invalid or cannot be written."""
-    manifest, _ = split_unfinished_file(content)
+    manifest, _ = split_manifest_and_arrays(content)
     make_folder(folder)
     write_atomic(folder / f"{manifest.header.config_key}-{manifest.stem}{SUFFIX}", content)
     for path in list_unfinished(folder)[FILES_MAX:]:

@@ -28,8 +28,8 @@ from ringrift_core.selfplay.unfinished_files import (
     BYTES_MAX,
     list_unfinished,
     modified_at,
-    split_unfinished_file,
-    store_unfinished,
+    split_manifest_and_arrays,
+    store_unfinished_file,
 )
 from ringrift_core.storage import UnreadableError, read_bounded
 
@@ -51,7 +51,7 @@ def write_unfinished(folder: Path, games: Sequence[PlayedGame], header: ShardHea
     columns = ShardColumns.from_games(games)
     arrays = columns.to_npz(FASTEST)
     manifest = ShardManifest(BlobRef.from_bytes(arrays), header, RULES_DIGEST, columns.count_totals()).to_json()
-    store_unfinished(folder, json.dumps(json.loads(manifest)).encode() + b"\n" + arrays)
+    store_unfinished_file(folder, json.dumps(json.loads(manifest)).encode() + b"\n" + arrays)
 
 
 def claim_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s: float) -> list[PlayedGame]:
@@ -64,7 +64,7 @@ def claim_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s
             is_late = now_s - modified_at(path) > AGE_MAX_S
             content = read_bounded(path, BYTES_MAX)
             path.unlink()
-            manifest, arrays = split_unfinished_file(content)
+            manifest, arrays = split_manifest_and_arrays(content)
             columns = ShardColumns.from_npz(arrays, manifest)
         except UnreadableError as error:
             logger.warning("leaving unfinished games to a later job: %s", error)

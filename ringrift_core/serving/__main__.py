@@ -26,10 +26,10 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
-from ringrift_core.serving.move_spec import CANCEL, MoveSpec, resolve_move_spec
+from ringrift_core.serving.move_spec import CANCEL, ResolvedMoveRequest, resolve_move_spec
 from ringrift_core.serving.position_cache import PositionCache
 from ringrift_core.serving.responses import compute_move, describe_position
-from ringrift_core.serving.schemas import MoveRequest, PositionRequest, UnplayableError
+from ringrift_core.serving.schemas import MoveRequest, PositionRequest, UnservableRequestError
 from ringrift_core.serving.search_scheduler import IDLE_S, SearchQuery, SearchResult, SearchScheduler
 from ringrift_core.serving.web_game.worker_tasks import run_web_task
 
@@ -62,7 +62,7 @@ class MoveWorker:
         """Whether `step` has something to do."""
         return bool(self._queued) or self._searches.is_busy
 
-    def receive(self, data: bytes) -> None:
+    def receive_request_bytes(self, data: bytes) -> None:
         """Accept the next bytes of the requests."""
         self._received += data
         while (end := self._received.find(b"\n")) >= 0:
@@ -85,7 +85,7 @@ class MoveWorker:
         for number, result in self._searches.step():
             self._run_and_respond(number, partial(self._resume_request, number, self._searching.pop(number), result))
         self._responses.flush()
-        self._evaluators.release_retired(self._searches.uses_evaluator)
+        self._evaluators.free_old_champions(self._searches.uses_evaluator)
 
     def send_response(self, number: int, status: int, content: bytes) -> None:
         """Write a response; the next step flushes it."""
@@ -103,11 +103,13 @@ class MoveWorker:
             key = ConfigKey.parse(name.decode())
             return self._evaluators.load_champion(key, Path(f"canonical_{key}.pth"), net, self._searches.uses_evaluator)
         if task == "position":
-            return describe_position(self._positions.load_game(PositionRequest.model_validate(json.loads(content))))
+            return describe_position(
+                self._positions.replay_to_position(PositionRequest.model_validate(json.loads(content)))
+            )
         if task == "web_game":
             return self._resume_request(number, run_web_task(content, self._evaluators), None)
-        spec = MoveSpec.model_validate(json.loads(content))  # pydantic's own parser rejects deep nesting
-        game, evaluator = self._positions.load_game(spec.form), self._evaluators.get_for_move(spec)
+        spec = ResolvedMoveRequest.model_validate(json.loads(content))  # pydantic's own parser rejects deep nesting
+        game, evaluator = self._positions.replay_to_position(spec.form), self._evaluators.get_for_move(spec)
         return self._resume_request(number, compute_move(game, spec, evaluator, task, self._clock), None)
 
     def _resume_request(self, number: int, steps: ResponseSteps, result: SearchResult | None) -> Response | None:
@@ -116,7 +118,7 @@ class MoveWorker:
         except StopIteration as done:
             response: Response = done.value
             return response
-        self._searches.add(number, query)
+        self._searches.enqueue_search(number, query)
         self._searching[number] = steps
         return None
 
@@ -124,7 +126,7 @@ class MoveWorker:
         """Do some work for a request, and send its response or its error if there is one."""
         try:
             response = work()
-        except UnplayableError as error:
+        except UnservableRequestError as error:
             self._send_error(number, 409, str(error), error.code)
         except RulesError as error:
             self._send_error(number, 400, str(error))
@@ -149,7 +151,7 @@ def warm_up(evaluators: EvaluatorCache) -> None:
     """Handle one dummy request: it loads the kernels, for which the first callers would wait a second."""
     worker = MoveWorker(evaluators, io.BytesIO())
     spec = resolve_move_spec(WARM_UP_REQUEST, "move", None, monotonic()).model_dump_json().encode()
-    worker.receive(b"0 move %d\n%s" % (len(spec), spec))
+    worker.receive_request_bytes(b"0 move %d\n%s" % (len(spec), spec))
     while worker.is_busy:
         worker.step()
 
@@ -172,7 +174,7 @@ def main() -> None:
             if select.select([0], [], [], 0 if worker.is_busy else IDLE_S)[0]:
                 if not (data := os.read(0, READ_BYTES)):
                     break
-                worker.receive(data)
+                worker.receive_request_bytes(data)
     except ConnectionError:  # the server was killed
         pass
     os._exit(0)  # without flushing responses that nobody reads

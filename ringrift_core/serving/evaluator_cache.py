@@ -7,14 +7,14 @@ from pathlib import Path
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.autotune.inference import choose_device, make_evaluator, random_positions, replace_net
+from ringrift_core.nn.autotune.inference import choose_device, load_net_into_evaluator, make_evaluator, random_positions
 from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.formats.checkpoint import parse_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, all_finite
 from ringrift_core.players.difficulty_levels import CHAMPION
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
-from ringrift_core.serving.move_spec import MoveSpec
+from ringrift_core.serving.move_spec import ResolvedMoveRequest
 from ringrift_core.serving.schemas import ServedPlayer
 
 TRIAL_POSITIONS = 16
@@ -36,7 +36,7 @@ class EvaluatorCache:
         self._loaded: dict[tuple[ConfigKey, str], NamedEvaluator] = {}  # by game and evaluator name
         self._create_evaluator(Net(ConfigKey("hex8", 2), "nano", NET_VERSION))  # loads kernels before the first request
 
-    def get_for_move(self, spec: MoveSpec) -> NamedEvaluator:
+    def get_for_move(self, spec: ResolvedMoveRequest) -> NamedEvaluator:
         """The evaluator for a move; StorageError if its champion is not the one that was loaded last."""
         return self.get(spec.form.key, spec.evaluator, spec.player.sha256)
 
@@ -68,31 +68,31 @@ class EvaluatorCache:
         header = checkpoint.head
         return ServedPlayer(name=CHAMPION, sha256=checkpoint.sha256, version=header.version, elo=header.elo)
 
-    def release_retired(self, in_use: InUse) -> None:
+    def free_old_champions(self, in_use: InUse) -> None:
         """Free the GPU memory of earlier champions whose searches have ended."""
         retired, self._retired = self._retired, []
         for evaluator in retired:
             if in_use(evaluator):
                 self._retired.append(evaluator)
             else:
-                evaluator.release_memory()
+                evaluator.release_gpu_memory()
 
     def _create_evaluator(self, net: Net) -> NetEvaluator:
         evaluator = make_evaluator(net, self._device, deterministic=True)
-        _require_finite(evaluator)
+        _require_finite_outputs(evaluator)
         return evaluator
 
 
 def _swap_net_or_restore(evaluator: NetEvaluator, net: Net) -> None:
     """Load a net into an evaluator; after any error the evaluator has its previous weights."""
     with ExitStack() as rollback:
-        rollback.callback(replace_net, evaluator, evaluator.net)
-        replace_net(evaluator, net)
-        _require_finite(evaluator)
+        rollback.callback(load_net_into_evaluator, evaluator, evaluator.net)
+        load_net_into_evaluator(evaluator, net)
+        _require_finite_outputs(evaluator)
         rollback.pop_all()
 
 
-def _require_finite(evaluator: NetEvaluator) -> None:
+def _require_finite_outputs(evaluator: NetEvaluator) -> None:
     evaluation = evaluator.evaluate(random_positions(evaluator.net, TRIAL_POSITIONS))
     if not all_finite(evaluation.logits, evaluation.values):
         raise StorageError(f"the net for {evaluator.net.key} is broken: its outputs are not finite")

@@ -1,4 +1,4 @@
-"""Turns a request into a MoveSpec for a worker: which evaluator searches, and for how long. Loads no kernels."""
+"""Turns a request into a ResolvedMoveRequest for a worker: which evaluator searches, and for how long. Loads no kernels."""
 
 from typing import Literal
 
@@ -8,7 +8,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.difficulty_levels import CHAMPION, LEVEL_SEARCH, LEVELS, find_level
 from ringrift_core.players.names import EXPERT, EXPERT_ELOS, EXPERT_V1, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
-from ringrift_core.serving.schemas import MS_MAX, GamePlayers, MoveRequest, ServedPlayer, UnplayableError
+from ringrift_core.serving.schemas import MS_MAX, GamePlayers, MoveRequest, ServedPlayer, UnservableRequestError
 
 ANALYSIS_SIMS = 256  # of an analysis that names no effort
 HEURISTIC = "heuristic"
@@ -17,7 +17,7 @@ CANCEL = "cancel"  # in place of a task: stops the request with the same number
 WorkerTask = Literal["move", "analysis", "position", "web_game", "net"]  # "net": the content is the file of a champion
 
 
-class MoveSpec(BaseModel):
+class ResolvedMoveRequest(BaseModel):
     """A request with everything that it leaves open filled in."""
 
     form: MoveRequest
@@ -34,14 +34,16 @@ def may_use_champion(request: MoveRequest) -> bool:
     return (request.level or request.player or CHAMPION) == CHAMPION
 
 
-def resolve_move_spec(request: MoveRequest, task: WorkerTask, champion: ServedPlayer | None, now: float) -> MoveSpec:
-    """The spec of a request received at `now`; RulesError or UnplayableError if its player is not available."""
+def resolve_move_spec(
+    request: MoveRequest, task: WorkerTask, champion: ServedPlayer | None, now: float
+) -> ResolvedMoveRequest:
+    """The spec of a request received at `now`; RulesError or UnservableRequestError if its player is not available."""
     key, until = request.key, now + (request.ms or MS_MAX) / 1000
     if request.level is not None and request.level != CHAMPION:
         level = find_level(key, request.level)
         player = ServedPlayer(name=level.name, elo=level.elo)
         temperature = None if level.sims else level.temperature
-        return MoveSpec(
+        return ResolvedMoveRequest(
             form=request, player=player, evaluator=EXPERT_V1, sims=level.sims, temperature=temperature, until=until
         )
     name = request.player
@@ -49,10 +51,12 @@ def resolve_move_spec(request: MoveRequest, task: WorkerTask, champion: ServedPl
     usual = ANALYSIS_SIMS if task == "analysis" else NET_SIMS
     sims = usual if request.sims is None and request.ms is None else request.sims
     search = request.search or NEWEST_SEARCH
-    return MoveSpec(form=request, player=player, evaluator=player.name, sims=sims, search=search, until=until)
+    return ResolvedMoveRequest(
+        form=request, player=player, evaluator=player.name, sims=sims, search=search, until=until
+    )
 
 
-def list_game_players(key: ConfigKey, champion: ServedPlayer | None) -> GamePlayers:
+def list_champion_and_levels(key: ConfigKey, champion: ServedPlayer | None) -> GamePlayers:
     """The champion and the levels of a game."""
     fixed = (ServedPlayer(name=level.name, elo=level.elo) for level in LEVELS[str(key)])
     strongest = _strongest_player(key, champion).model_copy(update={"name": CHAMPION})
@@ -70,7 +74,7 @@ def _player_by_name(name: str, key: ConfigKey, champion: ServedPlayer | None) ->
     if name == EXPERT:
         return ServedPlayer(name=EXPERT, elo=EXPERT_ELOS[str(key)])
     if champion is None:
-        raise UnplayableError(
+        raise UnservableRequestError(
             "no_champion", f"{key} has no champion here yet; omit player to get the strongest one available"
         )
     return champion

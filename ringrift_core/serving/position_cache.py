@@ -14,7 +14,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.record_reader import GameRecord, extract_plies
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state_vector import StateVector
-from ringrift_core.serving.schemas import PLIES_MAX, PositionRequest, UnplayableError
+from ringrift_core.serving.schemas import PLIES_MAX, PositionRequest, UnservableRequestError
 
 POSITIONS_MAX = 4096  # cached; on the largest board they take 30 MB
 NEW_PLIES_MAX = 32  # since a cached position; with more the game is played from its start
@@ -26,13 +26,13 @@ class PositionCache:
     def __init__(self) -> None:
         self._states: OrderedDict[bytes, StateVector] = OrderedDict()  # the latest last
 
-    def load_game(self, request: PositionRequest) -> Game:
+    def replay_to_position(self, request: PositionRequest) -> Game:
         """A game at the position of a request, without its earlier plies.
 
-        RulesError names the wrong ply or field; UnplayableError if the caller expects other rules.
+        RulesError names the wrong ply or field; UnservableRequestError if the caller expects other rules.
         """
         if request.rules not in {None, RULES_DIGEST}:
-            raise UnplayableError(
+            raise UnservableRequestError(
                 "other_rules", f"this server uses the rules {RULES_DIGEST}, not {request.rules}; use the same version"
             )
         record = _to_game_record(request) if request.record is None else request.record
@@ -44,7 +44,7 @@ class PositionCache:
         self._states[_position_key(start, plies)] = game.row
         if len(self._states) > POSITIONS_MAX:
             self._states.popitem(last=False)
-        return copy_position(game)
+        return copy_without_history(game)
 
     def _resume_from_cache(self, start: Game, plies: list[str]) -> Game | None:
         """The game from a cached position on; None without one, or if a later ply is wrong."""
@@ -59,7 +59,7 @@ class PositionCache:
         return None
 
 
-def copy_position(game: Game) -> Game:
+def copy_without_history(game: Game) -> Game:
     """A game that begins at the present position of another one."""
     return Game(game.board, game.variant, game.row, None)
 

@@ -24,8 +24,8 @@ from ringrift_core.players.level_player import sample_plausible
 from ringrift_core.search.search_limit import FIRST_SIMS
 from ringrift_core.search.settings import AnySettings, GumbelSettings, PuctSettings
 from ringrift_core.serving import schemas
-from ringrift_core.serving.move_spec import MoveSpec
-from ringrift_core.serving.position_cache import copy_position
+from ringrift_core.serving.move_spec import ResolvedMoveRequest
+from ringrift_core.serving.position_cache import copy_without_history
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 
 CONSIDERED = {"move": 3, "analysis": 16}  # plies in a response, at most
@@ -41,11 +41,11 @@ SearchSteps = Generator[SearchQuery, SearchResult | None, SearchResult]
 
 def describe_position(start: Game) -> schemas.PositionResponse:
     """Describe the position of a game after its forced plies."""
-    game = copy_position(start)
+    game = copy_without_history(start)
     game.advance()
     legal, state = game.legal_plies(), game.row
     return schemas.PositionResponse(
-        **_continuation_fields(game, game.plies),
+        **_next_turn_fields(game, game.plies),
         game=str(game.config_key),
         board=build_board_shape(game.board),
         state=game.state() | {"p": game.player, "f": PHASE_CODES[state[at.PHASE]]},
@@ -56,13 +56,15 @@ def describe_position(start: Game) -> schemas.PositionResponse:
     )
 
 
-def compute_move(start: Game, spec: MoveSpec, evaluator: NamedEvaluator, task: str, clock: Clock) -> MoveSteps:
-    """Choose a ply in the position of `start`; UnplayableError if that game is over."""
+def compute_move(
+    start: Game, spec: ResolvedMoveRequest, evaluator: NamedEvaluator, task: str, clock: Clock
+) -> MoveSteps:
+    """Choose a ply in the position of `start`; UnservableRequestError if that game is over."""
     if start.outcome is not None:
-        raise schemas.UnplayableError(
+        raise schemas.UnservableRequestError(
             "game_over", f"the game is over: seat {start.outcome.winner} has won {describe_victory(start)}"
         )
-    game = copy_position(start)
+    game = copy_without_history(start)
     game.advance()
     if game.outcome is not None:
         values = [float(agent == game.outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
@@ -85,7 +87,7 @@ def compute_move(start: Game, spec: MoveSpec, evaluator: NamedEvaluator, task: s
     return _build_response(spec, start, game, found.values, plies, found.sims)
 
 
-def _continuation_fields(game: Game, forced: Iterable[str]) -> dict[str, Any]:
+def _next_turn_fields(game: Game, forced: Iterable[str]) -> dict[str, Any]:
     """The fields of `Continuation`."""
     outcome = game.outcome
     return {
@@ -119,7 +121,7 @@ def _search_within_limit(
     return best
 
 
-def _choose_decision(found: SearchResult, spec: MoveSpec) -> int:
+def _choose_decision(found: SearchResult, spec: ResolvedMoveRequest) -> int:
     if spec.temperature is None:
         return found.best
     legal = RaggedIds(np.array(found.ids, np.uint16), np.array([0, len(found.ids)]))
@@ -137,7 +139,7 @@ def _build_considered_ply(
     start: Game, found: SearchResult, decision: int, played: Game | None = None
 ) -> schemas.ConsideredPly:
     """A decision as a ply with its line; `played` is the game after that ply, if it was chosen."""
-    branch, game = found.branches.get(decision), copy_position(start)
+    branch, game = found.branches.get(decision), copy_without_history(start)
     for action_id in [decision] if branch is None else extend_winning_line(GameBatch.of(start, 1), branch):
         game.advance()
         game.decide_legal(action_id)
@@ -164,11 +166,16 @@ def _build_forced_ply(start: Game, game: Game, values: list[float]) -> schemas.C
 
 
 def _build_response(
-    spec: MoveSpec, start: Game, game: Game, values: list[float], plies: list[schemas.ConsideredPly], sims: int
+    spec: ResolvedMoveRequest,
+    start: Game,
+    game: Game,
+    values: list[float],
+    plies: list[schemas.ConsideredPly],
+    sims: int,
 ) -> schemas.MoveResponse:
     chosen = plies[0]
     return schemas.MoveResponse(
-        **_continuation_fields(game, game.plies[1:]),
+        **_next_turn_fields(game, game.plies[1:]),
         game=str(start.config_key),
         seat=start.player,
         ply=schemas.Ply(text=chosen.text, ids=chosen.ids),

@@ -20,7 +20,7 @@ PLIES_MAX = 5000  # long games on the largest board have a fifth of this
 PLY_CHARS_MAX = 4000  # a region that covers the largest board has fewer
 
 
-class UnplayableError(RingriftError):
+class UnservableRequestError(RingriftError):
     """The request is well formed, but cannot be served; `code` tells programs why."""
 
     def __init__(self, code: Literal["game_over", "other_rules", "no_champion"], message: str) -> None:

@@ -57,7 +57,7 @@ class SearchResult:
 FinishedSearches = list[tuple[int, SearchResult | None]]  # by the number of the request; None: no slot was free in time
 
 
-class SearchLane:
+class EvaluatorSearchPool:
     """The searches of one evaluator up to a certain length."""
 
     def __init__(self, first: SearchQuery, longest: int) -> None:
@@ -81,7 +81,7 @@ class SearchLane:
     def step(self, clock: Callable[[], float]) -> FinishedSearches:
         """Evaluate one position of each running search."""
         search = self._search
-        self._start_waiting()
+        self._start_queued_searches()
         slots = np.fromiter(self._running, np.int64)
         if len(positions := search.collect_positions(slots)):
             search.feed_evaluation(self.evaluator.evaluate(positions))
@@ -95,7 +95,7 @@ class SearchLane:
         self.waiting = deque(search for search in self.waiting if search[0] != number)
         self._running = {slot: search for slot, search in self._running.items() if search[0] != number}
 
-    def _start_waiting(self) -> None:
+    def _start_queued_searches(self) -> None:
         if not self.waiting:
             return
         free = [slot for slot in range(self._search.slots) if slot not in self._running][: len(self.waiting)]
@@ -118,7 +118,7 @@ class SearchLane:
 
     def _pop_result(self, roots: RootResults, i: int, slot: int) -> tuple[int, SearchResult]:
         number, query = self._running.pop(slot)
-        priors, branches = self._search.prior(slot), self._search.branches(slot)
+        priors, branches = self._search.prior(slot), self._search.root_branches(slot)
         sims = min(query.sims, sum(branch.visits for branch in branches.values()))  # proofs add visits for free
         ids, values = roots.legal[i].tolist(), roots.values[i].tolist()
         return number, SearchResult(ids, priors, values, int(roots.best[i]), branches, sims)
@@ -137,7 +137,7 @@ class SearchScheduler:
         """`clock` gives the time in which queries state their deadline."""
         self._clock = clock
         # by game, evaluator, digest, settings and longest search: new weights of an evaluator need a new cache
-        self._lanes: dict[tuple[str, int, str, AnySettings, int], SearchLane] = {}
+        self._lanes: dict[tuple[str, int, str, AnySettings, int], EvaluatorSearchPool] = {}
 
     @property
     def is_busy(self) -> bool:
@@ -148,14 +148,14 @@ class SearchScheduler:
         """Whether a running or waiting search needs this evaluator."""
         return any(lane.is_busy and lane.evaluator is evaluator for lane in self._lanes.values())
 
-    def add(self, number: int, query: SearchQuery) -> None:
+    def enqueue_search(self, number: int, query: SearchQuery) -> None:
         """Queue a search for the request with this number."""
         longest = min(it for it in SLOTS if it >= query.sims)
         net = query.net
         name = str(query.game.config_key), id(net.evaluator), net.sha256, query.settings, longest
         lane = self._lanes.get(name)
         if lane is None:
-            lane = self._lanes[name] = SearchLane(query, longest)
+            lane = self._lanes[name] = EvaluatorSearchPool(query, longest)
         if not lane.is_busy:
             lane.used_s = min((it.used_s for it in self._lanes.values() if it.is_busy), default=0.0)
         lane.waiting.append((number, query))

@@ -70,7 +70,7 @@ def oom_kill_count(root: Path = FS_ROOT) -> int:
     return next((int(line.split()[1]) for line in lines if line.startswith("oom_kill ")), 0)
 
 
-class CpuMeter:
+class CpuUtilizationMeter:
     """Measures how busy the usable cores are, from one call to the next.
 
     Keeps its sample itself, so calls may come from any thread; psutil.cpu_percent keeps one for each thread.

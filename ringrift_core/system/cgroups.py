@@ -83,25 +83,25 @@ def parse_cgroup(found: Mapping[str, str]) -> CgroupStats:
     """Parse a group from the contents of its files, by file name; any of them may be missing."""
     files = {**dict.fromkeys(FILES, ""), **found}
     quota, period = [*files["cpu.max"].split(), "", ""][:2]
-    quota_us = _parse_count(quota) or _parse_count(files["cpu.cfs_quota_us"])
-    period_us = _parse_count(period) or _parse_count(files["cpu.cfs_period_us"])
+    quota_us = _parse_limit(quota) or _parse_limit(files["cpu.cfs_quota_us"])
+    period_us = _parse_limit(period) or _parse_limit(files["cpu.cfs_period_us"])
     usage = _parse_counters(files["cpu.stat"])
-    used_us, used_ns = usage.get("usage_usec"), _parse_count(files["cpuacct.usage"])
+    used_us, used_ns = usage.get("usage_usec"), _parse_limit(files["cpuacct.usage"])
     throttled_us, throttled_ns = usage.get("throttled_usec"), usage.get("throttled_time")
     memory = _parse_counters(files["memory.stat"])
     limits = [
-        _parse_count(files["memory.max"]),
-        _parse_count(files["memory.limit_in_bytes"]),
+        _parse_limit(files["memory.max"]),
+        _parse_limit(files["memory.limit_in_bytes"]),
         memory.get("hierarchical_memory_limit"),  # version 1: covers groups above that a container cannot see
     ]
     used = (
         current - sum(memory.get(kind, 0) for kind in kinds)
         for name, kinds in RECLAIMABLE.items()
-        if (current := _parse_count(files[name])) is not None
+        if (current := _parse_limit(files[name])) is not None
     )
     return CgroupStats(
         quota_cores=quota_us / period_us if quota_us and period_us else None,
-        cpus=_count_cpus(files["cpuset.cpus.effective"] or files["cpuset.effective_cpus"]),
+        cpus=_count_cpus_in_list(files["cpuset.cpus.effective"] or files["cpuset.effective_cpus"]),
         cpu_used_s=_to_seconds(used_us, used_ns),
         cpu_throttled_s=_to_seconds(throttled_us, throttled_ns),
         memory_bytes=min((it for it in limits if it is not None), default=None),
@@ -126,12 +126,12 @@ def _path_below_mount(path: str, top: str) -> tuple[str, ...]:
     return group.relative_to(top).parts if group.is_relative_to(top) and ".." not in group.parts else ()
 
 
-def _count_cpus(text: str) -> int | None:
+def _count_cpus_in_list(text: str) -> int | None:
     """The number of CPUs in a list such as 0-3,8; None when the text is not such a list."""
     count = 0
     for part in text.strip().split(","):
         first, _, last = part.partition("-")
-        low, high = _parse_count(first), _parse_count(last or first)
+        low, high = _parse_limit(first), _parse_limit(last or first)
         if low is None or high is None:
             return None
         count += high - low + 1
@@ -150,7 +150,7 @@ def _to_seconds(microseconds: int | None, nanoseconds: int | None) -> float | No
     return None if nanoseconds is None else nanoseconds / 1e9
 
 
-def _parse_count(text: str) -> int | None:
+def _parse_limit(text: str) -> int | None:
     """A count; None for `max`, -1 and an empty text, which all mean no limit."""
     text = text.strip()
     return int(text) if text.isdecimal() else None

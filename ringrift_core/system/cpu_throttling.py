@@ -14,7 +14,7 @@ HEAT_FILE = "sys/devices/system/cpu/cpu0/thermal_throttle/package_throttle_total
 
 
 @dataclass(frozen=True, slots=True)
-class CpuThrottling:
+class ThrottlingMeasurement:
     """What has slowed the processor down recently; None: not known yet, or the system does not report it."""
 
     quota_cores: float | None = None  # CPU seconds per second that the tightest quota allows
@@ -22,7 +22,7 @@ class CpuThrottling:
     hot_share: float | None = None  # of the time: how long the processor was slowed by heat
 
 
-NO_THROTTLING = CpuThrottling()
+NO_THROTTLING = ThrottlingMeasurement()
 
 
 class _CounterSample(NamedTuple):
@@ -43,7 +43,7 @@ class ThrottlingMeter:
         self._sample: _CounterSample | None = None
         self._latest = NO_THROTTLING
 
-    def measure(self) -> CpuThrottling:
+    def measure(self) -> ThrottlingMeasurement:
         """The result of the latest whole period."""
         now, before = self._clock(), self._sample
         if before is not None and now - before.at < MEASURE_S:
@@ -56,7 +56,7 @@ class ThrottlingMeter:
         if before is not None:
             quota = None if tightest is None else tightest.quota_cores
             stopped_share, hot_share = _quota_throttled_share(before, after), _heat_throttled_share(before, after)
-            self._latest = CpuThrottling(quota, stopped_share, hot_share)
+            self._latest = ThrottlingMeasurement(quota, stopped_share, hot_share)
         return self._latest
 
 

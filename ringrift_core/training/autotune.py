@@ -20,7 +20,7 @@ from ringrift_core.nn.autotune.result_cache import load_or_measure, load_or_pin_
 from ringrift_core.nn.autotune.speed_measurement import (
     PRECISIONS,
     SPEEDUP_MIN,
-    RunSettings,
+    TunedSettings,
     describe_hardware,
     fp16_if_faster,
     measure_throughput,
@@ -28,7 +28,7 @@ from ringrift_core.nn.autotune.speed_measurement import (
 from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.backends.device_transfer import CPU
 from ringrift_core.nn.net import Net, NetInputs
-from ringrift_core.training.loading.batch_builder import BatchBuilder, TrainingTargets
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder, TrainingTargets
 from ringrift_core.training.loading.sample_stream import SampleStream, TrainingSamples
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
@@ -43,7 +43,7 @@ SETTINGS = TrainerSettings(steps=1 << 30)
 BatchSource = Callable[[int], tuple[NetInputs, TrainingTargets]]  # gives that many samples, at most a batch
 
 
-def make_benchmark_batches(stream: SampleStream, builder: BatchBuilder) -> BatchSource:
+def make_benchmark_source(stream: SampleStream, builder: BatchTensorBuilder) -> BatchSource:
     """A function that returns the first samples of a stream; it replays them at its first call and keeps them."""
 
     @cache
@@ -71,7 +71,7 @@ class TuningOptions:
 
 
 @dataclass(frozen=True, slots=True)
-class StepTimer:
+class TrainingStepBenchmark:
     """Times the steps of a net on a device; the run has batches of `batch` samples."""
 
     net: Net
@@ -80,7 +80,7 @@ class StepTimer:
     sample: BatchSource
     quiet: Callable[[], AbstractContextManager[None]] = nullcontext  # pauses other work on the device
 
-    def time_steps(self, precision: str, threads: int, rows: int) -> RunSettings:
+    def time_steps(self, precision: str, threads: int, rows: int) -> TunedSettings:
         """Measure the speed of steps with `rows` samples."""
         torch.set_num_threads(threads)
         trainer = Trainer(deepcopy(self.net), SETTINGS, self.device, bf16=precision == "bf16", fp16=precision == "fp16")
@@ -95,7 +95,7 @@ class StepTimer:
         step(*first)  # loading kernels takes seconds, in which others can still use the device
         with self.quiet():
             speed = measure_throughput(partial(step, *sample), rows, warm_up=lambda: None)
-        return RunSettings(precision, self.batch, speed, threads)
+        return TunedSettings(precision, self.batch, speed, threads)
 
 
 class ThreadTuner:
@@ -155,10 +155,10 @@ class ThreadTuner:
         self._current, self._since = count, None
 
 
-def tune_training_settings(steps: StepTimer, allowed: TuningOptions, path: Path) -> RunSettings:
+def tune_training_settings(steps: TrainingStepBenchmark, allowed: TuningOptions, path: Path) -> TunedSettings:
     """The fastest precision and number of threads for a run; the file at `path` keeps the result for a resumed run."""
     if allowed.precision != "auto" and allowed.threads == 1:
-        return RunSettings(allowed.precision, steps.batch, 0.0)
+        return TunedSettings(allowed.precision, steps.batch, 0.0)
     precisions = (*allowed.precisions, "fp16") if allowed.allows_fp16(steps.device) else allowed.precisions
     key = (
         f"training {steps.net.key} {steps.net.arch.name} in {' or '.join(precisions)}, batch {steps.batch}, "
@@ -168,7 +168,7 @@ def tune_training_settings(steps: StepTimer, allowed: TuningOptions, path: Path)
     return load_or_pin_settings(path, key, lambda: load_or_measure(key, steps.device, measure))
 
 
-def benchmark_training(steps: StepTimer, allowed: TuningOptions) -> RunSettings:
+def benchmark_training(steps: TrainingStepBenchmark, allowed: TuningOptions) -> TunedSettings:
     """Time each precision on one thread, then double the threads with the faster one as long as that is a gain."""
     few = steps.time_steps(allowed.precisions[0], 1, min(TIMED_SAMPLES_MIN, steps.batch))
     size = min(steps.batch, max(TIMED_SAMPLES_MIN, int(STEP_S * few.positions_per_s)))

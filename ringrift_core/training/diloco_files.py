@@ -30,7 +30,7 @@ class RoundHeader(BaseModel):
     learning_rate: Annotated[float, Field(ge=0)]
 
 
-class ClosedRound(BaseModel):
+class RoundDeliveries(BaseModel):
     """What the helpers have delivered."""
 
     form: Literal["ringrift.closed-round/1"] = "ringrift.closed-round/1"

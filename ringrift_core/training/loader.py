@@ -21,7 +21,7 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.job_control import exit_with_parent
 from ringrift_core.training.loading.batch_buffer import SharedBatchBuffer
-from ringrift_core.training.loading.batch_encoder import BatchEncoder, sample_offsets
+from ringrift_core.training.loading.batch_encoder import AugmentedBatchEncoder, sample_offsets
 from ringrift_core.training.loading.sample_stream import SampleStream, StreamCursor
 from ringrift_core.training.replay_window.window import ReplayWindow, ShardReader
 
@@ -54,7 +54,7 @@ class LoaderSpec(BaseModel):
         return SampleStream(ShardReader(self.folders), self.window, self.batch, self.seed, self.root_share, self.cursor)
 
 
-class TrainingEnded(Exception):  # noqa: N818 - nothing is wrong
+class PipeClosedError(Exception):  # noqa: N818 - nothing is wrong
     """The process that trains, or the loader before this one, has ended."""
 
 
@@ -65,7 +65,7 @@ class BatchLoader:
         """`ring`: where steps come from and go to; `reports`: where messages go to."""
         self._spec, self._file, self._ring, self._reports = spec, file, ring, reports
         self._stream = spec.open_stream()
-        self._encoder = BatchEncoder(ConfigKey.parse(spec.window.config_key), spec.net_version)
+        self._encoder = AugmentedBatchEncoder(ConfigKey.parse(spec.window.config_key), spec.net_version)
         self._sent = self._taken = 0  # batches
         self._slots = PREFETCH_MIN
 
@@ -99,7 +99,7 @@ class BatchLoader:
         while self._sent - self._taken >= self._slots:
             taken = os.read(sys.stdin.fileno(), READ_BYTES)
             if not taken:
-                raise TrainingEnded
+                raise PipeClosedError
             self._taken += len(taken)
         return self._sent % self._slots
 
@@ -110,10 +110,10 @@ def send_int(pipe: int, number: int) -> None:
 
 
 def receive_int(pipe: int) -> int:
-    """Read a number from a pipe; TrainingEnded when no writer is left."""
+    """Read a number from a pipe; PipeClosedError when no writer is left."""
     content = os.read(pipe, NUMBER_BYTES)
     if not content:
-        raise TrainingEnded
+        raise PipeClosedError
     return int.from_bytes(content, "little", signed=True)
 
 
@@ -131,7 +131,7 @@ def main() -> int:
     except RingriftError as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201
         return 2
-    except (TrainingEnded, BrokenPipeError):
+    except (PipeClosedError, BrokenPipeError):
         pass
     return 0
 

@@ -37,7 +37,7 @@ class MixedPrecision:
         """Add the gradients of a loss."""
         (loss if self._scaler is None else self._scaler.scale(loss)).backward()  # type: ignore[no-untyped-call]
 
-    def try_step(self, optimiser: Muon, parameters: Iterable[Tensor], norm_max: float) -> bool:
+    def step_unless_overflow(self, optimiser: Muon, parameters: Iterable[Tensor], norm_max: float) -> bool:
         """Clip the gradients and update the weights; False if the gradients overflowed and must be computed again."""
         if self._scaler is None:
             nn.utils.clip_grad_norm_(parameters, norm_max)

@@ -93,7 +93,7 @@ class Trainer:
         self._optimiser = Muon(groups, lr=settings.learning_rate, betas=(0.9, 0.99))
 
     @property
-    def computed_on(self) -> str:
+    def device_name(self) -> str:
         """The device that holds the net's parameters: "cpu" or a UUID."""
         return tensor_device_name(next(self.net.parameters()))
 
@@ -108,7 +108,7 @@ class Trainer:
         for group in self._optimiser.param_groups:
             group["lr"] = self.learning_rate
         losses = self._compute_gradients(inputs, targets, starts)
-        while not self._precision.try_step(self._optimiser, self.net.parameters(), GRAD_NORM_MAX):
+        while not self._precision.step_unless_overflow(self._optimiser, self.net.parameters(), GRAD_NORM_MAX):
             losses = self._compute_gradients(inputs, targets, starts)
         self.step_number += 1
         self._update_ema()

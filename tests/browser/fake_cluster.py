@@ -16,27 +16,27 @@ from managers.events.transition_text import ActivityLine, Importance
 from managers.jobs.log_tail_store import LogTail
 from managers.rental.cost_report import CostReport, MachineCosts, MachineTypeCosts
 from managers.rental.ledger import RentalPhase
-from managers.report.condition_rows import SlowdownCause, WaitRow
+from managers.report.condition_rows import SlowdownCause, WaitReasonRow
 from managers.report.diagnostics.advice_records import Advice, AdviceRow, Headline, RemedyButton
 from managers.report.diagnostics.advice_records import RemedyButton as Button
-from managers.report.learning.live_curves import CurveSample, GauntletPoint, LiveCurves, TrainingPoint
+from managers.report.learning.live_curves import CurveSample, HeuristicWinRatePoint, LiveCurves, TrainingPoint
 from managers.report.learning.model_history import GateMatchup, NetAncestor
-from managers.report.learning.model_rows import ModelRow, ReignRow
+from managers.report.learning.model_rows import ChampionPeriodRow, ModelRow
 from managers.report.status_explanations import describe_gpu_efficiency
 from managers.report.status_records import (
     CandidateStage,
     ChampionStatus,
     GameStatus,
     JobStatusRow,
-    Milestone,
-    NetDistribution,
+    NetInstallStatus,
     NodeRow,
     NodeStatus,
+    PredictedMilestone,
 )  # fmt: skip
 from p2p.api.schemas.responses import (
     ClusterUsageResponse,
     EventsResponse,
-    GateResponse,
+    GauntletReportResponse,
     JobLogResponse,
     JobResponse,
     JobsResponse,
@@ -196,7 +196,7 @@ class FakeCluster:
         status = plain_status()
         nodes = tuple(name_of(number) for number in range(min(self.machines, 60)))
         awaited = {node: PendingNetDownload(share=0.4) for node in nodes[:1]}
-        where = NetDistribution(nodes=nodes[1:], missing=nodes[:1], awaited=awaited)
+        where = NetInstallStatus(nodes=nodes[1:], missing=nodes[:1], awaited=awaited)
         spread = {digest(game, len(CHAMPIONS[game])): where for game in GAMES}
         recent = [self._outcome(number) for number in range(0 if self.is_empty else 9)]
         found = {
@@ -205,7 +205,7 @@ class FakeCluster:
             "alive_hosts": ("10.0.0.5:8770", "10.0.0.6:8770"),
             "games": tuple(self._game(game, status.games[0]) for game in self.games),
             "model_distribution": {} if self.is_empty else spread,
-            "waits": (WaitRow(game="hex8_2p", what="training", why="3,120 of 8,000 new games"),),
+            "waits": (WaitReasonRow(game="hex8_2p", what="training", why="3,120 of 8,000 new games"),),
             "recent": tuple(recent),
             "gpu_efficiency": None if self.is_empty else describe_gpu_efficiency(EFFICIENCY),
         }
@@ -223,7 +223,7 @@ class FakeCluster:
         if like in VERDICTS:
             low, high, chance = VERDICTS[like]
             milestones = (
-                Milestone(
+                PredictedMilestone(
                     what="verdict", text="a verdict on the next candidate", in_s=low * HOUR_S, in_s_low=low * HOUR_S,
                     in_s_high=high * HOUR_S, chance=chance,
                 ),
@@ -254,7 +254,7 @@ class FakeCluster:
             for it in range(count)
         )  # fmt: skip
         trained = TrainingPoint(at=began + 450, version=6, games=700, queued_at=began + 190, loss=2.4)
-        tested = GauntletPoint(at=began + 560, version=6, share=0.792, low=0.741, high=0.836)
+        tested = HeuristicWinRatePoint(at=began + 560, version=6, share=0.792, low=0.741, high=0.836)
         return LiveCurves(
             game=query["game"], samples=samples, trainings=() if self.is_empty else (trained,),
             gauntlets=() if self.is_empty else (tested,), heuristic_needed=0.6,
@@ -418,7 +418,7 @@ class FakeCluster:
 
     def _nets(self, game: str) -> list[ModelRow]:
         begins = [self.now - hours * HOUR_S for hours, _, _ in CHAMPIONS[game]]
-        reigns = [ReignRow(since=at, until=end) for at, end in zip(begins, [*begins[1:], None], strict=True)]
+        reigns = [ChampionPeriodRow(since=at, until=end) for at, end in zip(begins, [*begins[1:], None], strict=True)]
         champions = enumerate(zip(CHAMPIONS[game], reigns, strict=True), 1)
         rows = [net(game, number, reign.since, elo, reign) for number, ((_, *elo), reign) in champions]
         for number, (hours, *elo) in enumerate(FAILED[game], 100):
@@ -438,7 +438,7 @@ class FakeCluster:
             )
             for who, share, low, high, limit, games in GATE[: 2 if found.version == 1 else None]
         )  # fmt: skip
-        return GateResponse(
+        return GauntletReportResponse(
             sha256=found.sha256, game=found.game, version=found.version, outcome="passed", at=found.at, rows=rows,
             reason="passed all four opponents",
         )  # fmt: skip
@@ -505,7 +505,7 @@ def job(
     )  # fmt: skip
 
 
-def net(game: str, number: int, at: float, elo: Sequence[float], reign: ReignRow | None = None) -> ModelRow:
+def net(game: str, number: int, at: float, elo: Sequence[float], reign: ChampionPeriodRow | None = None) -> ModelRow:
     """A net; without a reign it did not pass."""
     is_champion = reign is not None and reign.until is None
     return ModelRow(

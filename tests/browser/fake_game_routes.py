@@ -31,10 +31,10 @@ from ringrift_core.play.api_records import (
 from ringrift_core.play.engine import EngineMove, PositionSnapshot
 from ringrift_core.play.game_archive import GameArchive, GameFolders
 from ringrift_core.play.game_file import SearchSummary
-from ringrift_core.play.lesson_attempt import build_lesson_state
+from ringrift_core.play.lesson_attempt import replay_lesson_attempt
 from ringrift_core.play.lessons import find_lesson
 from ringrift_core.play.play_sessions import PERSON, PlaySessions, SessionPlayer
-from ringrift_core.play.replay import GameReplay, build_board_shape, game_limits
+from ringrift_core.play.replay import GameReplay, build_board_shape, game_rule_thresholds
 
 GAMES = ("hex8_2p", "square8_3p", "square8_2p", "hex8_4p", "square19_2p", "hexagonal_2p")
 PLIES_MAX = 160  # of a recorded game; longer ones are cut there
@@ -76,7 +76,7 @@ def recording(game: str) -> GameRecording:
         if tape.game.over:
             break
         found = chance.choose_move(PositionSnapshot.from_game(tape.game), "", None)
-        tape.decide(found.decision, found.findings)
+        tape.apply_decision(found.decision, found.findings)
     return recorded(tape, f"{game}-recorded")
 
 
@@ -88,7 +88,7 @@ def recorded(tape: GameReplay, name: str) -> GameRecording:
     return GameRecording(
         id=name, game=game, kind="gauntlet", node="node-011", at=time.time() - 600, seats=tuple(seats),
         winner=outcome and outcome.winner, reason=outcome and outcome.reason, turns=tape.game.turn, searched=True,
-        board=build_board_shape(tape.board), limits=game_limits(tape.game), start={}, plies=tuple(tape.plies),
+        board=build_board_shape(tape.board), limits=game_rule_thresholds(tape.game), start={}, plies=tuple(tape.plies),
     )  # fmt: skip
 
 
@@ -116,7 +116,7 @@ class FakeGameRoutes:
         if first == "games":
             return self._recorded(rest, query, is_empty=is_empty)
         if first == "lessons":
-            return build_lesson_state(find_lesson(rest[0]), body["plies"]) if rest else COURSE
+            return replay_lesson_attempt(find_lesson(rest[0]), body["plies"]) if rest else COURSE
         if first in {"reviews", "puzzles"}:
             return self.studied.get(path, STUDIES[first](progress=1))
         try:
@@ -138,7 +138,7 @@ class FakeGameRoutes:
             case "POST", [table, ("undo" | "takeback" | "resign" | "hint" | "save") as order]:
                 return getattr(tables, order)(table)
             case "DELETE", [table]:
-                return PlayEndResponse(ended=tables.end_game(table))
+                return PlayEndResponse(ended=tables.discard_session(table))
         raise RingriftError(f"there is no {method} {rest}")
 
     def _begin(self, body: dict) -> BaseModel:

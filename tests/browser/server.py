@@ -10,7 +10,7 @@ from pathlib import Path
 from aiohttp import web
 from pydantic import BaseModel
 
-from p2p.api.dashboard_api import dashboard_handlers
+from p2p.api.dashboard_api import dashboard_file_handlers
 from p2p.transport.server.error_responses import error_middleware, error_response
 from tests.browser.fake_cluster import FakeCluster
 from tests.browser.fake_game_routes import ROUTES, FakeGameRoutes
@@ -64,10 +64,10 @@ class FakeDashboardApi:
 
 @asynccontextmanager
 async def fake_server(folder: Path, port: int = 0, *, keep: bool = True) -> AsyncIterator[FakeDashboardApi]:
-    """The server, until the block ends; the folder gets the games that are saved. `keep`: as `dashboard_handlers`."""
+    """The server, until the block ends; the folder gets the games that are saved. `keep`: as `dashboard_file_handlers`."""
     prepared = FakeDashboardApi(folder)
     app = web.Application(middlewares=[error_middleware])
-    for name, handler in dashboard_handlers(keep=keep).items():
+    for name, handler in dashboard_file_handlers(keep=keep).items():
         app.router.add_route(*name.split(), handler)
     app.router.add_route("*", "/{path:.*}", prepared.answer)
     runner = web.AppRunner(app, access_log=None, shutdown_timeout=0)

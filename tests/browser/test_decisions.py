@@ -47,8 +47,8 @@ def reached() -> dict[str, GameReplay]:
                 for text in [it.text for it in tape.plies] + [
                     next(it for it in legal if it.partition(" ")[0] == letter)
                 ]:
-                    found[letter].play(text)
-            tape.decide(int(chance.choice(tape.game.legal_decisions())))
+                    found[letter].play_ply(text)
+            tape.apply_decision(int(chance.choice(tape.game.legal_decisions())))
     return found
 
 

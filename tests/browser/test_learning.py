@@ -66,7 +66,7 @@ def test_all_lessons_are_solved_with_the_mouse_and_lead_to_a_game_with_the_same_
         for lesson in LESSONS:
             attempt = LessonAttempt(lesson)
             while attempt.verdict == "open":
-                await page.until(shows(attempt.message, ".task"))
+                await page.until(shows(attempt.feedback_text, ".task"))
                 await choose(page, attempt.replay.game, attempt.solutions[0])
                 attempt.play(attempt.solutions[0])
             await page.until(f"{shows(f'Correct. {lesson.success}')} && document.activeElement.matches('.task .p')")
@@ -132,11 +132,11 @@ def studied(prepared: FakeDashboardApi) -> None:
     """A short game with a mistake in its last ply, and a puzzle there."""
     tape, name = GameReplay(GAME), f"{GAME}-recorded"
     for text in OPENING:
-        tape.play(text)
+        tape.play_ply(text)
     prepared.played.more["short"] = recorded(tape, "short").model_copy(update={"winner": 1, "searched": True})
     better = GameReplay(game_after_plies(Game.start(GAME), OPENING[:4]))
     for text in (OPENING[4], "M 2,2>2,0"):
-        better.play(text)
+        better.play_ply(text)
     mistake = Mistake(ply=5, seat=2, chance=0.1, better="M 2,2>2,0", better_chance=0.7, better_says="moves up")
     both = [
         mistake.model_copy(

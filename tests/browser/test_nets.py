@@ -95,7 +95,7 @@ def test_the_largest_chunk_and_a_download_pass_each_documented_proxy(cluster, up
 def test_names_and_notes_are_text_and_can_be_removed(cluster, uploaded):
     client, sha256 = NetClient(NodeHttp(follower_url(cluster), ADMIN_TOKEN)), file_sha256(uploaded)
     for text in ("null", "true", "0.003", "[bold]é", ""):
-        net = client.label(sha256, text, text)
+        net = client.set_label(sha256, text, text)
         assert (net.name, net.note) == (text, text)
     assert client.upload(uploaded).name == "candidate"
 

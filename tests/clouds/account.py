@@ -8,11 +8,11 @@ from functools import partial
 from managers.rental.provider import (
     AccountBlockedError,
     ListedMachine,
+    MachineLaunchSpec,
     MachineOffer,
-    MachineOrder,
     MachineStatus,
     OfferGoneError,
-    OfferSearch,
+    OfferSearchCriteria,
     OrderRefusedError,
     ProviderError,
     meets_requirements,
@@ -49,7 +49,7 @@ class Account:
         self._wait = wait
         self._ends = ends
 
-    async def search_offers(self, wish: OfferSearch) -> list[MachineOffer]:
+    async def search_offers(self, wish: OfferSearchCriteria) -> list[MachineOffer]:
         hosts = await self._ask(self.market.offers)
         fitting = [it for it in hosts if it.gpus == wish.gpus and wish.gpu in {"", it.gpu}]
         offers = [self._offer(it, wish) for it in fitting if not wish.spot or it.spot_dollars_per_hour]
@@ -60,7 +60,7 @@ class Account:
     async def list_machines(self) -> list[ListedMachine]:
         return [self._machine(it) for it in await self._ask(self.market.machines)]
 
-    async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
+    async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         rented = await self._ask(lambda: self.market.rent(offer.offer_id, order, spot=offer.spot))
         return rented.machine_id
 
@@ -86,7 +86,7 @@ class Account:
         await self._wait(1.0)
         return found
 
-    def _offer(self, host: Host, wish: OfferSearch) -> MachineOffer:
+    def _offer(self, host: Host, wish: OfferSearchCriteria) -> MachineOffer:
         price = host.spot_dollars_per_hour if wish.spot else host.dollars_per_hour
         return MachineOffer(
             self.name,
@@ -123,7 +123,7 @@ class RateLimitedAccount(Account):
         super().__init__(market, ends=False)
         self._turns = defaultdict(asyncio.Lock)
 
-    async def search_offers(self, wish: OfferSearch) -> list[MachineOffer]:
+    async def search_offers(self, wish: OfferSearchCriteria) -> list[MachineOffer]:
         await self._take_turn(vast.OFFERS)
         return (await super().search_offers(wish))[: vast.OFFERS_MAX]
 
@@ -133,7 +133,7 @@ class RateLimitedAccount(Account):
             await self._take_turn(vast.MACHINES)
         return machines
 
-    async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
+    async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         await self._take_turn(vast.RENT)
         return await super().rent(offer, order)
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from managers.rental.provider import MachineOrder
+from managers.rental.provider import MachineLaunchSpec
 from tests.clouds.provider_server import own_key
 from tests.support.system.skips import NEEDS_ROOT
 
@@ -40,7 +40,9 @@ GRACE_S = 10.0  # between the signal to end and the kill
 class Container:
     """One machine; `start` and `stop` are what its provider does."""
 
-    def __init__(self, folder: Path, provider: str, machine_id: str, order: MachineOrder, path: str = PROGRAMS) -> None:
+    def __init__(
+        self, folder: Path, provider: str, machine_id: str, order: MachineLaunchSpec, path: str = PROGRAMS
+    ) -> None:
         """`order` as the provider has received it; `path`: of the image."""
         if os.geteuid() != 0 or sys.platform != "linux":
             pytest.skip(NEEDS_ROOT)
@@ -99,7 +101,9 @@ class Container:
         return done.stdout + done.stderr
 
 
-def variables_of(provider: str, machine_id: str, order: MachineOrder, address: str, outer_port: int) -> dict[str, str]:
+def variables_of(
+    provider: str, machine_id: str, order: MachineLaunchSpec, address: str, outer_port: int
+) -> dict[str, str]:
     """The environment that a provider gives a container whose first port is mapped to `outer_port`."""
     inner = order.ports[0]
     own: Mapping[str, Mapping[str, str]] = {

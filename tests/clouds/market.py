@@ -22,7 +22,7 @@ from enum import StrEnum
 from itertools import count
 from math import inf
 
-from managers.rental.provider import MachineOrder, OfferHardware
+from managers.rental.provider import MachineLaunchSpec, OfferHardware
 from managers.rental.traffic_costs import FREE, TrafficPrice
 
 HOUR = 3600.0
@@ -117,7 +117,7 @@ class RentedMachine:
     """A rented machine, as it truly is."""
 
     machine_id: str
-    order: MachineOrder
+    order: MachineLaunchSpec
     host: Host
     spot: bool
     dollars_per_hour: float  # while it runs; tests may change it
@@ -159,7 +159,7 @@ class Market:
         self._fault("offers")
         return [it for it in self.hosts.values() if it.host not in self._by_host]
 
-    def rent(self, host: str, order: MachineOrder, *, spot: bool = False) -> RentedMachine:
+    def rent(self, host: str, order: MachineLaunchSpec, *, spot: bool = False) -> RentedMachine:
         """Rent the machine of a host."""
         fault = self._fault("rent")
         if self.closed:
@@ -278,7 +278,7 @@ class Market:
             raise MarketError(fault)
         return fault
 
-    def _make(self, host: Host, order: MachineOrder, *, spot: bool, late: bool) -> RentedMachine:
+    def _make(self, host: Host, order: MachineLaunchSpec, *, spot: bool, late: bool) -> RentedMachine:
         made_at = self._clock() + (self._draw(self.habits.late_s) if late else 0.0)
         price = host.spot_dollars_per_hour if spot and host.spot_dollars_per_hour else host.dollars_per_hour
         machine = RentedMachine(

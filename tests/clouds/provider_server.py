@@ -7,7 +7,7 @@ from typing import Self
 from aiohttp import web
 from aiohttp.test_utils import TestServer, get_port_socket
 
-from managers.rental.provider import MachineOrder
+from managers.rental.provider import MachineLaunchSpec
 from tests.clouds.market import CallFault, Market, MarketError, RentedMachine, State
 
 KEY = "account-key-0123456789"
@@ -96,4 +96,4 @@ def doors(machine: RentedMachine) -> dict[int, tuple[str, int]]:
 
 def order_of(name: str, image: str, start: str, environment: Mapping[str, str], ports: list[int], disk_gb: int):
     """The order in a request."""
-    return MachineOrder(name, image, start, tuple(ports), dict(environment), disk_gb)
+    return MachineLaunchSpec(name, image, start, tuple(ports), dict(environment), disk_gb)

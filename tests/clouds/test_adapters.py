@@ -15,7 +15,7 @@ from managers.rental.provider import (
     ListedMachine,
     MachineStatus,
     OfferGoneError,
-    OfferSearch,
+    OfferSearchCriteria,
     OrderRefusedError,
     Provider,
     ProviderError,
@@ -23,7 +23,7 @@ from managers.rental.provider import (
 from managers.rental.traffic_costs import TrafficPrice
 from p2p.auth.credentials import SecretToken
 from p2p.rental import own_machine
-from p2p.rental.machine_order import build_machine_order
+from p2p.rental.machine_order import build_launch_spec
 from p2p.rental.providers.api_client import ProviderClient
 from p2p.rental.providers.runpod import RunpodProvider
 from p2p.rental.providers.vast import VastProvider
@@ -36,8 +36,8 @@ from tests.clouds.vast_server import VastServer
 
 SERVERS = {"vast": VastServer, "runpod": RunpodServer}
 PAUSES_S = {"vast": 4.5, "runpod": 1.0}  # which the real ones want
-ORDER = build_machine_order("rr-0123-abcd", "rr1.token", "http://127.0.0.1/source.tar.gz")
-WISH = OfferSearch(gpu="RTX 4090")
+ORDER = build_launch_spec("rr-0123-abcd", "rr1.token", "http://127.0.0.1/source.tar.gz")
+WISH = OfferSearchCriteria(gpu="RTX 4090")
 
 
 class Cloud:
@@ -210,7 +210,7 @@ def test_a_bid_that_is_too_low_leaves_no_machine():
     cloud = Cloud("vast")
 
     async def work(provider: Provider) -> None:
-        offer = (await provider.search_offers(OfferSearch(spot=True)))[0]
+        offer = (await provider.search_offers(OfferSearchCriteria(spot=True)))[0]
         cloud.market.script("rent", CallFault.HALF_MADE)
         with pytest.raises(OfferGoneError):
             await provider.rent(offer, ORDER)
@@ -269,13 +269,13 @@ class Busy:
     def __init__(self) -> None:
         self.invited = 0
 
-    def may_rent(self) -> bool:
+    def holds_renter_role(self) -> bool:
         return True
 
     def view(self) -> ClusterView:
         return ClusterView(work="games")
 
-    async def invite(self, _for_s: float) -> tuple[str, str]:
+    async def create_join_token(self, _for_s: float) -> tuple[str, str]:
         self.invited += 1
         return f"guest.{self.invited:08x}", "token"
 
@@ -320,7 +320,7 @@ def test_ten_offers_near_the_price_cap_cause_no_loop(dearer: float, rented: int,
 )
 def test_unsuitable_hardware_is_not_rented(gpu, hardware, providers):
     async def rent_all(provider: Provider) -> None:
-        for offer in await provider.search_offers(OfferSearch()):
+        for offer in await provider.search_offers(OfferSearchCriteria()):
             with suppress(OfferGoneError):
                 await provider.rent(offer, ORDER)
 
@@ -336,7 +336,7 @@ def test_a_machine_without_a_gpu_is_offered_and_listed_with_its_traffic_price():
     cloud.market.hosts["h1"] = Host("h1", gpu="", gpus=0, hardware=hardware, traffic_price=price)
 
     async def work(provider: Provider) -> None:
-        [offer] = await provider.search_offers(OfferSearch(gpus=0))
+        [offer] = await provider.search_offers(OfferSearchCriteria(gpus=0))
         await provider.rent(offer, ORDER)
         [machine] = await provider.list_machines()
         assert offer.traffic_price == machine.traffic_price == price

@@ -24,7 +24,7 @@ from managers.report.status import StatusInputs, build_node_status
 from managers.state.machine import StateMachine
 from p2p import client
 from p2p.api.node_metrics import render_metrics
-from p2p.api.openapi import openapi
+from p2p.api.openapi import build_openapi
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
 from ringrift_core.config.catalog import all_settings
@@ -52,7 +52,7 @@ def offered() -> dict[str, Tree]:
             **dict(commands("ringrift", typer.main.get_command(app))),
             **dict(commands("ringrift-p2p", typer.main.get_command(node_app))),
         },
-        "routes": routes(openapi()),
+        "routes": routes(build_openapi()),
         "settings": names(all_settings()),
         "variables": names(VARIABLES),
         "events": {name: names(EVENTS[kind].model_fields) for name, kind in DataEventType.__members__.items()},

@@ -16,7 +16,7 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from managers.events.catalog import make_event
+from managers.events.catalog import make_event_by_name
 from p2p import client
 from p2p.client.documented import DEPRECATED, IMPORTS, MODULES, SCRIPTS
 from ringrift_core.config.environment import VARIABLES
@@ -343,7 +343,7 @@ def test_a_handler_receives_a_custom_event(cluster, snippet):
 @covers('@bus.subscribe("training.completed")')
 def test_a_decorated_handler_receives_its_topic(cluster, snippet):
     lines = []
-    event = make_event("TRAINING_COMPLETED", {"config": GAME}, "test", 0.0)
+    event = make_event_by_name("TRAINING_COMPLETED", {"config": GAME}, "test", 0.0)
     cluster.run_python(snippet, event=event, print=lines.append)
     assert GAME in wait_until(lambda: lines)[0]
 

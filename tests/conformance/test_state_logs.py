@@ -15,7 +15,7 @@ import pytest
 
 from managers.state.cluster_state import CommandResult
 from managers.state.codec import decode_command, decode_result, encode_command, encode_result
-from managers.state.commands import Command, CommandPayload, FinalizeUpgrade, ResumeAll
+from managers.state.commands import CommandEnvelope, CommandPayload, FinalizeUpgrade, ResumeAll
 from managers.state.machine import StateMachine
 from managers.state.records import jobs, learners, members
 from managers.state.reducers import apply
@@ -25,9 +25,9 @@ from managers.state.schema1.refusals import SENTENCES
 FIXTURE = Path(__file__).parents[1] / "released" / "state_logs.json.xz"
 RECORDING = json.loads(lzma.decompress(Path(os.environ.get("STATE_LOGS", FIXTURE)).read_bytes()))
 MACHINE = StateMachine()
-OLD_COMMAND = Command(version=1, client="old", sequence=1, at=0, body=ResumeAll(by="old"))
+OLD_COMMAND = CommandEnvelope(version=1, client="old", sequence=1, at=0, body=ResumeAll(by="old"))
 FINALIZE = encode_command(
-    Command(client="new", sequence=1, at=0, body=FinalizeUpgrade(schema_version=2)), MACHINE.initial()
+    CommandEnvelope(client="new", sequence=1, at=0, body=FinalizeUpgrade(schema_version=2)), MACHINE.initial()
 )
 LIMIT_MODULES = {"apply": apply, "jobs": jobs, "learners": learners, "members": members}  # by their names in 0.3.0
 FINALIZE_EVERY = 50  # commands

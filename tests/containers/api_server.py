@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 
-from p2p.local_cluster.certificate import make_certificate
+from p2p.local_cluster.certificate import ensure_certificate_files
 from tests.containers.specs import find_tool, run_tool
 from tests.support.system.ports import free_ports
 from tests.support.system.waiting import wait_until
@@ -18,7 +18,7 @@ def run_api_server(folder):
     port, etcd_port = free_ports(2)
     etcd_url, token = f"http://127.0.0.1:{etcd_port}", secrets.token_hex()
     cert, key, log_path = folder / "server.pem", folder / "server.key", folder / "log"
-    make_certificate(cert, key, datetime.now(UTC))
+    ensure_certificate_files(cert, key, datetime.now(UTC))
     (folder / "tokens.csv").write_text(f"{token},admin,1,system:masters\n")
     (folder / "kubeconfig").touch()
     etcd = [

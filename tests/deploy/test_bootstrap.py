@@ -15,11 +15,11 @@ from time import monotonic
 
 import pytest
 
-from managers.rental.provider import MachineOrder, OfferSearch
+from managers.rental.provider import MachineLaunchSpec, OfferSearchCriteria
 from p2p.auth.credentials import SecretToken
 from p2p.rental import own_machine
-from p2p.rental.machine_order import build_machine_order
-from p2p.rental.providers.accounts import open_account
+from p2p.rental.machine_order import build_launch_spec
+from p2p.rental.providers.accounts import open_provider_client
 from tests.clouds.container import Container
 from tests.clouds.market import Host, Market, MarketTimings
 from tests.clouds.provider_server import KEY, ProviderServer, own_key
@@ -96,7 +96,7 @@ def source(tmp_path: Path) -> Iterator[str]:
         server.shutdown()
 
 
-def use(provider: str, folder: Path, order: MachineOrder, work: Callable[[Container, Market], None]) -> None:
+def use(provider: str, folder: Path, order: MachineLaunchSpec, work: Callable[[Container, Market], None]) -> None:
     """Rent a machine at a provider on loopback, and do something with its container."""
 
     async def run() -> None:
@@ -104,8 +104,8 @@ def use(provider: str, folder: Path, order: MachineOrder, work: Callable[[Contai
         async with SERVERS[provider](market, monotonic) as server:
             more = {"PIP_NO_INDEX": "1", "TORCH_BUILD": "cuda", own_machine.URL: server.url}
             sent = replace(order, environment={**order.environment, **more})
-            async with open_account(provider, SecretToken(KEY, "test"), monotonic, server.url) as account:
-                machine_id = await account.rent((await account.search_offers(OfferSearch()))[0], sent)
+            async with open_provider_client(provider, SecretToken(KEY, "test"), monotonic, server.url) as account:
+                machine_id = await account.rent((await account.search_offers(OfferSearchCriteria()))[0], sent)
             container = Container(folder / "machine", provider, machine_id, market.existing()[0].order, PATH)
             try:
                 await asyncio.to_thread(work, container, market)
@@ -119,7 +119,7 @@ def use(provider: str, folder: Path, order: MachineOrder, work: Callable[[Contai
 def test_a_node_is_installed_and_joins_once_and_runs_again_after_each_end_and_start(
     provider, tmp_path: Path, source: str
 ):
-    order = build_machine_order("rr-1", "good-token", source, options=["--port", "8771"])
+    order = build_launch_spec("rr-1", "good-token", source, options=["--port", "8771"])
     home, data = tmp_path / "machine/volume/ringrift", "/workspace/ringrift/data"
     node = f"--data-dir {data} --host 0.0.0.0 --admin-token-file /workspace/ringrift/admin.token --spot --port 8771"
 
@@ -154,11 +154,9 @@ def test_a_machine_on_which_no_node_runs_is_ended(provider, tmp_path: Path, sour
         container.start("198.51.100.7", 33526)
         wait_until(lambda: not market.computing(), container.log.read_text, limit_s=WAIT_S)
 
-    use(provider, tmp_path / "token", build_machine_order("rr-1", "bad-token", source, lost_minutes=0), work)
-    use(
-        provider, tmp_path / "source", build_machine_order("rr-1", "good-token", f"{source}.none", lost_minutes=0), work
-    )
-    changed = build_machine_order("rr-1", "good-token", f"{source}#sha256={'0' * 64}", lost_minutes=0)
+    use(provider, tmp_path / "token", build_launch_spec("rr-1", "bad-token", source, lost_minutes=0), work)
+    use(provider, tmp_path / "source", build_launch_spec("rr-1", "good-token", f"{source}.none", lost_minutes=0), work)
+    changed = build_launch_spec("rr-1", "good-token", f"{source}#sha256={'0' * 64}", lost_minutes=0)
     use(provider, tmp_path / "digest", changed, work)
 
 

@@ -178,7 +178,7 @@ def test_a_rollout_shows_the_warnings_of_the_installer(monkeypatch, caplog):
         return "installing\nwarning: old GPU"
 
     monkeypatch.setattr(release, "run_as_root", run_as_root)
-    asyncio.run(release.SshMachine(SimpleNamespace(name="gpu-1"), release.Release(b""), {}).install())
+    asyncio.run(release.SshRolloutTarget(SimpleNamespace(name="gpu-1"), release.ReleaseArchive(b""), {}).install())
     assert caplog.messages == ["gpu-1: warning: old GPU"]
 
 

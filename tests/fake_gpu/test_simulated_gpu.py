@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from ringrift_core.nn.architecture import ARCHS
-from ringrift_core.nn.autotune.inference import random_positions, replace_net
+from ringrift_core.nn.autotune.inference import load_net_into_evaluator, random_positions
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from tests.fake_gpu import fake_torch
 from tests.fake_gpu.cost_model import CONTEXT_BYTES, NETS, SEARCH_S, activation_bytes, process_bytes, time_shares
@@ -116,7 +116,7 @@ def test_an_evaluator_keeps_its_memory_over_40_nets(gpu, cuda):
     net = random_net(KEY)
     evaluator, positions, free = NetEvaluator(net, CUDA, torch.bfloat16), random_positions(net, 256), set()
     for _ in range(40):
-        replace_net(evaluator, net)
+        load_net_into_evaluator(evaluator, net)
         evaluator.evaluate(positions)
         free.add(gpu.device.free_bytes)
     assert (len(free), evaluator.computed_on) == (1, UUID)

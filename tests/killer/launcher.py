@@ -18,7 +18,7 @@ from typing import Any
 import psutil
 
 from managers.jobs.local import orphan_sweeper
-from managers.jobs.local.launcher import LauncherSettings, LocalLauncher
+from managers.jobs.local.launcher import LocalLauncher, WatchdogAndLogSettings
 from managers.state.ports import LaunchRequest
 from tests.killer import Line, say
 from tests.killer.processes import die, exit_code, fork, living, signal_process
@@ -36,7 +36,7 @@ if len(sys.argv) == 2:
 time.sleep(60)
 """
 COMMAND = (sys.executable, "-I", "-S", "-c", STUBBORN)
-SETTINGS = LauncherSettings(stop_s=0.1)
+SETTINGS = WatchdogAndLogSettings(stop_s=0.1)
 STEPS = ("spec", "record", "process", "number")  # what a start makes, in order
 INSTANTS = [*(f"{when} {step}" for step in STEPS for when in ("before", "after")), "up", "0.01 s", "0.03 s", "0.06 s"]
 
@@ -109,7 +109,7 @@ def options(parser: argparse.ArgumentParser) -> None:
 def run(asked: argparse.Namespace) -> Line:
     """All the lives, one after the other."""
     if asked.planted:
-        setattr(orphan_sweeper, "iter_marked_processes", lambda: iter(()))  # noqa: B010
+        setattr(orphan_sweeper, "iter_env_marked_processes", lambda: iter(()))  # noqa: B010
     faults = []
     for instant in INSTANTS:
         say(life := kill_at(asked.folder, instant))

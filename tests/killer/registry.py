@@ -101,7 +101,7 @@ def look(registry: ModelRegistry) -> Line:
         "backup": file_sha256(registry.files.backup_path(KEY)),
         "production": None if production is None else production.sha256,
         "versions": [version.sha256 for version in registry.versions(KEY)],
-        "best": file_sha256(registry.files.link_path(KEY)),
+        "best": file_sha256(registry.files.best_symlink_path(KEY)),
         "faults": [finding.fault.name for finding in registry.check()],
     }
 
@@ -186,7 +186,7 @@ def write_in_place(path: Path, content: bytes, before: Callable[[], None] = lamb
 PLANTED: dict[str, AbstractContextManager[object]] = {
     "in_place": mock.patch.object(model_files, "write_verified", write_in_place),
     # the canonical file never looks as if it was in place already
-    "backup_again": mock.patch.object(model_registry, "has_content", return_value=False),
+    "backup_again": mock.patch.object(model_registry, "file_content_equals", return_value=False),
     "": nullcontext(),
 }
 

@@ -149,8 +149,8 @@ class KillRound:
         """All three at once; what is acknowledged from now on was so before, and had only not been read."""
         self._killed = True
         for served in self._served.values():
-            if served.pid is not None:
-                os.kill(served.pid, signal.SIGKILL)
+            if served.raft_process_pid is not None:
+                os.kill(served.raft_process_pid, signal.SIGKILL)
 
     async def _agree(self) -> None:
         """Write once more, since a new leader has to before it knows what was agreed on; wait until all have that."""

@@ -22,16 +22,16 @@ from managers.state.machine import StateMachine
 from managers.state.records import jobs, learners, members
 from managers.state.records.base import append_bounded
 from managers.state.records.jobs import ASSIGNED, Job
-from managers.state.records.learners import DataCount
+from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import LEADER
 from managers.state.records.tasks import (
     CanaryOutcome,
-    GateOptions,
+    GauntletOptions,
     GauntletOutcome,
-    HelperTask,
-    RivalOutcome,
-    RivalTask,
+    RivalTrainingOutcome,
+    RivalTrainingTask,
     SelfplayOutcome,
+    TrainingHelperTask,
     TrainingOutcome,
 )
 from managers.state.reducers import apply as reducer
@@ -108,7 +108,7 @@ class Commands(RuleBasedStateMachine):
 
     # ---- sending ----
 
-    def send(self, content: bytes, command: asked.Command | None) -> str | None:
+    def send(self, content: bytes, command: asked.CommandEnvelope | None) -> str | None:
         """Any bytes; the job that they queued."""
         before = self.state
         self.log.append(content)
@@ -127,7 +127,7 @@ class Commands(RuleBasedStateMachine):
         return self.submit(client, self.sequences[client], body, epoch)
 
     def submit(self, client: str, sequence: int, body: asked.CommandPayload, epoch: int | None = None) -> str | None:
-        command = asked.Command(client=client, sequence=sequence, at=self.at, epoch=epoch, body=body)
+        command = asked.CommandEnvelope(client=client, sequence=sequence, at=self.at, epoch=epoch, body=body)
         content = encode_command(command, self.state)
         return self.send(content, asked.decode(content))
 
@@ -142,7 +142,7 @@ class Commands(RuleBasedStateMachine):
         """Usually a cluster, two members, a third one that wants a name of theirs, and champions or none."""
         dice = self.roll(seed)
         if dice.often():
-            self.ask(asked.FoundCluster(cluster_id=dice.one(CLUSTERS)))
+            self.ask(asked.InitClusterId(cluster_id=dice.one(CLUSTERS)))
         for node in ("n1", "n2", "n1"):
             self.ask(asked.Join(node=node, session=self.session(node) + 1, cores=4, public_key=dice.one(KEYS)))
         for game in GAMES:
@@ -191,9 +191,9 @@ class Commands(RuleBasedStateMachine):
                 node=node, session=session + off, cores=8, gpus=1, public_key=self.key(node), raft_address="h:1"
             ),
             asked.Join(node=node, session=session + off, cores=4, public_key=dice.one(KEYS)),
-            asked.FoundCluster(cluster_id=dice.one(CLUSTERS)),
+            asked.InitClusterId(cluster_id=dice.one(CLUSTERS)),
             asked.ExpireLeases(node=node, session=session + off // 2),
-            asked.Leave(node=node),
+            asked.RemoveMember(node=node),
             asked.SetVoters(voters=(node,)),
             asked.SetVoters(voters=()),
             asked.Drain(node=node),
@@ -210,7 +210,7 @@ class Commands(RuleBasedStateMachine):
             return
         dice, guest = self.roll(seed), "guest.0123abcd"
         node = dice.one(NODES)
-        self.ask(asked.Leave(node=dice.one(NODES)))  # frees a place
+        self.ask(asked.RemoveMember(node=dice.one(NODES)))  # frees a place
         for _ in range(8):
             key, origin = dice.one(KEYS), dice.one(("rented", "invited"))
             admin = {"digest": dice.one("ab"), "node": node, "session": self.session(node)}
@@ -222,10 +222,10 @@ class Commands(RuleBasedStateMachine):
                 asked.ConfirmRentals(nodes=()),
                 asked.SetAdminToken(**admin),
                 asked.RevokeAdminToken(**admin),
-                asked.ReportNetwork(node=node, session=dice.one((1, 2)), address=dice.one(("", "10.0.0.1"))),
+                asked.ReportTrustedAddress(node=node, session=dice.one((1, 2)), address=dice.one(("", "10.0.0.1"))),
             )
             self.ask(dice.one(bodies))
-        self.ask(asked.Leave(node=guest))
+        self.ask(asked.RemoveMember(node=guest))
 
     @rule(seed=seeds)
     def change_roles(self, seed: int) -> None:
@@ -257,7 +257,7 @@ class Commands(RuleBasedStateMachine):
             "gauntlet": cluster_state.gauntlet_outcome(verdict, result, ratings, job.game),
             "canary": cluster_state.canary_outcome(ratings=ratings),
         }
-        return made.get(job.kind, RivalOutcome(steps=1))
+        return made.get(job.kind, RivalTrainingOutcome(steps=1))
 
     @rule(seed=seeds)
     def enqueue(self, seed: int) -> None:
@@ -266,11 +266,11 @@ class Commands(RuleBasedStateMachine):
         learner = self.state.learner(game)
         task: Any = cluster_state.selfplay(game)
         if kind == "training":
-            task = cluster_state.training(game, gate=GateOptions() if dice.often() else None)
+            task = cluster_state.training(game, gate=GauntletOptions() if dice.often() else None)
         if kind == "canary":
             task = cluster_state.canary(learner.champion if learner.champion and dice.often() else dice.one(NETS), game)
         if kind == "gauntlet":
-            task = next((it.task for it in self.state.jobs.for_game(game, kind)), task)
+            task = next((it.task for it in self.state.jobs.active_for_game(game, kind)), task)
         self.ask(asked.Enqueue(task=task, priority=5, attempts_max=dice.one((1, 1, 2))))
 
     @rule(seed=seeds)
@@ -285,12 +285,12 @@ class Commands(RuleBasedStateMachine):
         outcome = self.outcome(job, self.dice.one(NETS), self.dice.one(VERDICTS), self.dice.one(STEMS))
         wrong = cluster_state.canary_outcome() if job.kind == "selfplay" else cluster_state.selfplay_outcome()
         wait_s = self.dice.one((None, 5.0, 0.0))
-        available = DataCount(games=1, rows=2) if self.state.schema_version >= 2 and fence % 2 else None
+        available = SelfplayCount(games=1, rows=2) if self.state.schema_version >= 2 and fence % 2 else None
         return (
             asked.Complete(job=job.id, fence=fence, outcome=outcome),
             asked.Complete(job=job.id, fence=fence, outcome=outcome if self.dice.often() else wrong),
             asked.Fail(job=job.id, fence=fence, reason="it broke", retry_after_s=wait_s, available=available),
-            asked.Release(job=job.id, fence=fence, reason=""),
+            asked.RequeueJob(job=job.id, fence=fence, reason=""),
             asked.Cancel(job=job.id, reason=""),
         )
 
@@ -300,7 +300,7 @@ class Commands(RuleBasedStateMachine):
         dice = self.roll(seed)
         if found := self.some_job(assigned=True):
             fence = max(0, found.fence + dice.one((0, 0, 0, 0, 1, -1)))
-            self.ask(dice.one((asked.Start(job=found.id, fence=fence), *self.orders(found, fence))))
+            self.ask(dice.one((asked.MarkJobStarted(job=found.id, fence=fence), *self.orders(found, fence))))
 
     @rule(seed=seeds)
     def work(self, seed: int) -> None:
@@ -314,11 +314,11 @@ class Commands(RuleBasedStateMachine):
         self.ask(asked.Assign(job=found.id, node=node, session=session))
         fence = self.state.seq
         if dice.often():
-            self.ask(asked.Start(job=found.id, fence=fence))
+            self.ask(asked.MarkJobStarted(job=found.id, fence=fence))
         ends: Sequence[asked.CommandPayload] = (
             asked.Join(node=node, session=session + 1, cores=4, public_key=self.key(node)),
             asked.ExpireLeases(node=node, session=session),
-            asked.Leave(node=node),
+            asked.RemoveMember(node=node),
         )
         if dice.one((True, False)):
             self.ask(dice.one(ends))
@@ -330,7 +330,7 @@ class Commands(RuleBasedStateMachine):
     def share_run(self, seed: int) -> None:
         """A training run reports its pace and gets child jobs; then it may end."""
         dice = self.roll(seed)
-        if self.state.schema_version < HelperTask.SINCE:
+        if self.state.schema_version < TrainingHelperTask.SINCE:
             return
         task = cluster_state.training(dice.one(list(GAMES))).model_copy(update={"size": "nano"})
         self.ask(
@@ -339,15 +339,19 @@ class Commands(RuleBasedStateMachine):
             )
         )
         node = self.ready()
-        for run in self.state.jobs.for_game(task.game, "training"):
+        for run in self.state.jobs.active_for_game(task.game, "training"):
             self.ask(asked.Assign(job=run.id, node=node, session=self.session(node)))
             fence = self.state.jobs.active[run.id].fence
             for size in ("nano", dice.one(("nano", "micro"))):
                 self.ask(
-                    asked.ReportTrainingPace(job=run.id, fence=fence, pace=jobs.TrainingPace(size=size, alone_s=9))
+                    asked.ReportSoloTrainingTime(
+                        job=run.id, fence=fence, pace=jobs.SoloTrainingTime(size=size, alone_s=9)
+                    )
                 )
-                helper = HelperTask(run=run.id, training=task, run_fence=fence, rank=dice.one((1, 2)), world_size=3)
-                child = dice.one((helper, RivalTask(run=run.id, training=task, node=node)))
+                helper = TrainingHelperTask(
+                    run=run.id, training=task, run_fence=fence, rank=dice.one((1, 2)), world_size=3
+                )
+                child = dice.one((helper, RivalTrainingTask(run=run.id, training=task, node=node)))
                 if (name := self.ask(asked.Enqueue(task=child, priority=5))) and dice.often():
                     self.ask(asked.Assign(job=name, node=node, session=self.session(node)))
             if dice.often():
@@ -367,8 +371,8 @@ class Commands(RuleBasedStateMachine):
 
     def learn_from(self, game: str, net: str, verdict: str, result: str) -> None:
         """A training and its gauntlet, from the queue to the verdict, as far as the state allows."""
-        self.ask(asked.Enqueue(task=cluster_state.training(game, gate=GateOptions(anchors_max=2)), priority=5))
-        job: str | None = next((it.id for it in self.state.jobs.for_game(game, "training")), None)
+        self.ask(asked.Enqueue(task=cluster_state.training(game, gate=GauntletOptions(anchors_max=2)), priority=5))
+        job: str | None = next((it.id for it in self.state.jobs.active_for_game(game, "training")), None)
         for _ in range(2):
             found = self.state.jobs.active.get(job or "")
             if found is None or found.status in ASSIGNED:
@@ -386,7 +390,7 @@ class Commands(RuleBasedStateMachine):
     @rule(seed=seeds)
     def qualify(self, seed: int) -> None:
         dice = self.roll(seed)
-        gauntlets = [it for game in GAMES for it in self.state.jobs.for_game(game, "gauntlet")]
+        gauntlets = [it for game in GAMES for it in self.state.jobs.active_for_game(game, "gauntlet")]
         if gauntlets:
             found = dice.one([it for it in gauntlets if it.status in ASSIGNED] or gauntlets)
             fence, wins = found.fence + dice.one((0, 0, 1)), dice.one((10, 17, 20, 40))
@@ -399,7 +403,7 @@ class Commands(RuleBasedStateMachine):
         learner = self.state.learner(dice.one(list(GAMES)))
         known = [it for it in learner.nets if it != learner.champion] or NETS
         net = dice.one([it for it in learner.blocked if it in known] or known if dice.often() else [*known, *NETS])
-        judge = asked.QueueGauntlet(game=learner.game, candidate=net, seed=7, form=GateOptions(anchors_max=1))
+        judge = asked.QueueGauntlet(game=learner.game, candidate=net, seed=7, form=GauntletOptions(anchors_max=1))
         name = self.ask(judge)
         job = self.state.jobs.active.get(name or "")
         if job is None or not dice.often():
@@ -454,7 +458,9 @@ class Commands(RuleBasedStateMachine):
         if learner.champion is None:
             return
         self.ask(asked.Enqueue(task=cluster_state.canary(learner.champion, learner.game), priority=5, attempts_max=2))
-        found = next((it for it in self.state.jobs.for_game(learner.game, "canary") if it.status not in ASSIGNED), None)
+        found = next(
+            (it for it in self.state.jobs.active_for_game(learner.game, "canary") if it.status not in ASSIGNED), None
+        )
         if found is None:
             return
         node = self.ready()
@@ -470,11 +476,11 @@ class Commands(RuleBasedStateMachine):
     def count(self, seed: int) -> None:
         dice = self.roll(seed)
         game, net, number = dice.one(list(GAMES)), dice.one(NETS), dice.one(range(4))
-        data = DataCount(games=number, rows=3 - number, evaluations=number, newest_at=number / 2)
+        data = SelfplayCount(games=number, rows=3 - number, evaluations=number, newest_at=number / 2)
         bodies: Sequence[asked.CommandPayload] = (
-            asked.ReportDataCount(game=game, node=dice.one(NODES), count=data),
+            asked.ReportSelfplayCount(game=game, node=dice.one(NODES), count=data),
             asked.AddNet(game=game, sha256=net, size_bytes=3, version=0, parent=None),
-            asked.HoldRollbacks(game=game, reason=dice.one(("", "two in a day", "three in a day"))),
+            asked.SuspendAutoRollbacks(game=game, reason=dice.one(("", "two in a day", "three in a day"))),
         )
         self.ask(dice.one(bodies))
         if self.state.schema_version >= asked.SetBaseline.SINCE:
@@ -483,7 +489,9 @@ class Commands(RuleBasedStateMachine):
             self.ask(asked.LabelNet(game=game, sha256=net, name=dice.one(texts), note=dice.one(texts)))
             if not dice.often():
                 self.ask(
-                    asked.QueueGauntlet(game=game, candidate=net, seed=7, form=GateOptions(asked=True, dry_run=True))
+                    asked.QueueGauntlet(
+                        game=game, candidate=net, seed=7, form=GauntletOptions(asked=True, dry_run=True)
+                    )
                 )
 
     @rule(seed=seeds)
@@ -525,7 +533,7 @@ class Commands(RuleBasedStateMachine):
             self.send(content, None)
             return
         body = asked.HaltAll(by="them", reason="")
-        command = asked.Command(version=version, client="a", sequence=10**6, at=self.at, body=body)
+        command = asked.CommandEnvelope(version=version, client="a", sequence=10**6, at=self.at, body=body)
         self.send(asked.encode(command), command)
 
     # ---- everything at once ----
@@ -564,11 +572,11 @@ def plant(monkeypatch: pytest.MonkeyPatch, function: Callable[..., Any], old: st
 
 
 BUGS: dict[str, tuple[Callable[..., Any], str, str]] = {
-    "a node's end takes the jobs of all": (jobs.end_leases, "jobs.on(node)", "jobs.active.values()"),
+    "a node's end takes the jobs of all": (jobs.revoke_node_leases, "jobs.on(node)", "jobs.active.values()"),
     "an assignment keeps the old fence": (jobs.assign, "fence=fence, ", ""),
     "an ended job stays in the queue": (jobs._finish_job, "del active[job.id]", "pass"),
     "the gate promotes who is blocked": (learners.promote, "reign.sha256 in learner.blocked", "False"),
-    "a helper outlives its run": (reducer._cancel_orphans, "find_orphans(change.state.jobs)", "()"),
+    "a helper outlives its run": (reducer._cancel_orphaned_child_jobs, "find_orphans(change.state.jobs)", "()"),
     "a reign goes on counting": (learners._start_reign, '"judged": 0,', ""),
     "a refusal half way leaves traces": (
         reducer.apply,
@@ -578,7 +586,7 @@ BUGS: dict[str, tuple[Callable[..., Any], str, str]] = {
     "a repetition is done again": (reducer.apply, "command.sequence <= known", "command.sequence < known"),
     "who asks often is forgotten": (append_bounded, "kept.pop(name, None)", "pass"),
     "a new life keeps the old one's leases": (reducer._join_member, "payload.session,", "0,"),
-    "a cluster is founded twice": (reducer._found_cluster, "if change.state.cluster_id:", "if False:"),
+    "a cluster is founded twice": (reducer._init_cluster_id, "if change.state.cluster_id:", "if False:"),
     "anybody takes a node's name": (members.join, 'known.public_key not in {"", member.public_key}', "False"),
     "a current net is not told": (reducer.WorkingState.set_learner, "learner.current != before.current", "False"),
 }

@@ -8,7 +8,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from p2p.gossip.events import FrameReceived, FrameRejected
-from p2p.gossip.hash_rings import POSITION_MAX, ring_key
+from p2p.gossip.hash_rings import POSITION_MAX, first_ring_position
 from p2p.gossip.member_record import (
     NUMBER_MAX,
     RECORD_BYTES_MAX,
@@ -27,14 +27,14 @@ from p2p.gossip.messages import (
     BucketDigests,
     MemberUpdate,
     MemberVersion,
+    MemberVersionsInRange,
     Ping,
     PingReq,
     PingReqResult,
     UpdateBatch,
-    VersionRange,
     decode_frame,
-    encode_probe,
-    encode_summary,
+    encode_bucket_digests,
+    encode_flat_message,
     encode_updates,
     encode_versions,
 )
@@ -83,7 +83,7 @@ values = st.recursive(
     )
 )
 def test_short_messages_come_back(message):
-    assert decode_frame(encode_probe(message)) == message
+    assert decode_frame(encode_flat_message(message)) == message
 
 
 @settings(max_examples=50 * SCALE)
@@ -100,7 +100,9 @@ def test_rumours_come_back_in_frames_that_are_short_enough(told):
 @given(versions, digests, digests)
 def test_versions_come_back_in_frames_that_cover_the_range(known, one, other):
     low, high = sorted((one, other))
-    listed = sorted((it for it in known if low <= ring_key(it.node) <= high), key=lambda it: ring_key(it.node))
+    listed = sorted(
+        (it for it in known if low <= first_ring_position(it.node) <= high), key=lambda it: first_ring_position(it.node)
+    )
     frames = list(encode_versions(low, high, listed))
     assert all(len(frame) <= FRAME_BYTES_MAX for frame in frames)
     messages = [decode_frame(frame) for frame in frames]
@@ -109,13 +111,13 @@ def test_versions_come_back_in_frames_that_cover_the_range(known, one, other):
     for before, after in pairwise(messages):
         assert after.low == before.high + 1
     for message in messages:
-        assert isinstance(message, VersionRange)
-        assert all(message.low <= ring_key(it.node) <= message.high for it in message.versions)
+        assert isinstance(message, MemberVersionsInRange)
+        assert all(message.low <= first_ring_position(it.node) <= message.high for it in message.versions)
 
 
 @given(st.lists(digests, min_size=64, max_size=64).map(tuple))
 def test_a_summary_comes_back(buckets):
-    assert decode_frame(encode_summary(buckets)) == BucketDigests(buckets)
+    assert decode_frame(encode_bucket_digests(buckets)) == BucketDigests(buckets)
 
 
 @settings(max_examples=100 * SCALE)

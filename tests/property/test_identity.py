@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from p2p.auth.envelope import (
     MemberIdentity,
-    NonceLimits,
+    NonceCacheLimits,
     Recipient,
     RequestVerifier,
     SignedRequestParts,
@@ -93,7 +93,7 @@ STEPS = st.lists(
 @given(STEPS)
 @settings(max_examples=150 * SCALE, deadline=None)
 def test_nothing_is_taken_twice_however_the_clock_jumps(steps):
-    one = RequestVerifier("c", "here", Keys(), since=NOW - 1, limits=NonceLimits(senders=2, each=3))
+    one = RequestVerifier("c", "here", Keys(), since=NOW - 1, limits=NonceCacheLimits(senders=2, each=3))
     call, now = SignedRequestParts.of("GET", "/", b""), NOW
     sent: list[str] = []
     taken: set[str] = set()

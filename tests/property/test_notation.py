@@ -30,7 +30,7 @@ def check_bijection(position: Position) -> None:
             step = Position(position.board, position.state.copy())
             for number, action_id in enumerate(ids, 1):
                 assert action_id in step.legal_decisions()
-                assert step.leaves_ply_open(action_id) == (number < len(ids))
+                assert step.leaves_ply_unfinished(action_id) == (number < len(ids))
                 step.apply(action_id)
 
 

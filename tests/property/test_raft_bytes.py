@@ -10,12 +10,12 @@ from p2p.consensus.raft.messages import (
     ForwardedCommand,
     ForwardResponse,
     InstallSnapshot,
+    InvalidMessageError,
     PreVote,
     PreVoteResponse,
     RequestVote,
     TimeoutNow,
     VoteGranted,
-    WireError,
     decode_message,
     encode_message,
 )
@@ -60,7 +60,7 @@ messages = st.one_of(
 def judge(frame: bytes) -> None:
     try:
         message = decode_message(frame)
-    except WireError:
+    except InvalidMessageError:
         return
     assert decode_message(encode_message(message)) == message
 

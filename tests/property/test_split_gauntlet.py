@@ -19,11 +19,11 @@ from ringrift_core.evaluation.gate.split_matchup import (
     TIMEOUT_FACTOR,
     UNMEASURED_S,
     ChunkRange,
+    FileChunkSource,
     HelperHooks,
-    OfferFilePartSource,
 )
 from ringrift_core.evaluation.gate.thresholds import GateThresholds
-from ringrift_core.evaluation.matches.match import MatchGame
+from ringrift_core.evaluation.matches.match import MatchGameRecord
 from ringrift_core.evaluation.matches.series import MatchSeries
 from ringrift_core.evaluation.matches.stored_match import StoredMatch, read_rated_matches, write_match
 from ringrift_core.game.config_key import ConfigKey
@@ -36,9 +36,11 @@ CHUNK_GAMES = 8
 ROWS, CHUNKS = 3, 6  # no row has more chunks
 SLOWEST_S = 50.0
 
-Known = dict[tuple[str, int, int], list[MatchGame]]
+Known = dict[tuple[str, int, int], list[MatchGameRecord]]
 KNOWN: Known = {}  # every chunk is played once
-CHECKED: dict[tuple[str, int, int, str], list[MatchGame]] = {}  # and checked once as each thing that may be told of it
+CHECKED: dict[
+    tuple[str, int, int, str], list[MatchGameRecord]
+] = {}  # and checked once as each thing that may be told of it
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -89,7 +91,7 @@ class Run:
 
     def __post_init__(self) -> None:
         self.refused: list[str] = []
-        self.files = OfferFilePartSource(Path("none"), lambda name, _: self.refused.append(name))
+        self.files = FileChunkSource(Path("none"), lambda name, _: self.refused.append(name))
         self.written: dict[Path, tuple[Helper, ChunkRange]] = {}
 
     def result(self) -> tuple[GauntletResult, list[StoredMatch]]:
@@ -105,14 +107,14 @@ class Run:
     def playing(self):
         real = MatchSeries.play
 
-        def play(series: MatchSeries, first: int, last: int) -> list[MatchGame]:
+        def play(series: MatchSeries, first: int, last: int) -> list[MatchGameRecord]:
             self.now += self.durations[len(self.played) % len(self.durations)]
             self.played.append((series.name, first))
             return self.games_of(series, first, last, real)
 
         return play
 
-    def games_of(self, series: MatchSeries, first: int, last: int, real=MatchSeries.play) -> list[MatchGame]:
+    def games_of(self, series: MatchSeries, first: int, last: int, real=MatchSeries.play) -> list[MatchGameRecord]:
         chunk = (series.name, first, last)
         if chunk not in self.known:
             self.known[chunk] = real(series, first, last)
@@ -125,7 +127,7 @@ class Run:
     def took(self) -> None:
         self.taken += 1
 
-    def offered_chunks(self, row: int) -> Mapping[ChunkRange, Path | None]:
+    def delegated_chunks(self, row: int) -> Mapping[ChunkRange, Path | None]:
         found: dict[ChunkRange, Path | None] = {}
         for helper in self.helpers:
             if helper.row == row and helper.number < len(self.chunks[row]) and helper.at <= self.now:
@@ -138,7 +140,7 @@ class Run:
                     self.written[path] = helper, chunk
         return found
 
-    def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGame]:
+    def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGameRecord]:
         helper, claimed = self.written[path]
         assert chunk == claimed
         key = (series.name, *chunk, helper.ends)

@@ -7,7 +7,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.players.player import random_legal_ids
+from ringrift_core.players.player import pick_random_legal_ids
 from ringrift_core.search.kernels.turn_solver import NO_WIN, UNKNOWN, WIN
 from ringrift_core.search.turn_solver import solve_positions
 from tests.property import SCALE
@@ -22,7 +22,7 @@ def sample_positions(key, games, last):
     while len(rows := np.flatnonzero(~batch.over)):
         for row, state in zip(rows, batch.states[rows], strict=True):
             history[row].append(state)
-        batch.apply(random_legal_ids(batch.legal(rows), rng), rows)
+        batch.apply(pick_random_legal_ids(batch.legal(rows), rng), rows)
     return GameBatch(batch.board, batch.variant, np.concatenate([states[-last:] for states in history]))
 
 

@@ -11,9 +11,9 @@ from p2p.consensus.process.pipe_messages import (
     TO_CONTROL,
     TO_RAFT,
     InitialSnapshotChunk,
+    InvalidPipeMessageError,
     Message,
     PipeDecoder,
-    PipeError,
     ProposePayload,
     RaftPeer,
     RaftProcessHeartbeat,
@@ -78,7 +78,7 @@ def test_any_content_of_a_frame_is_a_record_or_refused(content):
     for table in (TO_RAFT, TO_CONTROL):
         try:
             found = list(PipeDecoder(table).feed(LENGTH.pack(len(content)) + content))
-        except PipeError:
+        except InvalidPipeMessageError:
             continue
         assert all(isinstance(it, table) for it in found)
         assert all(encode_message(it) for it in found)  # what was taken can be said

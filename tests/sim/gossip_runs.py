@@ -14,7 +14,7 @@ from functools import partial
 from math import inf
 
 from benchmarks.gossip_world import GossipSim, SimNode
-from p2p.gossip.events import FrameRejected, GossipEffect, IsolationChanged, MemberChanged, SessionSuperseded
+from p2p.gossip.events import FrameRejected, GossipEffect, IsolationChanged, MemberChanged, OwnSessionSuperseded
 from p2p.gossip.member_record import Dialability, MemberHealth, MemberStatus, RecordVersion
 from p2p.gossip.timing_profile import INTERNET, LAN
 
@@ -37,7 +37,7 @@ class GossipChecker:
         match effect:
             case FrameRejected(peer, reason):
                 raise AssertionError(f"{observer.name} has rejected a frame of {peer}: {reason}")
-            case SessionSuperseded(epoch):
+            case OwnSessionSuperseded(epoch):
                 assert epoch >= observer.epoch, "a run was superseded by an older one"
                 self.world.after(0.1, begin_anew, observer, observer.life, epoch + 1)
             case MemberChanged(name, status, record):

@@ -48,7 +48,7 @@ def is_calm(sim: ClusterSim) -> bool:
     up = [node for node in sim.nodes.values() if node.up]
     running = {name for node in up for name in node.running}
     return all(sum(it.job.cores for it in node.running.values()) == node.cores for node in up) and all(
-        job.id in running for job in sim.state.jobs.for_game(GAME, "selfplay")
+        job.id in running for job in sim.state.jobs.active_for_game(GAME, "selfplay")
     )
 
 
@@ -62,10 +62,10 @@ def run(machines: int, cores: int, calm_s: float = AWAY_S) -> LargeClusterResult
     all_busy_s, jobs = seconds_until(sim, lambda: is_calm(sim)), len(sim.state.jobs.active)
 
     def trains() -> bool:
-        return any(job.started_at for job in sim.state.jobs.for_game(GAME, "training"))
+        return any(job.started_at for job in sim.state.jobs.active_for_game(GAME, "training"))
 
     def is_due() -> bool:
-        queued = sim.state.jobs.for_game(GAME, "training")
+        queued = sim.state.jobs.active_for_game(GAME, "training")
         return bool(queued or TrainingCoordinator(settings).decide(sim.state, sim.now()).commands)
 
     seconds_until(sim, is_due)

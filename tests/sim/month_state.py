@@ -15,11 +15,11 @@ from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import encode_status
-from managers.state.cluster_state import ClusterState, CommandResult, LatestResponse
-from managers.state.commands import Cancel, Command, encode
+from managers.state.cluster_state import ClientLastResult, ClusterState, CommandResult
+from managers.state.commands import Cancel, CommandEnvelope, encode
 from managers.state.machine import StateMachine
 from managers.state.records.jobs import FINISHED_MAX, Job, JobStatus, JobTable
-from managers.state.records.learners import NETS_MAX, DataCount, Learner, NetRecord, NetStatus, Reign
+from managers.state.records.learners import NETS_MAX, Learner, NetRecord, NetStatus, Reign, SelfplayCount
 from managers.state.records.members import Member
 from managers.state.reducers.apply import CLIENTS_MAX
 from managers.state.schema import SCHEMA_NEWEST
@@ -56,8 +56,8 @@ def month_state(machines: int, now: float = NOW) -> ClusterState:
         Reign(sha256=it.sha256, seq=it.version, at=it.at, kind="gate", replaced=None, evidence=None, reason="passed")
         for it in champions
     ]
-    data = dict.fromkeys(names, DataCount(games=10**7, rows=6 * 10**8, newest_at=now))
-    answer = LatestResponse(sequence=2, result=CommandResult(accepted=True, seq=10**7))
+    data = dict.fromkeys(names, SelfplayCount(games=10**7, rows=6 * 10**8, newest_at=now))
+    answer = ClientLastResult(sequence=2, result=CommandResult(accepted=True, seq=10**7))
     return ClusterState(
         seq=10**8,
         now=now,
@@ -90,12 +90,14 @@ def main() -> None:
     state, machine, settings = month_state(parser.parse_args().machines), StateMachine(), build_settings()
     snapshot, scheduler = machine.dump(state), SelfplayScheduler(settings)
     cancel = Cancel(job=next(iter(state.jobs.active)), reason="a person")
-    command = encode(Command(version=SCHEMA_NEWEST, client="a", sequence=1, at=NOW, body=cancel))
+    command = encode(CommandEnvelope(version=SCHEMA_NEWEST, client="a", sequence=1, at=NOW, body=cancel))
     training = TrainingCoordinator(settings)
     queued = machine.apply(
         state,
         encode(
-            Command(version=SCHEMA_NEWEST, client="a", sequence=1, at=NOW, body=training.decide(state, NOW).commands[0])
+            CommandEnvelope(
+                version=SCHEMA_NEWEST, client="a", sequence=1, at=NOW, body=training.decide(state, NOW).commands[0]
+            )
         ),
     )[0]
     found = {

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 
-from managers.rental.provider import MachineOrder
+from managers.rental.provider import MachineLaunchSpec
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.config.schema import Settings
 from tests.clouds.account import Account
@@ -23,7 +23,7 @@ from tests.sim.cluster.simulator import ClusterSim, SimPlan
 KILLED = 0.1  # share of orders during which the process is killed
 DRAIN_S = 1800.0  # for a response to a drain request, at most: nodes are slow when all drain
 UNWATCHED_S = 600.0  # for which the budget has a reserve
-FOREIGN = MachineOrder("somebody-else", "image", "true")
+FOREIGN = MachineLaunchSpec("somebody-else", "image", "true")
 
 
 def market_of(rng: random.Random, trouble: float | None, now: Callable[[], float]) -> Market:

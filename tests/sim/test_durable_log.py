@@ -6,7 +6,7 @@ import pytest
 
 from managers.log import durable_log
 from managers.log.durable_log import DurableLog
-from managers.log.log_files import LogFile
+from managers.log.log_files import LogFileProtocol
 from tests.sim.consensus.faulty_files import FaultyDisk, FaultyFiles
 from tests.sim.consensus.log_scenarios import cut_everywhere, many_lives
 
@@ -83,13 +83,13 @@ def test_going_on_after_a_failed_fsync_is_found(monkeypatch):
 
 def test_trusting_what_memory_kept_of_a_failed_fsync_is_found(monkeypatch):
     """Without writing the last frame once more, a later fsync seems to save it and does not."""
-    reopen = DurableLog._reopen_last_segment
+    reopen = DurableLog._resync_last_segment
 
     def trusting(log: DurableLog, found) -> None:
         opened = log._files.open
 
         class Kept:
-            def __init__(self, file: LogFile) -> None:
+            def __init__(self, file: LogFileProtocol) -> None:
                 self.truncate, self.sync, self.close = file.truncate, file.sync, file.close
                 self.real = file
 
@@ -102,7 +102,7 @@ def test_trusting_what_memory_kept_of_a_failed_fsync_is_found(monkeypatch):
         if log._segment is not None and isinstance(log._segment.file, Kept):
             log._segment.file = log._segment.file.real
 
-    monkeypatch.setattr(DurableLog, "_reopen_last_segment", trusting)
+    monkeypatch.setattr(DurableLog, "_resync_last_segment", trusting)
     found_in_many_lives()
 
 

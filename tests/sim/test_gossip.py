@@ -68,7 +68,7 @@ def obey(
     ACCUSE(core, node, suspecters, declared_dead=declared_dead, but=but)
     if declared_dead and (member := core._view.members.get(node)) and member.is_alive_or_suspect:
         core._update_member(member._replace(status=MemberStatus.DEAD))
-        core._links.broadcast(node, with_record=False)
+        core._links.broadcast_status(node, with_record=False)
 
 
 BUGS = {
@@ -83,7 +83,7 @@ BUGS = {
         {
             (GossipProtocol, "_suspect_member"): obey,
             (IsolationDetector, "can_declare_dead"): property(lambda it: True),
-            (IsolationDetector, "record_death"): lambda it, node, suspected_at: True,
+            (IsolationDetector, "record_expired_suspicion"): lambda it, node, suspected_at: True,
         },
     ),
 }

@@ -17,7 +17,7 @@ def test_gossip_changes_its_profile_with_the_round_trips(nodes: int):
     for delay_s, profile in ((0.001, LAN), (0.05, INTERNET), (0.015, INTERNET), (0.001, LAN)):
         world.delay_s = (delay_s, delay_s)
         world.run(120)
-        assert {node.core.profile for node in world.alive()} == {profile}
+        assert {node.core.timing_profile for node in world.alive()} == {profile}
         assert {member.status for node in world.alive() for member in node.core.members.values()} == {
             MemberStatus.ALIVE
         }

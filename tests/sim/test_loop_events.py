@@ -7,7 +7,7 @@ import pytest
 from managers.events import subscriber
 from managers.events.event import Event
 from managers.events.event_journal import EventJournal
-from managers.events.event_router import EventRouter, PublishResult
+from managers.events.event_router import AwaitablePublish, EventRouter
 from managers.events.publishers import NodeEventPublisher
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import HaltAll
@@ -31,16 +31,16 @@ HISTORY_MAX = 100_000  # events that the test looks at
 class Dropping(EventRouter):
     """Loses every event."""
 
-    def publish_here(self, event: object, *_: object) -> PublishResult:
+    def publish_here(self, event: object, *_: object) -> AwaitablePublish:
         """Nobody gets it."""
         assert isinstance(event, Event)
-        return PublishResult(event)
+        return AwaitablePublish(event)
 
 
 class Refusing(EventRouter):
     """Takes no event."""
 
-    def publish_here(self, *_: object) -> PublishResult:
+    def publish_here(self, *_: object) -> AwaitablePublish:
         """As when a handler publishes too much."""
         raise RulesError("a handler publishes too much")
 

@@ -8,7 +8,7 @@ from managers.deciders.audit import trust
 from managers.deciders.decision import Decision
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.rental import cluster_view_builder
-from managers.rental.demand import DemandLimit
+from managers.rental.demand import UsefulMachineLimit
 from tests.sim.cluster.night_figures import NET_WAIT, OWNER_CORES, REACHED, RENTED, list_figures
 from tests.sim.night import NightResult, Scenario, simulate
 
@@ -27,7 +27,7 @@ def test_a_night_meets_its_targets(size):
 
 
 def test_games_are_wasted_if_the_owner_must_verify_them_all(monkeypatch):
-    monkeypatch.setattr(trust, "is_audited", lambda _state, _node, _least: False)
+    monkeypatch.setattr(trust, "is_guest_audited_later", lambda _state, _node, _least: False)
     assert REACHED in missed(simulate(SHORT))
 
 
@@ -36,10 +36,10 @@ def test_a_night_without_training_reports_that_duty(monkeypatch):
     assert [name for name, _game in simulate(Scenario(2), stop_s=3600).duties.reported] == ["training"]
 
 
-def limit_to_missing_games(state, settings, _efficiency) -> DemandLimit | None:
+def limit_to_missing_games(state, settings, _efficiency) -> UsefulMachineLimit | None:
     """Rent two more machines only while the next training run is waiting for games."""
     wanted, new = TrainingCoordinator(settings).games_needed_and_new(state.learner(settings.games[0]))
-    return DemandLimit(len(state.members) + 1 if new < wanted else 0, "additional machines would be idle")
+    return UsefulMachineLimit(len(state.members) + 1 if new < wanted else 0, "additional machines would be idle")
 
 
 def test_a_plan_is_not_reached_if_machines_are_rented_only_for_missing_games(monkeypatch):

@@ -8,14 +8,14 @@ from types import SimpleNamespace
 import pytest
 
 from managers.report.diagnostics.incidents import IncidentTracker, TrackerContext
-from managers.report.diagnostics.outages import Connectivity, OutageDetector
+from managers.report.diagnostics.outages import MemberReachability, OutageDetector
 from managers.runtime.condition import Condition, ConditionRegistry, ConditionType, Severity
 from managers.runtime.duty import DutyStatus
 from managers.state.cluster_state import ClusterState
-from managers.state.records.members import LEADER, Member, NodeOrigin, RoleLease
+from managers.state.records.members import LEADER, Member, NodeTrustOrigin, RoleLease
 from p2p.node.monitoring.notification_sender import ClusterNotificationSender
-from p2p.notify.notifier import NotificationSender, Notifier, build_notify_service
-from p2p.notify.schemas import Delivery, NotificationLogs
+from p2p.notify.notifier import Notifier, StandaloneSenderPolicy, build_notify_service
+from p2p.notify.schemas import SentNotificationLogs, WebhookDeliveryResult
 from p2p.notify.webhook import Webhook
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from tests.support.builders.statuses import NOW, champion_status, game_status
@@ -52,7 +52,7 @@ class SimNode:
     async def track(self):
         world = self.world
         while True:
-            view = Connectivity(self.state, self.state.members.keys() - world.down, world.down, world.stopped)
+            view = MemberReachability(self.state, self.state.members.keys() - world.down, world.down, world.stopped)
             conditions = [*self.detector.update(clock(), view), *self.notifier.conditions()]
             conditions += world.leader_conditions if self.is_leader else ()
             observer = TrackerContext(
@@ -116,7 +116,7 @@ class World:
             raise CallRefusedError(peer, 404, "not_found", "no such path", {})
         if peer in self.down or peer not in self.nodes:
             raise UnreachableError(peer, "no connection")
-        self.nodes[peer].notifier.merge_sent_logs(NotificationLogs.model_validate_json(body))
+        self.nodes[peer].notifier.merge_sent_logs(SentNotificationLogs.model_validate_json(body))
         return self.nodes[peer].notifier.sent_logs.model_dump_json().encode()
 
     async def collect(self, seconds=400):
@@ -133,7 +133,7 @@ def world(monkeypatch):
     async def post(webhook, payload):
         delivered = webhook.name not in world.broken
         world.payloads += [payload] if delivered else []
-        return Delivery(receiver=webhook.name, delivered=delivered, detail="responded with status 500")
+        return WebhookDeliveryResult(receiver=webhook.name, delivered=delivered, detail="responded with status 500")
 
     monkeypatch.setattr(Webhook, "post", post)
     return world
@@ -189,7 +189,7 @@ async def test_a_follower_reports_the_only_voter(world):
     assert "a is down" in text
 
 
-@pytest.mark.parametrize("origin", [NodeOrigin.OWN, NodeOrigin.RENTED])
+@pytest.mark.parametrize("origin", [NodeTrustOrigin.OWN, NodeTrustOrigin.RENTED])
 @virtual
 async def test_99_of_100_workers_dying_is_one_message(world, origin):
     world.join(WORKERS, origin=origin)
@@ -271,7 +271,7 @@ async def test_a_starting_cluster_opens_no_incident(world):
 
 @virtual
 async def test_a_night_with_rented_machines_and_a_sleeping_owner_is_quiet(world):
-    world.join(WORKERS[:10], origin=NodeOrigin.RENTED)
+    world.join(WORKERS[:10], origin=NodeTrustOrigin.RENTED)
     await world.form("a", cores=0)
     world.kill(WORKERS[:2])
     await sleep(400)
@@ -286,7 +286,7 @@ async def test_a_night_with_rented_machines_and_a_sleeping_owner_is_quiet(world)
     await sleep(150)
     world.down = set()
     await sleep(100)
-    world.join(WORKERS[:10], origin=NodeOrigin.RENTED, draining=True)
+    world.join(WORKERS[:10], origin=NodeTrustOrigin.RENTED, draining=True)
     world.kill(WORKERS[:10])
     await sleep(400)
     world.remove(WORKERS[:10])
@@ -357,7 +357,7 @@ async def test_a_new_champion_is_sent_once_in_the_released_payload(world, leader
 async def test_a_process_without_a_cluster_notifies_on_its_own(world):
     registry, conditions = ConditionRegistry(clock), [BACKUP]
     registry.add_source(lambda: conditions)
-    services = (registry.service, build_notify_service(URLS, NotificationSender("serve", str), registry, clock))
+    services = (registry.service, build_notify_service(URLS, StandaloneSenderPolicy("serve", str), registry, clock))
     world.tasks = [asyncio.create_task(service.run(lambda: None)) for service in services]
     assert await world.collect() == ["The backup is overdue. Check the disk."]
     conditions.clear()

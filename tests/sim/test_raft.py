@@ -172,7 +172,7 @@ def test_a_voter_without_its_disk_votes_only_when_it_has_everything_again():
 
 BUGS: dict[str, tuple[type, str, object]] = {
     "nothing is synced": (DurableLog, "_sync", lambda log, sync: None),
-    "the voters are what pysyncobj takes them for": (SyncObjAdapter, "sync_voter_config", lambda core: None),
+    "the voters are what pysyncobj takes them for": (SyncObjAdapter, "load_voters_from_log", lambda core: None),
 }
 
 
@@ -191,7 +191,7 @@ def test_handing_out_before_the_sync_is_found(monkeypatch):
         return tick(raft)
 
     monkeypatch.setattr(RaftNode, "tick", early)
-    monkeypatch.setattr(RaftStore, "sync", lambda store: None if not store.is_empty else sync(store))
+    monkeypatch.setattr(RaftStore, "sync", lambda store: None if not store.has_no_snapshot else sync(store))
     with pytest.raises(AssertionError):
         search()
 

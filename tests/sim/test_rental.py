@@ -44,7 +44,7 @@ async def repeat(it: Renter, choice, order) -> str:
 def take_for_empty(ledger, provider, why):
     """A list that cannot be read counts as one without machines."""
     now = ledger.charged_at + renter.POLL_S
-    return ledger_updates.apply_machine_list(ledger, provider, [], now, 0.0)
+    return ledger_updates.reconcile_with_listing(ledger, provider, [], now, 0.0)
 
 
 async def send_first(it: Renter, choice, order) -> str:

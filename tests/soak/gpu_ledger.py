@@ -12,7 +12,7 @@ from ringrift_core.selfplay.game_loop import Selfplay
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_columns import ShardColumns
 from ringrift_core.selfplay.shard_folder import list_shard_paths
-from ringrift_core.selfplay.unfinished_files import list_unfinished, split_unfinished_file
+from ringrift_core.selfplay.unfinished_files import list_unfinished, split_manifest_and_arrays
 from tests.fake_gpu.driver import FOLDER
 from tests.fake_gpu.gpu_job import main
 
@@ -69,7 +69,7 @@ def stored_seeds(node: NodeFolder, game: str) -> set[int]:
     folders = filter(Path.exists, (node.shards(game), node.root / "data/spool" / game))
     stored = [read_shard(path).columns for folder in folders for path in list_shard_paths(folder)]
     for path in list_unfinished(node.unfinished):
-        manifest, arrays = split_unfinished_file(path.read_bytes())
+        manifest, arrays = split_manifest_and_arrays(path.read_bytes())
         stored.append(ShardColumns.from_npz(arrays, manifest))
     return {seed for columns in stored for seed in columns.seeds.tolist()}
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from time import monotonic
 
 from p2p.rental.source_package import build_source_package
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import copy_environment
 from tests.clouds.container import Container
 from tests.clouds.market import Host
 from tests.soak.harness import rented_machines
@@ -35,7 +35,7 @@ class Provider(RentedMachines):
         if self.container is None:
             (port,) = free_ports(1)
             options = " ".join([f"--port {port}", *(f"--set {it}" for it in FIXED)])
-            pip = {name: it for name, it in process_environment().items() if name.startswith(("PIP_", "SSL_", "XDG_"))}
+            pip = {name: it for name, it in copy_environment().items() if name.startswith(("PIP_", "SSL_", "XDG_"))}
             order = replace(machine.order, environment={**machine.order.environment, **pip, "RENTAL_OPTIONS": options})
             self.container = Container(self.folder / "machine", "vast", machine.machine_id, order, IMAGE_PATH)
             self.container.start("127.0.0.1", port)

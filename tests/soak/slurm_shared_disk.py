@@ -18,7 +18,7 @@ from collections import Counter
 from pathlib import Path
 from time import monotonic, sleep
 
-from managers.jobs.local.launcher import LauncherSettings
+from managers.jobs.local.launcher import WatchdogAndLogSettings
 from tests.killer.loop import LoopKiller, LoopProcess
 from tests.soak.servers import hosts
 from tests.support.system.slurm import CONFIGURATION, START_S, run_command
@@ -28,7 +28,7 @@ MACHINES = ("n1", "n2")
 STALE_S = 60
 TURN_S = 20.0  # after which Slurm prefers the other machine
 CROWN_S = 600.0  # between two champions by hand, so that canaries run too
-SUSPENDED_S = LauncherSettings().hang_s + 30
+SUSPENDED_S = WatchdogAndLogSettings().hang_s + 30
 MOUNTED = """hostname "$3"
 /usr/bin/python3 "$0" "$1/disk" "$1/shared" "$2" &
 until mountpoint -q "$1/shared"; do kill -0 $! || exit 1; sleep 0.2; done; shift 3; exec "$@" """

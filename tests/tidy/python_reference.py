@@ -5,7 +5,7 @@
 
 from collections.abc import Iterable
 
-from p2p.client.documented import CLASSES, DEPRECATED, IMPORTS, MODULES, SCRIPTS, Documented
+from p2p.client.documented import CLASSES, DEPRECATED, IMPORTS, MODULES, SCRIPTS, NameMapping
 from tests.tidy import ROOT
 
 PAGE = ROOT / "docs" / "guide" / "migration.md"
@@ -13,13 +13,13 @@ BEGIN = "<!-- generated from here: python -m tests.tidy.python_reference -->\n"
 END = "<!-- to here -->\n"
 
 
-def table(head: str, rows: Iterable[Documented]) -> list[str]:
+def table(head: str, rows: Iterable[NameMapping]) -> list[str]:
     """Rows of one kind."""
     lines = [f"| {head} | use | in this version |", "|---|---|---|"]
     return [*lines, *(line(row) for row in rows), ""]
 
 
-def line(row: Documented) -> str:
+def line(row: NameMapping) -> str:
     """One row."""
     source = f" (`{row.target.partition(':')[0]}`)" if row.target else ""
     return f"| `{row.documented_name}` | {row.replacement}{source} | {'yes' if row.available else 'no'} |"

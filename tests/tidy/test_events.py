@@ -1,7 +1,7 @@
 """The table of events is total, and the page about them is generated from it."""
 
 from managers.events.catalog import EVENTS
-from managers.events.event import CustomEvent, DataEventType, Event, GameEvent
+from managers.events.event import CustomEvent, DataEventType, Event, GameConfigEvent
 from tests.tidy import ROOT
 from tests.tidy.event_reference import FIELDS, event_reference, fields_of
 
@@ -28,7 +28,7 @@ def test_nothing_that_must_happen_hangs_on_an_event():
 
 
 def test_events_about_a_game_say_which():
-    assert all("config_key" in fields_of(kind) for kind in kinds(GameEvent))
+    assert all("config_key" in fields_of(kind) for kind in kinds(GameConfigEvent))
 
 
 def test_the_event_reference_is_generated_from_the_events():

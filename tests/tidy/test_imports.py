@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from ringrift_core.game.rules.jit import uses_linked_kernels
+from ringrift_core.game.rules.jit import is_kernel_linking_enabled
 
 HEAVY = ("torch", "numba", "scipy")
 
@@ -40,7 +40,7 @@ def test_a_gauntlet_does_not_load_all_of_scipys_statistics():
     assert loaded(modules, ("scipy.stats",)) == set()
 
 
-@pytest.mark.skipif(not uses_linked_kernels(), reason="other versions of numba load kernels the usual way")
+@pytest.mark.skipif(not is_kernel_linking_enabled(), reason="other versions of numba load kernels the usual way")
 def test_cached_kernels_run_without_the_registries_of_the_compiler():
     code = (
         "import sys; from ringrift_core.game import GameBatch; from ringrift_core.game.config_key import CONFIG_KEYS\n"

@@ -8,7 +8,7 @@ import pytest
 from managers.machine.node_folder import NodeFolder
 from p2p.node.data_folder import lock_data_folder
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.matches.stored_match import UNRATED_FILE, read_unrated, write_unrated
+from ringrift_core.evaluation.matches.stored_match import UNRATED_FILE, read_rating_exclusions, write_rating_exclusions
 from ringrift_core.game.record_reader import parse_header
 from ringrift_core.training.run_files.folder import SAVED_FILE, read_saved_step, write_saved_step
 
@@ -42,11 +42,11 @@ def test_a_folder_of_unknown_formats_is_refused_unchanged(tmp_path, content, mes
 def test_the_list_of_unrated_matches(tmp_path):
     path = tmp_path / UNRATED_FILE
     path.write_text("0123 refuted\n")
-    write_unrated(tmp_path, read_unrated(tmp_path))
-    assert read_unrated(tmp_path) == {"0123": "refuted"}
+    write_rating_exclusions(tmp_path, read_rating_exclusions(tmp_path))
+    assert read_rating_exclusions(tmp_path) == {"0123": "refuted"}
     path.write_text(path.read_text().replace("/1", "/2"))
     with pytest.raises(StorageError, match="unrated/2: upgrade"):
-        read_unrated(tmp_path)
+        read_rating_exclusions(tmp_path)
 
 
 def test_the_saved_step(tmp_path):

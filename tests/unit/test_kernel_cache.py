@@ -15,15 +15,15 @@ import pytest
 
 from ringrift_core import kernel_cache
 from ringrift_core.game.rules import jit
-from ringrift_core.jobs.__main__ import await_kernels
+from ringrift_core.jobs.__main__ import ensure_kernels_compiled
 from ringrift_core.kernel_cache import (
     FIRST_GAMES,
     FOLDERS_KEPT,
     LOCK,
     KernelSet,
-    compile_lock,
     ensure_compiled,
-    remove_old_folders,
+    prune_old_cache_folders,
+    try_hold_compile_lock,
     warmup,
 )
 
@@ -46,7 +46,7 @@ def test_old_compiled_versions_are_removed(tmp_path: Path):
         os.utime(folder, (number, number))
     (tmp_path / "somebody else's").mkdir()
     os.utime(tmp_path / "somebody else's", (0, 0))
-    remove_old_folders(tmp_path)
+    prune_old_cache_folders(tmp_path)
     kept = [f"{number:016x}" for number in range(3, FOLDERS_KEPT + 3)]
     assert sorted(path.name for path in tmp_path.iterdir()) == [*kept, "somebody else's"]
 
@@ -132,14 +132,14 @@ def test_whoever_needs_what_another_process_compiles_waits_for_it(compiled: list
             kernel_cache.mark_compiled(KernelSet.ALL)
         return False
 
-    with compile_lock() as ours:
+    with try_hold_compile_lock() as ours:
         assert ours
         ensure_compiled(KernelSet.FIRST, print, beat)
     assert (compiled, looks) == ([], 2)
 
 
 def test_whoever_is_told_to_end_waits_no_longer(compiled: list[object]):
-    with compile_lock():
+    with try_hold_compile_lock():
         ensure_compiled(KernelSet.ALL, print, lambda: True)
     assert compiled == []
 
@@ -164,10 +164,10 @@ def test_a_disk_without_locks_is_locked_elsewhere_or_not_at_all(
     monkeypatch.setattr(fcntl, "flock", without)
     (tmp_path / "spare").mkdir()
     monkeypatch.setattr(kernel_cache, "fallback_cache_dir", lambda: tmp_path / "spare")
-    with compile_lock() as first, compile_lock() as second:
+    with try_hold_compile_lock() as first, try_hold_compile_lock() as second:
         assert (first, second) == (True, False)
     monkeypatch.setattr(kernel_cache, "fallback_cache_dir", lambda: None)
-    with compile_lock() as first, compile_lock() as second:
+    with try_hold_compile_lock() as first, try_hold_compile_lock() as second:
         assert (first, second) == (True, True)
     ensure_compiled(KernelSet.FIRST, print)
     assert compiled == [FIRST_GAMES]
@@ -191,12 +191,12 @@ def test_a_user_is_told_where_kernels_are_kept_instead(
         f"cached in {tmp_path / 'kernels'}, because {tmp_path / 'full' / 'kernels'} is full or not writable" in lines[0]
     )
     monkeypatch.setattr(kernel_cache, "can_cache", lambda: False)
-    assert "every process has to recompile them" in kernel_cache.cache_warning()
+    assert "every process has to recompile them" in kernel_cache.cache_location_warning()
     assert len(compiled) == 1
 
 
 def test_every_entry_is_compiled_once_and_the_early_parts_first():
-    groups = kernel_cache.compile_groups(KernelSet.ALL)
+    groups = kernel_cache.entries_per_process(KernelSet.ALL)
     assert sorted(name for group in groups for name in group) == sorted(jit.ENTRIES)
     replay = {name for group in kernel_cache.REPLAY for name in group}
     for group, first in zip(groups, FIRST_GAMES, strict=True):
@@ -211,14 +211,14 @@ def test_early_parts_are_released_while_the_rest_is_compiled_at_the_lowest_prior
     folder, seen = tmp_path / "kernels" / "rules" / "0", []
     folder.mkdir(parents=True)
     monkeypatch.setattr(kernel_cache, "cache_folders", lambda: [folder])
-    monkeypatch.setattr(kernel_cache, "cache_warning", lambda: "")
+    monkeypatch.setattr(kernel_cache, "cache_location_warning", lambda: "")
     monkeypatch.setattr(kernel_cache, "CACHE_HIT_TEXT", "no line ends like this")
     monkeypatch.setattr(psutil.Process, "nice", lambda _worker, niceness: seen.append(niceness))
 
     def note(line: str) -> None:
         if line.endswith("was there"):
             seen.append([part for part in KernelSet if kernel_cache.is_compiled(part)])
-            kernel_cache.mark_entry_ready(line.split()[4])
+            kernel_cache.mark_entry_compiled(line.split()[4])
 
     kernel_cache.compile_everything(note)
     assert seen[0] == []
@@ -236,12 +236,12 @@ def test_a_job_that_waits_reports_how_far_another_process_has_compiled(monkeypat
         emit = staticmethod(reports.append)
 
         def __call__(self) -> bool:
-            kernel_cache.mark_entry_ready(names.pop())
+            kernel_cache.mark_entry_compiled(names.pop())
             if not names:
                 kernel_cache.mark_compiled(KernelSet.FIRST)
             return False
 
     count = len(names)
-    with compile_lock():
-        await_kernels(KernelSet.FIRST, Control())
+    with try_hold_compile_lock():
+        ensure_kernels_compiled(KernelSet.FIRST, Control())
     assert reports == [{"event": "compiling", "compiled": it, "kernels": count} for it in range(count + 1)]

@@ -10,31 +10,31 @@ from unittest.mock import patch
 import pytest
 
 from managers.files.shard_table import ShardTable
-from managers.machine.format_versions import check_format_versions
+from managers.machine.format_versions import check_and_record_versions
 from managers.machine.node_folder import NodeFolder
 from managers.state.ports import LaunchError
 from p2p.consensus.nonvoter.state_copy import read_state_copy
-from p2p.exchange.audits.withdrawn_guests import WithdrawnGuests
+from p2p.exchange.audits.withdrawn_guests import GuestGameBlocklist
 from p2p.exchange.shard_reader_process import ShardReaderProcess
 from p2p.node.data_folder import has_raft_log, has_single_node_log
 from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
 from p2p.transport.unix_socket import RECORD, socket_file_name, write_socket_record
 from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.matches.stored_match import read_unrated
+from ringrift_core.evaluation.matches.stored_match import read_rating_exclusions
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.gauntlet_verification import run_verification
+from ringrift_core.jobs.gauntlet_verification import verify_guest_gauntlet
 from ringrift_core.jobs.latest_ratings import rate_recent_matches
 from ringrift_core.jobs.net_size_contest import is_net_of_size
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.registry.rollback_history import read_history
-from ringrift_core.selfplay.reader_protocol import ShardReadRequest
+from ringrift_core.selfplay.reader_protocol import ShardCheckRequest
 from ringrift_core.selfplay.shard_folder import list_abandoned_files
 from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.selfplay.unfinished_files import SUFFIX
 from ringrift_core.selfplay.unfinished_games import claim_unfinished
 from ringrift_core.storage import UnreadableError
-from ringrift_core.training.run_files.folder import read_window_digests
+from ringrift_core.training.run_files.folder import read_window_shard_digests
 from tests.e2e.programs.exchange_cluster import run
 from tests.support.builders.cluster_state import training
 from tests.support.nodes.file_holder import GAME, advancing_clock, build_catalogue, write_fake_shard
@@ -68,11 +68,11 @@ def test_an_unreadable_file_is_reported_and_offered_once_it_can_be_read(folder, 
         build_catalogue(folder, advancing_clock()),
     )
     with unreadable(path, code=errno.EMFILE):
-        assert [len(catalogue.read_contents().refs) for _ in range(3)] == [1] * 3
-        (condition,) = catalogue.list_conditions("a")
+        assert [len(catalogue.scan_if_stale().refs) for _ in range(3)] == [1] * 3
+        (condition,) = catalogue.disk_error_conditions("a")
     assert "Too many open files" in condition.message
-    assert len(catalogue.read_contents().refs) == 2
-    assert not list(catalogue.list_conditions("a"))
+    assert len(catalogue.scan_if_stale().refs) == 2
+    assert not list(catalogue.disk_error_conditions("a"))
 
 
 def test_games_are_counted_once_their_manifest_can_be_read(folder, manifest):
@@ -131,7 +131,7 @@ def test_a_guest_is_not_accused_when_the_auditor_cannot_read(manifest):
     async def audit():
         reader = ShardReaderProcess()
         try:
-            await reader.query(ShardReadRequest(shard=manifest.with_suffix(".npz"), replay=True))
+            await reader.query(ShardCheckRequest(shard=manifest.with_suffix(".npz"), replay=True))
         finally:
             await reader.close()
 
@@ -141,12 +141,12 @@ def test_a_guest_is_not_accused_when_the_auditor_cannot_read(manifest):
 
 def test_an_unreadable_list_of_withdrawn_guests_is_not_replaced(folder):
     node = SimpleNamespace(folder=folder, clock=lambda: 1.0)
-    WithdrawnGuests(node).set_withdrawal("guest.0000000a", "false games")
+    GuestGameBlocklist(node).set_withdrawal("guest.0000000a", "false games")
     with unreadable(folder.withdrawn):
-        withdrawn = WithdrawnGuests(node)
+        withdrawn = GuestGameBlocklist(node)
         withdrawn.set_withdrawal("guest.0000000b", "false games")
     withdrawn.set_withdrawal("guest.0000000c", "false games")
-    assert WithdrawnGuests(node).known.keys() == {"guest.0000000a", "guest.0000000b", "guest.0000000c"}
+    assert GuestGameBlocklist(node).known.keys() == {"guest.0000000a", "guest.0000000b", "guest.0000000c"}
 
 
 def test_a_contest_does_not_start_over_when_its_net_is_unreadable(tmp_path):
@@ -176,7 +176,7 @@ def test_a_gauntlet_that_cannot_be_read_is_not_refuted(folder):
     )
     spec = SimpleNamespace(gauntlet=asked, result="0" * 16, verdict=None)
     with unreadable(folder.gauntlet(GAME, spec.result)), pytest.raises(UnreadableError):
-        run_verification(spec, pytest.fail, lambda: False)
+        verify_guest_gauntlet(spec, pytest.fail, lambda: False)
 
 
 def test_ratings_that_cannot_be_read_are_logged(tmp_path, caplog):
@@ -191,12 +191,12 @@ def test_ratings_that_cannot_be_read_are_logged(tmp_path, caplog):
         ("raft", has_single_node_log),
         ("raft/group", has_raft_log),
         ("raft/copy/state", lambda folder: read_state_copy(folder.state_copy)),
-        ("data/formats.json", check_format_versions),
+        ("data/formats.json", check_and_record_versions),
         ("data/guests.txt", lambda folder: ShardTable(folder).guests.counts_by_guest(GAME)),
         ("data/shards.sqlite", lambda folder: ShardIndex(folder.shard_index).totals(KEY)),
         ("data/rollback_history.json", lambda folder: read_history(folder.rollback_history)),
-        ("unrated.txt", lambda folder: read_unrated(folder.root)),
-        ("window.json", lambda folder: read_window_digests(folder.root)),
+        ("unrated.txt", lambda folder: read_rating_exclusions(folder.root)),
+        ("window.json", lambda folder: read_window_shard_digests(folder.root)),
     ],
 )
 def test_a_file_whose_status_is_unknown_is_not_taken_for_a_missing_one(folder, name, read):

@@ -18,7 +18,14 @@ from managers.state.cluster_state import ClusterState
 from managers.state.printable_line import Line
 from managers.state.records.base import Digest, Name, Time
 from managers.state.records.jobs import JobStatus
-from ringrift_core.audit.shard_verdict import LOW_COVERAGE, AuditCounts, AuditCoverage, CheatingTest, Count, CusumChart
+from ringrift_core.audit.shard_verdict import (
+    LOW_COVERAGE,
+    AuditCounts,
+    CheatingTest,
+    Count,
+    CusumChart,
+    LowCoverageDetector,
+)
 
 INTERVAL_S = 120.0  # between two screenings of a guest
 SCREENED_GAMES = 32  # at most; a faulty machine raises the alarm within about ten
@@ -80,7 +87,7 @@ class AuditAssignment:
 
 
 @dataclass(slots=True)
-class _OpenAlarm:
+class _UnconfirmedAuditAlarm:
     """An alarm that is neither confirmed nor cleared."""
 
     opened_at: float
@@ -95,8 +102,8 @@ class _GuestAuditHistory:
     screened_until: float = 0.0
     rows: int = 0
     chart: CusumChart = field(default_factory=CusumChart)
-    coverage: AuditCoverage = field(default_factory=AuditCoverage)
-    alarm: _OpenAlarm | None = None
+    coverage: LowCoverageDetector = field(default_factory=LowCoverageDetector)
+    alarm: _UnconfirmedAuditAlarm | None = None
     error: str = ""
 
 
@@ -113,7 +120,7 @@ class AuditSchedule:
         self, state: ClusterState, alive: Set[str], audited: Set[str], now: float
     ) -> list[AuditAssignment]:
         """Return the audits to start now; `audited` are the audited guests that are alive and not withdrawn."""
-        playing = _selfplay_games_by_node(state)
+        playing = _selfplay_configs_by_node(state)
         self._guests = {guest: it for guest, it in self._guests.items() if guest in state.members}
         due = list[tuple[str, _GuestAuditHistory]]()
         for guest in sorted(audited):
@@ -154,22 +161,22 @@ class AuditSchedule:
         if history is None:
             return ""
         history.due_at, history.error = audit.started_at + INTERVAL_S, result.error
-        history.coverage = history.coverage.add(result.games, result.auditable)
+        history.coverage = history.coverage.with_games(result.games, result.auditable)
         if not result.compared.rows and not result.invalid:
             return ""
         history.checked_at, history.screened_until = now, audit.started_at
         if history.alarm is None:
             history.rows += result.compared.rows
-            history.chart = history.chart.add(result.compared)
+            history.chart = history.chart.with_sample(result.compared)
             if result.invalid or history.chart.is_alarming:
-                history.alarm, history.due_at = _OpenAlarm(now, result.shard), now
+                history.alarm, history.due_at = _UnconfirmedAuditAlarm(now, result.shard), now
         elif fault := result.invalid or CheatingTest().find_violation(result.compared):
             history.alarm.confirmed_by.add(audit.auditor)
             history.due_at = now
             if audit.is_by_own_node or len(history.alarm.confirmed_by) >= QUORUM:
                 del self._guests[guest]
                 return fault
-        elif not CusumChart().add(result.compared).is_alarming:
+        elif not CusumChart().with_sample(result.compared).is_alarming:
             history.alarm, history.chart = None, CusumChart()
         return ""
 
@@ -212,7 +219,7 @@ def _build_request(guest: str, history: _GuestAuditHistory, now: float) -> Audit
     return AuditRequest(guest=guest, after=max(oldest, history.screened_until), share=share)
 
 
-def _selfplay_games_by_node(state: ClusterState) -> Mapping[str, set[str]]:
+def _selfplay_configs_by_node(state: ClusterState) -> Mapping[str, set[str]]:
     playing = defaultdict[str, set[str]](set)
     for job in state.jobs.active.values():
         if job.kind == "selfplay" and job.status is JobStatus.RUNNING and job.node is not None:

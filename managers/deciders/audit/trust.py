@@ -12,13 +12,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from managers.state.cluster_state import ClusterState
-from managers.state.records.members import NodeOrigin
+from managers.state.records.members import NodeTrustOrigin
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.schema import Settings
 
 QUARANTINE_S = 6 * 3600.0  # after the latest fault; each further one in this time doubles it
 QUARANTINE_MAX_S = 32 * QUARANTINE_S
-ORIGINS = tuple(NodeOrigin)  # the most trusted first
+ORIGINS = tuple(NodeTrustOrigin)  # the most trusted first
 TRUST_SETTINGS = {  # job kinds that not every machine gets, and the setting that names the least trusted origin
     "training": "trained_by", "gauntlet": "judged_by", "part": "judged_by", "canary": "judged_by",
     "helper": "trained_by", "rival": "trained_by", "trial": "judged_by",
@@ -59,27 +59,29 @@ class Quarantine:
 class TrustPolicy:
     """The least trusted machines that may train and evaluate nets, and members that have lost that right."""
 
-    trained_by: NodeOrigin = NodeOrigin.RENTED
-    judged_by: NodeOrigin = NodeOrigin.RENTED
+    trained_by: NodeTrustOrigin = NodeTrustOrigin.RENTED
+    judged_by: NodeTrustOrigin = NodeTrustOrigin.RENTED
     doubted: Mapping[str, str] = field(default_factory=dict)  # the reason, by quarantined node
 
     @staticmethod
     def from_settings(settings: Settings, doubted: Mapping[str, str] | None = None) -> "TrustPolicy":
         """The policy in the settings; `doubted` are the quarantined members."""
-        return TrustPolicy(NodeOrigin(settings.jobs.trained_by), NodeOrigin(settings.jobs.judged_by), doubted or {})
+        return TrustPolicy(
+            NodeTrustOrigin(settings.jobs.trained_by), NodeTrustOrigin(settings.jobs.judged_by), doubted or {}
+        )
 
-    def refusal_reason(self, origin: NodeOrigin, kind: str) -> str:
+    def refusal_reason(self, origin: NodeTrustOrigin, kind: str) -> str:
         """Why a machine of an origin gets no jobs of a kind; "" if it does."""
         setting = TRUST_SETTINGS.get(kind)
         if setting is None:
             return ""
-        least: NodeOrigin = getattr(self, setting)
+        least: NodeTrustOrigin = getattr(self, setting)
         if ORIGINS.index(origin) > ORIGINS.index(least):
             return f"{kind} jobs do not run on {origin} machines (jobs.{setting} is {least})"
         return ""
 
 
-def is_audited(state: ClusterState, node: str, least: NodeOrigin) -> bool:
+def is_guest_audited_later(state: ClusterState, node: str, least: NodeTrustOrigin) -> bool:
     """Whether a guest's games count at once and are audited afterwards, where that holds down to the origin `least`.
 
     That origin is the leader's `jobs.trained_by`: a machine that may train a net cannot do more harm with its games.
@@ -87,7 +89,7 @@ def is_audited(state: ClusterState, node: str, least: NodeOrigin) -> bool:
     return state.is_known_guest(node) and ORIGINS.index(state.origin(node)) <= ORIGINS.index(least)
 
 
-def trainer_node(state: ClusterState, game: str, sha256: str) -> str | None:
+def node_that_trained_net(state: ClusterState, game: str, sha256: str) -> str | None:
     """The node that trained a net; None when that is unknown."""
     net = state.learner(game).nets.get(sha256)
     job = None if net is None or net.job is None else state.jobs.get(net.job)
@@ -98,6 +100,6 @@ def is_trusted_net(state: ClusterState, sha256: str) -> bool:
     """Whether a machine of one's own has read a net whole: it has trained the net, or a person has added it there."""
     for game, learner in state.learners.items():
         if (net := learner.nets.get(sha256)) is not None:
-            trainer = trainer_node(state, game, sha256)
+            trainer = node_that_trained_net(state, game, sha256)
             return net.job is None or (trainer is not None and not state.is_guest(trainer))
     return False

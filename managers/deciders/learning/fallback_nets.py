@@ -52,7 +52,7 @@ def find_related_champion(state: ClusterState, game: str) -> tuple[str, str] | N
 
     A larger board changes less than another player does, so the nearest number of players comes first.
     """
-    if state.learner(game).has_started:
+    if state.learner(game).has_learning_started:
         return None
     key = ConfigKey.parse(game)
 
@@ -60,10 +60,12 @@ def find_related_champion(state: ClusterState, game: str) -> tuple[str, str] | N
         champion = learner.nets.get(learner.champion or "")
         return abs(ConfigKey.parse(learner.game).players - key.players), -(champion.samples_total if champion else 0)
 
-    related = [it for it in state.learners.values() if it.champion and _has_same_shape(ConfigKey.parse(it.game), key)]
+    related = [
+        it for it in state.learners.values() if it.champion and _has_same_board_shape(ConfigKey.parse(it.game), key)
+    ]
     nearest = min(related, key=distance, default=None)
     return None if nearest is None or nearest.champion is None else (nearest.game, nearest.champion)
 
 
-def _has_same_shape(one: ConfigKey, other: ConfigKey) -> bool:
+def _has_same_board_shape(one: ConfigKey, other: ConfigKey) -> bool:
     return SHAPES[one.board_type].hexagonal == SHAPES[other.board_type].hexagonal

@@ -6,9 +6,9 @@ share of the time. Gauntlets that ended without a verdict or met a former champi
 
 from collections.abc import Callable, Iterator
 
-from managers.deciders.decision import Decision, build_wait, failure_backoff
+from managers.deciders.decision import Decision, backoff_condition, wait_condition
 from managers.deciders.learning.pace import gauntlet_cooldown_s, gauntlet_time_share
-from managers.deciders.learning.training_coordinator import gate_options
+from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, QueueGauntlet
 from managers.state.reason_text import net_status_reason
@@ -43,14 +43,14 @@ class FeedbackLoopController:
         net = newest_candidate(learner)
         if net is None or self._settings.promotion.skip_gauntlet:
             return Decision()
-        gauntlets = state.jobs.for_game(learner.game, "gauntlet")
+        gauntlets = state.jobs.active_for_game(learner.game, "gauntlet")
         if any(isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256 for job in gauntlets):
             return Decision()
         stale = net.status is NetStatus.PASSED and net.against != learner.champion
         refuted = net.status in {NetStatus.PASSED, NetStatus.NOT_PASSED} and self._is_refuted(learner, net)
         if not stale and not refuted and net.status is not NetStatus.UNJUDGED:
             return Decision()
-        pause = failure_backoff(state, learner.game, "gauntlet", now, self._settings.safety.max_consecutive_failures)
+        pause = backoff_condition(state, learner.game, "gauntlet", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
             return Decision(waits=(pause,))
         if any(job.status is not JobStatus.QUEUED for job in gauntlets):
@@ -58,18 +58,20 @@ class FeedbackLoopController:
         share = gauntlet_time_share(state, learner.game, self._settings.evaluation.time_share)
         if (rest := gauntlet_cooldown_s(state, learner.game, share, now)) > 0:
             reason = f"the next gauntlet starts in {rest:.0f} s, because gauntlets may use only {share:.0%} of the time"
-            return Decision(waits=(build_wait(learner.game, "gauntlet", reason),))
+            return Decision(waits=(wait_condition(learner.game, "gauntlet", reason),))
         seed = derive_seed(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
-        payload = QueueGauntlet(game=learner.game, candidate=net.sha256, seed=seed, form=gate_options(self._settings))
+        payload = QueueGauntlet(
+            game=learner.game, candidate=net.sha256, seed=seed, form=gauntlet_options(self._settings)
+        )
         reason = "its gauntlet failed verification" if refuted else net_status_reason(net)
         reason = "the champion has changed" if stale else reason
-        waits = (build_wait(learner.game, "gauntlet", f"tested again: {reason}"),) if reason else ()
+        waits = (wait_condition(learner.game, "gauntlet", f"tested again: {reason}"),) if reason else ()
         return Decision((payload,), waits)
 
     def _cancel_outdated(self, state: ClusterState, learner: Learner) -> Iterator[CommandPayload]:
         """Cancellations of gauntlets against a former champion, and of queued ones when there is a newer candidate."""
         newest = newest_candidate(learner)
-        for job in state.jobs.for_game(learner.game, "gauntlet"):
+        for job in state.jobs.active_for_game(learner.game, "gauntlet"):
             if not isinstance(job.task, GauntletTask) or job.task.form.dry_run:
                 continue
             if job.task.champion != learner.champion:

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping
 
-from managers.deciders.decision import Decision, build_wait
+from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.scheduling.capacity import FreeCapacity, ReportedCapacity, usable_gpus
 from managers.deciders.scheduling.job_resources import GPU_WAIT_S
 from managers.deciders.scheduling.training_machines import gpu_trainers
@@ -36,10 +36,10 @@ def nodes_without_gpu(job: Job, capacities: Mapping[str, FreeCapacity], now: flo
         expects_gpu = any(capacity.member.gpus if was_requeued else capacity.slots for capacity in capacities.values())
         if not expects_gpu or now - job.queued_at >= GPU_WAIT_S:
             return ()
-    return tuple(node for node, capacity in capacities.items() if not capacity.is_gpu_match(job))
+    return tuple(node for node, capacity in capacities.items() if not capacity.uses_gpu_slots_well(job))
 
 
-def decide_without_gpu(state: ClusterState, settings: Settings, now: float, *, had_gpu: bool) -> Decision:
+def cancel_or_warn_gpuless_runs(state: ClusterState, settings: Settings, now: float, *, had_gpu: bool) -> Decision:
     """While no GPU is usable: warn about the runs, and cancel those that are waiting for one in vain.
 
     `had_gpu`: the latest finished run was sized for one.
@@ -54,5 +54,5 @@ def decide_without_gpu(state: ClusterState, settings: Settings, now: float, *, h
             decision += Decision((Cancel(job=job.id, reason=RESIZED),))
         elif (may_recover or had_gpu) and (is_waiting or job.task.sized_for == "cpu"):
             reason = f"{job.id} is {'waiting' if is_waiting else 'sized for CPUs'} because no GPU is usable"
-            decision += Decision(waits=(build_wait(job.game, "training", reason + advice, is_stuck=may_recover),))
+            decision += Decision(waits=(wait_condition(job.game, "training", reason + advice, is_stuck=may_recover),))
     return decision

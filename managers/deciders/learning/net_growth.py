@@ -16,12 +16,12 @@ from managers.deciders.scheduling.training_machines import concurrent_runs_max, 
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
 from managers.state.records.learners import Learner, NetRecord
-from managers.state.records.tasks import RivalTask, is_size_contest
+from managers.state.records.tasks import RivalTrainingTask, is_size_contest
 from managers.state.schema import require_schema
 from ringrift_core.config.net_sizes import NAMED_SIZES, can_grow, list_larger_sizes, normalize_size
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.nn.net_size import count_parameters, inference_cost
+from ringrift_core.nn.net_size import count_parameters, inference_multiplications
 
 FIRST_SIZE = "nano"
 STALLED_SAMPLES = 1 << 23  # without a gain before a contest; two cores need about two hours for this many
@@ -51,17 +51,17 @@ def choose_net_sizes(state: ClusterState, game: str, net: NetRecord, settings: S
     if configured != "auto":
         return NetSizes(configured if can_grow(present, configured) else None)
     learner = state.learner(game)
-    is_tried_early = trainers_max(state, settings) > 1 or _relative_weights(game, present) < 1
-    is_due = _has_stalled(learner, net) or (is_tried_early and _has_doubled_samples(learner, net))
+    is_tried_early = trainers_max(state, settings) > 1 or _relative_param_count(game, present) < 1
+    is_due = _has_plateaued(learner, net) or (is_tried_early and _has_doubled_samples(learner, net))
     if not larger or not is_due:
         return NetSizes()
     taking_turns = ceil(max(1, len(settings.active_games)) / concurrent_runs_max(state, settings))
     return NetSizes(present, larger[0]) if net.at > _contest_cooldown_end(state, game, taking_turns) else NetSizes()
 
 
-def find_rival(state: ClusterState, game: str, settings: Settings) -> RivalNet | None:
+def find_rival_net_to_train(state: ClusterState, game: str, settings: Settings) -> RivalNet | None:
     """The larger net that should be trained beside the loop now; None during a contest, and on too few machines."""
-    if state.schema_version < RivalTask.SINCE:
+    if state.schema_version < RivalTrainingTask.SINCE:
         return None
     learner = state.learner(game)
     net = learner.nets.get(learner.player or "")
@@ -72,31 +72,31 @@ def find_rival(state: ClusterState, game: str, settings: Settings) -> RivalNet |
         return None
     smaller, larger = latest.task.size, latest.task.rival_size
     assert larger is not None, "a contest has two sizes"
-    is_competing = any(is_size_contest(job.task) for job in state.jobs.for_game(game, "training"))
+    is_competing = any(is_size_contest(job.task) for job in state.jobs.active_for_game(game, "training"))
     return None if is_competing or smaller != net.arch else RivalNet(latest.node, larger)
 
 
-def _stall_samples(game: str, size: str) -> int:
+def _plateau_sample_count(game: str, size: str) -> int:
     """STALLED_SAMPLES, or fewer for a net below the first size, which reaches its limit sooner."""
-    return round(STALLED_SAMPLES * min(1.0, _relative_weights(game, size)))
+    return round(STALLED_SAMPLES * min(1.0, _relative_param_count(game, size)))
 
 
-def _relative_weights(game: str, size: str) -> float:
+def _relative_param_count(game: str, size: str) -> float:
     return count_parameters(game, size) / count_parameters(game, FIRST_SIZE)
 
 
 def _has_doubled_samples(learner: Learner, net: NetRecord) -> bool:
-    """Whether the run that made a net has passed 1, 2, 4, ... times its `_stall_samples`."""
+    """Whether the run that made a net has passed 1, 2, 4, ... times its `_plateau_sample_count`."""
     parent = learner.nets.get(net.parent or "", net)
-    unit = _stall_samples(learner.game, net.arch)
+    unit = _plateau_sample_count(learner.game, net.arch)
     before, after = ((it.samples_total // unit).bit_length() for it in (parent, net))
     return after > before
 
 
-def _has_stalled(learner: Learner, net: NetRecord) -> bool:
-    """Whether the last `_stall_samples` that led to a net made neither a champion by a gauntlet nor a larger net."""
+def _has_plateaued(learner: Learner, net: NetRecord) -> bool:
+    """Whether the last `_plateau_sample_count` that led to a net made neither a champion by a gauntlet nor a larger net."""
     champions = {reign.sha256 for reign in learner.reigns if reign.kind == "gate"}
-    size, since = net.arch, net.samples_total - _stall_samples(learner.game, net.arch)
+    size, since = net.arch, net.samples_total - _plateau_sample_count(learner.game, net.arch)
     while net.samples_total > since:
         parent = learner.nets.get(net.parent or "")
         if parent is None or parent.samples_total >= net.samples_total:
@@ -140,9 +140,9 @@ def require_known_size(state: ClusterState, size: str | None) -> None:
 
 def relative_step_cost(game: str, net: NetRecord, size: str | None, rival_size: str | None = None) -> float:
     """How many times as long a step takes with the size or sizes of a run as with the net as it is."""
-    costs = (_sample_cost(game, each) for each in (size or net.arch, rival_size) if each)
-    return sum(costs) / _sample_cost(game, net.arch)
+    costs = (_training_cost_per_sample(game, each) for each in (size or net.arch, rival_size) if each)
+    return sum(costs) / _training_cost_per_sample(game, net.arch)
 
 
-def _sample_cost(game: str, size: str) -> float:
-    return inference_cost(game, size) + SAMPLE_OVERHEAD * inference_cost(game, FIRST_SIZE)
+def _training_cost_per_sample(game: str, size: str) -> float:
+    return inference_multiplications(game, size) + SAMPLE_OVERHEAD * inference_multiplications(game, FIRST_SIZE)

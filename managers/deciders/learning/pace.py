@@ -12,17 +12,17 @@ from dataclasses import dataclass, replace
 from itertools import chain, takewhile
 from typing import NamedTuple
 
-from managers.deciders.learning.transfer_budgets import net_interval_s
-from managers.deciders.scheduling.ddp_network import DDP_SHARE_S, DdpNetwork
-from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE, usable_devices
-from managers.deciders.scheduling.training_machines import RUN_S, SHARE_S, concurrent_runs_max, training_gpus
+from managers.deciders.learning.transfer_budgets import min_new_net_interval_s
+from managers.deciders.scheduling.ddp_network import DDP_SHARE_S, DdpGroupPlanner
+from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE, job_devices_max
+from managers.deciders.scheduling.training_machines import RUN_S, SHARE_S, concurrent_runs_max, gpu_counts_per_trainer
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job, JobStatus, JobTable
 from managers.state.records.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import MACHINES_MAX
 from ringrift_core.jobs.spec import resolve_playout_cap
-from ringrift_core.nn.net_size import inference_cost
+from ringrift_core.nn.net_size import inference_multiplications
 from ringrift_core.training.replay_window.window_size import replay_window_size
 
 FIRST_CHAMPION_SHARE = 0.5  # everybody waits for the first champion
@@ -47,7 +47,7 @@ LOAD_LOW = 1.0  # and less deep when even then it would need less than this part
 
 
 @dataclass(frozen=True, slots=True)
-class LearningSpeed:
+class TrainingAndSelfplayRates:
     """How fast a configuration learns and makes new samples, by its latest runs."""
 
     samples_per_s: float  # without the time that a run takes to begin and to end
@@ -63,7 +63,7 @@ class LearningSpeed:
 
 
 @dataclass(frozen=True, slots=True)
-class RunSize:
+class StepsAndBatch:
     """How much a run learns."""
 
     steps: int  # 0: as many as the samples allow
@@ -77,15 +77,18 @@ class SelfplaySearchDepth(NamedTuple):
     until: float  # when the job ended, or now
 
 
-class LearningPace:
+class LearningLoopTuner:
     """Chooses what the settings leave to the loop (`auto`)."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self._speeds: tuple[JobTable | None, Mapping[str, LearningSpeed]] = (None, {})  # for the jobs seen last
+        self._speeds: tuple[JobTable | None, Mapping[str, TrainingAndSelfplayRates]] = (
+            None,
+            {},
+        )  # for the jobs seen last
         self._concurrent: tuple[object, int] = (None, 1)  # runs, for the members that were seen last
 
-    def learning_speeds(self, state: ClusterState) -> Mapping[str, LearningSpeed]:
+    def learning_speeds(self, state: ClusterState) -> Mapping[str, TrainingAndSelfplayRates]:
         """The speed of each configuration that has had a run."""
         if self._speeds[0] is not state.jobs:
             self._speeds = (state.jobs, dict(_measure_speeds(state, self.settings)))
@@ -97,13 +100,15 @@ class LearningPace:
         latest_at = state.learner(game).trained_at if speed is None else speed.latest_at
         if latest_at is None:
             return 0.0
-        return latest_at + max(self.settings.training.min_interval_seconds, self._run_interval_s(state, game))
+        return latest_at + max(self.settings.training.min_interval_seconds, self._min_run_interval_s(state, game))
 
-    def _run_interval_s(self, state: ClusterState, game: str) -> float:
+    def _min_run_interval_s(self, state: ClusterState, game: str) -> float:
         """The shortest time between two runs, where the loop chooses their steps."""
-        return max(NET_S, net_interval_s(state, game)) if self.settings.training.steps == "auto" else 0.0
+        return max(NET_S, min_new_net_interval_s(state, game)) if self.settings.training.steps == "auto" else 0.0
 
-    def choose_run_size(self, state: ClusterState, game: str, cost: float = 1.0, *, has_gpu: bool = True) -> RunSize:
+    def choose_run_size(
+        self, state: ClusterState, game: str, cost: float = 1.0, *, has_gpu: bool = True
+    ) -> StepsAndBatch:
         """How much the next run of a configuration learns that has a net already.
 
         `cost` is above 1 where the net grows or two sizes compete: a step takes that many times as long as before.
@@ -112,12 +117,12 @@ class LearningPace:
         """
         training, learner = self.settings.training, state.learner(game)
         if training.steps != "auto":
-            return RunSize(training.steps, BATCH_MIN if training.batch_size == "auto" else training.batch_size)
+            return StepsAndBatch(training.steps, BATCH_MIN if training.batch_size == "auto" else training.batch_size)
         speed = self.learning_speeds(state).get(game)
         if speed is not None and speed.on_gpu and not has_gpu:
-            net_cost = inference_cost(game, learner.nets[learner.player or ""].arch)
+            net_cost = inference_multiplications(game, learner.nets[learner.player or ""].arch)
             speed = replace(speed, samples_per_s=min(speed.samples_per_s, CPU_COST_PER_S / net_cost), batch=BATCH_MIN)
-        run_s = RUN_S if cost > 1 else max(RUN_S, self._run_interval_s(state, game))
+        run_s = RUN_S if cost > 1 else max(RUN_S, self._min_run_interval_s(state, game))
         most = STEPS_MAX * BATCH_MIN if speed is None else run_s * speed.samples_per_s
         samples = min(most, min(PASSES, SLACK * training.passes) * learner.untrained_data.rows)
         if cost > 1:
@@ -130,10 +135,10 @@ class LearningPace:
             # A smaller batch gets fewer GPUs and fills them less, so its steps may be no faster than those measured.
             steps_max = STEPS_MAX if speed is None else min(STEPS_MAX, most / speed.batch)
             is_long = speed is not None and cost * samples > DDP_SHARE_S * speed.samples_per_s
-            grouped = DdpNetwork(state, self.settings).gpus_max(GROUP_BATCH_MAX) if is_long else 0
+            grouped = DdpGroupPlanner(state, self.settings).gpus_max(GROUP_BATCH_MAX) if is_long else 0
             trainers = max(_training_gpu_count(state, self.settings), _round_gpu_count(grouped))
             batch = _choose_batch_size(samples, steps_max, trainers)
-        return RunSize(max(1, round(samples / batch)), batch)
+        return StepsAndBatch(max(1, round(samples / batch)), batch)
 
     def helper_speedup(self, state: ClusterState, game: str) -> float:
         """How many times as fast as one machine a configuration's measured run was."""
@@ -145,18 +150,18 @@ class LearningPace:
         configured = self.settings.selfplay.sims
         if configured != "auto":
             return configured
-        playing = next(_recent_searches(state, game), None)
+        playing = next(_recent_search_depths(state, game), None)
         sims = SIMS_MIN if playing is None else max(SIMS_MIN, playing.sims)
         speeds = self.learning_speeds(state)
         speed = speeds.get(game)
         if speed is None or not speed.rows_per_s:
             return sims
-        recent = {it.sims for it in takewhile(lambda it: it.until >= speed.since, _recent_searches(state, game))}
-        runs = self._concurrent_runs(state)
+        recent = {it.sims for it in takewhile(lambda it: it.until >= speed.since, _recent_search_depths(state, game))}
+        runs = self._concurrent_runs_max(state)
         competing = speeds if runs < len(speeds) else {game: speed}
-        load = max(self._training_load(speed), sum(map(self._training_load, competing.values())) / runs)
-        if net_interval_s(state, game):  # paid samples should not leave the window before a run has seen them
-            interval_s = min(speed.latest_at - speed.since, max(RUN_S, self._run_interval_s(state, game)))
+        load = max(self._training_time_share(speed), sum(map(self._training_time_share, competing.values())) / runs)
+        if min_new_net_interval_s(state, game):  # paid samples should not leave the window before a run has seen them
+            interval_s = min(speed.latest_at - speed.since, max(RUN_S, self._min_run_interval_s(state, game)))
             new_samples = speed.rows_per_s / speed.cost_growth * interval_s
             window = replay_window_size(state.learner(game).total_data.rows + int(new_samples))
             load = max(load, LOAD_HIGH * new_samples / max(1, window))
@@ -167,32 +172,32 @@ class LearningPace:
         while sims < SIMS_MAX and load * self._samples_per_sim(sims) > LOAD_HIGH:
             sims *= 2
         # Samples are counted in bursts, so the minute between two short runs can show half of the true rate.
-        mean_load = self._training_load(replace(speed, rows_per_s=speed.mean_rows_per_s))
+        mean_load = self._training_time_share(replace(speed, rows_per_s=speed.mean_rows_per_s))
         load = max(load, mean_load / self._samples_per_sim(sims))
         while is_exact and sims > SIMS_MIN and load * self._samples_per_sim(sims // 2) < LOAD_LOW:
             sims = max(SIMS_MIN, sims // 2)
         return sims
 
-    def _current_run_load(self, state: ClusterState, game: str, speed: LearningSpeed) -> float:
+    def _current_run_load(self, state: ClusterState, game: str, speed: TrainingAndSelfplayRates) -> float:
         """A lower bound on the load since the run in progress was queued, for searches with a sample per simulation.
 
         Finished runs show new machines only ten minutes later, and a hundred GPUs fill many windows in that time.
         """
-        run = next(iter(state.jobs.for_game(game, "training")), None) if speed.on_gpu else None
+        run = next(iter(state.jobs.active_for_game(game, "training")), None) if speed.on_gpu else None
         if run is None or run.task.kind != "training":
             return 0.0
         new_samples = state.learner(game).total_data.rows - run.task.rows_made
         rows_per_s = new_samples / (state.now - run.queued_at + COUNT_LAG_S)
-        searches = takewhile(lambda search: search.until >= run.queued_at, _recent_searches(state, game))
+        searches = takewhile(lambda search: search.until >= run.queued_at, _recent_search_depths(state, game))
         sims = max(SIMS_MIN, min((search.sims for search in searches), default=0))
-        return self._training_load(replace(speed, rows_per_s=rows_per_s)) / self._samples_per_sim(sims)
+        return self._training_time_share(replace(speed, rows_per_s=rows_per_s)) / self._samples_per_sim(sims)
 
-    def _concurrent_runs(self, state: ClusterState) -> int:
+    def _concurrent_runs_max(self, state: ClusterState) -> int:
         if self._concurrent[0] is not state.members:
             self._concurrent = (state.members, concurrent_runs_max(state, self.settings))
         return self._concurrent[1]
 
-    def _training_load(self, speed: LearningSpeed) -> float:
+    def _training_time_share(self, speed: TrainingAndSelfplayRates) -> float:
         """The share of the time that runs need to draw each new sample PASSES times."""
         is_auto = self.settings.training.steps == self.settings.training.batch_size == "auto"
         headroom = speed.gpu_headroom if is_auto else 1
@@ -226,7 +231,7 @@ def _training_gpu_count(state: ClusterState, settings: Settings) -> int:
 
     Measured speeds cannot show this: a run on one GPU has few samples, so a small batch, and so one GPU again.
     """
-    gpus = training_gpus(state, settings)
+    gpus = gpu_counts_per_trainer(state, settings)
     return _round_gpu_count(min(max(gpus, default=0), sum(gpus) // GPUS_PER_TRAINER))
 
 
@@ -239,7 +244,7 @@ def _gpu_headroom(state: ClusterState, settings: Settings, job: Job, task: Train
     member = state.members.get(job.node or "")
     if member is None or member.gpus <= 1:
         return 1.0
-    return max(1.0, min(_training_gpu_count(state, settings), member.gpus) / usable_devices(task))
+    return max(1.0, min(_training_gpu_count(state, settings), member.gpus) / job_devices_max(task))
 
 
 def _choose_batch_size(samples: float, steps_max: float, trainers: int) -> int:
@@ -251,7 +256,7 @@ def _choose_batch_size(samples: float, steps_max: float, trainers: int) -> int:
     return batch
 
 
-def _recent_searches(state: ClusterState, game: str) -> Iterator[SelfplaySearchDepth]:
+def _recent_search_depths(state: ClusterState, game: str) -> Iterator[SelfplaySearchDepth]:
     """The searches of a configuration's selfplay by nets, the latest first."""
     for job in chain(reversed(state.jobs.active.values()), reversed(state.jobs.finished.values())):
         task = job.task
@@ -259,7 +264,7 @@ def _recent_searches(state: ClusterState, game: str) -> Iterator[SelfplaySearchD
             yield SelfplaySearchDepth(task.sims, state.now if job.ended_at is None else job.ended_at)
 
 
-def _measure_speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, LearningSpeed]]:
+def _measure_speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, TrainingAndSelfplayRates]]:
     """The speed of each configuration by its latest two runs that succeeded."""
     runs: dict[str, list[tuple[Job, TrainingTask]]] = {game: [] for game in settings.games}
     shared = set[str]()
@@ -277,19 +282,21 @@ def _measure_speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[s
         between_s, rows = latest.queued_at - earlier.queued_at, task.rows_made - before.rows_made
         # A smaller net says nothing of a larger one, and short runs seem slow.
         comparable = found[:1] if task.sized_for == "cpu" and before.sized_for == "gpu" else found[:2]
-        job, run = max(comparable, key=lambda it: (_trained_net_cost(it[0]), _samples_per_s(*it)))
+        job, run = max(comparable, key=lambda it: (_trained_inference_cost(it[0]), _samples_per_s(*it)))
         player = state.learner(game).nets.get(before.parent or "")
-        speed = LearningSpeed(
+        speed = TrainingAndSelfplayRates(
             samples_per_s=_samples_per_s(job, run),
             batch=run.batch,
             gpu_headroom=_gpu_headroom(state, settings, job, run),
             rows_per_s=rows / between_s if between_s > 0 else 0.0,
-            cost_growth=1.0 if player is None else max(1.0, _trained_net_cost(job) / inference_cost(game, player.arch)),
+            cost_growth=1.0
+            if player is None
+            else max(1.0, _trained_inference_cost(job) / inference_multiplications(game, player.arch)),
             since=earlier.queued_at,
             latest_at=latest.queued_at,
             on_gpu=run.sized_for == "gpu",
             mean_rows_per_s=_mean_selfplay_rate(found),
-            speedup=_measure_speedup(job, run) if job.id in shared else 1.0,
+            speedup=_measure_helper_speedup(job, run) if job.id in shared else 1.0,
         )
         yield game, speed
 
@@ -302,14 +309,14 @@ def _mean_selfplay_rate(runs: Sequence[tuple[Job, TrainingTask]]) -> float:
     return (task.rows_made - before.rows_made) / max(1.0, latest.queued_at - earliest.queued_at)
 
 
-def _measure_speedup(job: Job, task: TrainingTask) -> float:
+def _measure_helper_speedup(job: Job, task: TrainingTask) -> float:
     alone_s = 0.0 if job.pace is None else job.pace.alone_s
     return min(MACHINES_MAX, max(1.0, alone_s * _samples_per_s(job, task) / (task.steps * task.batch)))
 
 
-def _trained_net_cost(job: Job) -> float:
+def _trained_inference_cost(job: Job) -> float:
     assert isinstance(job.outcome, TrainingOutcome)
-    return inference_cost(job.game, job.outcome.arch)
+    return inference_multiplications(job.game, job.outcome.arch)
 
 
 def _samples_per_s(job: Job, task: TrainingTask) -> float:

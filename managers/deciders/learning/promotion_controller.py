@@ -10,7 +10,7 @@ every leader knows.
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from managers.deciders.decision import Decision, build_wait
+from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.learning.feedback_loop_controller import newest_candidate
 from managers.runtime.condition import ConditionType
 from managers.runtime.live_settings import LiveSettings
@@ -72,12 +72,14 @@ class PromotionController:
     def decide(self, state: ClusterState, now: float, *, only_requested: bool = False) -> Decision:
         """Promotions of nets that have passed; reads their gauntlets from disk, so not for the event loop's thread."""
         games = () if only_requested else self.settings.active_games
-        found = (self._decide_game(state, it, now, is_automatic=it.game in games) for it in state.learners.values())
+        found = (
+            self._decide_for_config(state, it, now, is_automatic=it.game in games) for it in state.learners.values()
+        )
         return sum(found, Decision())
 
-    def _decide_game(self, state: ClusterState, learner: Learner, now: float, *, is_automatic: bool) -> Decision:
+    def _decide_for_config(self, state: ClusterState, learner: Learner, now: float, *, is_automatic: bool) -> Decision:
         passed = passed_nets(learner)
-        requested = [net for net in passed if self.is_requested(state, net) and net.gauntlet not in self.refused]
+        requested = [net for net in passed if self.is_user_submitted(state, net) and net.gauntlet not in self.refused]
         if not requested:
             if not is_automatic:
                 return Decision()
@@ -87,7 +89,7 @@ class PromotionController:
                 return Decision()
             reason = self._hold_reason(learner, passed[-1], now)
             if reason is not None:
-                return Decision(waits=(build_wait(learner.game, "promotion", reason, is_stuck=True),))
+                return Decision(waits=(wait_condition(learner.game, "promotion", reason, is_stuck=True),))
         net = (requested or passed)[-1]
         decision = self._decide_promotion(learner, net, now)
         if net.gauntlet is not None and any(wait.type is ConditionType.WORK_STUCK for wait in decision.waits):
@@ -100,9 +102,9 @@ class PromotionController:
                 return earlier
         return decision
 
-    def is_requested(self, state: ClusterState, net: NetRecord) -> bool:
+    def is_user_submitted(self, state: ClusterState, net: NetRecord) -> bool:
         """Whether a person has submitted a net that has passed."""
-        gauntlet = state.jobs.find_gauntlet(net.sha256, net.gauntlet)
+        gauntlet = state.jobs.find_finished_gauntlet(net.sha256, net.gauntlet)
         task = None if gauntlet is None else gauntlet.task
         return net.sha256 in self.requested or (isinstance(task, GauntletTask) and task.form.asked)
 
@@ -114,12 +116,14 @@ class PromotionController:
         except StorageError as error:
             is_late = now - self._wanted.setdefault(stem, now) >= FETCH_S
             reason = f"the gauntlet result cannot be read: {error}"
-            return Decision(waits=(build_wait(learner.game, "promotion", reason, is_stuck=is_late),))
-        decision = self._policy.decide(result, build_policy_input(learner))
+            return Decision(waits=(wait_condition(learner.game, "promotion", reason, is_stuck=is_late),))
+        decision = self._policy.decide(result, build_promotion_context(learner))
         if not decision.promoted or decision.candidate != net.sha256:
-            return Decision(waits=(build_wait(learner.game, "promotion", decision.reason, is_stuck=True),))
+            return Decision(waits=(wait_condition(learner.game, "promotion", decision.reason, is_stuck=True),))
         if (blocker := self._find_blocker(learner, net)) is not None:
-            return Decision(waits=(build_wait(learner.game, "promotion", blocker.reason, is_stuck=blocker.is_final),))
+            return Decision(
+                waits=(wait_condition(learner.game, "promotion", blocker.reason, is_stuck=blocker.is_final),)
+            )
         payload = Promote(
             game=learner.game,
             candidate=net.sha256,
@@ -135,7 +139,9 @@ class PromotionController:
         if net is None or net.status is not NetStatus.UNJUDGED or net.sha256 in learner.blocked:
             return Decision()
         if (blocker := self._find_blocker(learner, net)) is not None:
-            return Decision(waits=(build_wait(learner.game, "promotion", blocker.reason, is_stuck=blocker.is_final),))
+            return Decision(
+                waits=(wait_condition(learner.game, "promotion", blocker.reason, is_stuck=blocker.is_final),)
+            )
         payload = Promote(
             game=learner.game,
             candidate=net.sha256,
@@ -172,7 +178,7 @@ def passed_nets(learner: Learner) -> tuple[NetRecord, ...]:
     )
 
 
-def build_policy_input(learner: Learner) -> PresentState:
+def build_promotion_context(learner: Learner) -> PresentState:
     """The champion, the blocked nets and the rules as they are now, for PromotionPolicy."""
     return PresentState(
         key=ConfigKey.parse(learner.game),

@@ -12,12 +12,12 @@ from datetime import UTC, datetime
 
 from managers.deciders.audit.canary_cross_check import GetWithdrawn, exclude_guest_games, leave_one_guest_out
 from managers.deciders.audit.trust import TrustPolicy
-from managers.deciders.decision import Decision, build_wait
+from managers.deciders.decision import Decision, wait_condition
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import HoldRollbacks, RollBack
+from managers.state.commands import RollBack, SuspendAutoRollbacks
 from managers.state.records.learners import Learner
 from managers.state.records.learners import RollbackRecord as StateRollback
-from managers.state.records.ratings import promotion_elo
+from managers.state.records.ratings import elo_at_promotion
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import (
@@ -61,10 +61,10 @@ class RollbackManager:
         self, learner: Learner, now: float, thresholds: RollbackThresholds | None = None
     ) -> RollbackDecision | None:
         """The policy's decision about the current champion; None without a champion."""
-        if learner.reign is None:
+        if learner.current_reign is None:
             return None
         policy = self._policy if thresholds is None else RollbackPolicy(thresholds)
-        return policy.should_rollback(collect_observations(learner), utc_datetime(now))
+        return policy.should_rollback(collect_canary_observations(learner), utc_datetime(now))
 
     def rollback(self, learner: Learner, trigger: Trigger, reason: str, to: str | None = None) -> RollBack | None:
         """The command that replaces the champion by `to`, or by the champion before it; None when there is none."""
@@ -79,12 +79,14 @@ class RollbackManager:
         if decision is None or decision.action is Action.KEEP:
             return Decision()
         if unconfirmed := self._unconfirmed_reason(state, learner, now):
-            return Decision(waits=(build_wait(game, "rollback", f"{decision.reason}; {unconfirmed}", is_stuck=True),))
+            return Decision(
+                waits=(wait_condition(game, "rollback", f"{decision.reason}; {unconfirmed}", is_stuck=True),)
+            )
         if not self._settings.rollback.enabled or learner.held:
             reason = learner.held or "rollback.enabled is false"
-            return Decision(waits=(build_wait(learner.game, "rollback", f"{decision.reason}; {reason}"),))
+            return Decision(waits=(wait_condition(learner.game, "rollback", f"{decision.reason}; {reason}"),))
         if decision.action is Action.HALT or decision.trigger is None:
-            return Decision((HoldRollbacks(game=learner.game, reason=decision.reason),))
+            return Decision((SuspendAutoRollbacks(game=learner.game, reason=decision.reason),))
         payload = self.rollback(learner, decision.trigger, decision.reason)
         assert payload is not None, "the policy holds where there is nothing to go back to"
         found = {name: None if value is None else float(value) for name, value in asdict(decision.statistics).items()}
@@ -96,7 +98,10 @@ class RollbackManager:
         if all(trust.refusal_reason(origin, "canary") for origin in state.guest_origins(learner.game)):
             return ""
         for guest, others in leave_one_guest_out(learner, state.is_guest):
-            if self._policy.should_rollback(collect_observations(others), utc_datetime(now)).action is Action.KEEP:
+            if (
+                self._policy.should_rollback(collect_canary_observations(others), utc_datetime(now)).action
+                is Action.KEEP
+            ):
                 source = f"the games of {guest}" if guest else "games from a machine that is no longer known"
                 return (
                     f"the case for a rollback depends on {source}, so the champion stays until other machines "
@@ -106,9 +111,9 @@ class RollbackManager:
         return ""
 
 
-def collect_observations(learner: Learner) -> Observations:
+def collect_canary_observations(learner: Learner) -> Observations:
     """The canary games, failed games and baselines of the current champion, for RollbackPolicy."""
-    reign = learner.reign
+    reign = learner.current_reign
     assert reign is not None, "without a champion nothing is observed"
     known = {learner.rollback_target, *(baseline.opponent for baseline in learner.baselines)}
     return Observations(
@@ -139,7 +144,9 @@ def get_rollback_history(
     `versions` has numbers by digest; any other net gets its generation.
     """
     chosen = (learner for learner in learners if model_id in {None, learner.game})
-    events = [_build_event(learner, rollback, versions or {}) for learner in chosen for rollback in learner.rollbacks]
+    events = [
+        _build_rollback_event(learner, rollback, versions or {}) for learner in chosen for rollback in learner.rollbacks
+    ]
     events.sort(key=lambda event: event.timestamp, reverse=True)
     return tuple(events[:limit])
 
@@ -149,7 +156,7 @@ def utc_datetime(at: float) -> datetime:
     return datetime.fromtimestamp(at, UTC)
 
 
-def _build_event(learner: Learner, rollback: StateRollback, versions: Mapping[str, int]) -> RollbackEvent:
+def _build_rollback_event(learner: Learner, rollback: StateRollback, versions: Mapping[str, int]) -> RollbackEvent:
     return RollbackEvent(
         model_id=learner.game,
         from_version=versions.get(rollback.from_sha256) or learner.net_version(rollback.from_sha256) or VERSION_MIN,
@@ -158,8 +165,8 @@ def _build_event(learner: Learner, rollback: StateRollback, versions: Mapping[st
         to_sha256=rollback.to_sha256,
         reason=rollback.reason or "no reason given",
         trigger=Trigger(rollback.trigger),
-        metrics_before={"elo": promotion_elo(learner, rollback.from_sha256, rollback.seq), **rollback.metrics},
-        metrics_after={"elo": promotion_elo(learner, rollback.to_sha256, rollback.seq)},
+        metrics_before={"elo": elo_at_promotion(learner, rollback.from_sha256, rollback.seq), **rollback.metrics},
+        metrics_after={"elo": elo_at_promotion(learner, rollback.to_sha256, rollback.seq)},
         timestamp=utc_datetime(rollback.at),
         success=True,
     )

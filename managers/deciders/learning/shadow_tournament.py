@@ -7,7 +7,7 @@ plays the first batch again.
 """
 
 from managers.deciders.audit.canary_cross_check import GetWithdrawn
-from managers.deciders.decision import Decision, build_wait, failure_backoff
+from managers.deciders.decision import Decision, backoff_condition, wait_condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.records.learners import Learner
@@ -28,25 +28,25 @@ class ShadowTournament:
 
     def decide(self, state: ClusterState, now: float) -> Decision:
         """Shadow tournaments that are due, and cancellations of those of former champions."""
-        return sum((self._decide_game(state, game, now) for game in self._settings.active_games), Decision())
+        return sum((self._decide_canary_jobs(state, game, now) for game in self._settings.active_games), Decision())
 
-    def _decide_game(self, state: ClusterState, game: str, now: float) -> Decision:
+    def _decide_canary_jobs(self, state: ClusterState, game: str, now: float) -> Decision:
         learner = state.learner(game)
-        reign, opponents = learner.reign, canary_opponents(learner)
-        active = state.jobs.for_game(game, "canary")
+        reign, opponents = learner.current_reign, canary_opponents(learner)
+        active = state.jobs.active_for_game(game, "canary")
         if reign is None or not opponents or active:
             return Decision(tuple(
                 Cancel(job=job.id, reason="the tested net is no longer champion")
                 for job in active if isinstance(job.task, CanaryTask) and job.task.model != learner.champion
             ))  # fmt: skip
-        pause = failure_backoff(state, game, "canary", now, self._settings.safety.max_consecutive_failures)
+        pause = backoff_condition(state, game, "canary", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
             return Decision(waits=(pause,))
-        unproven = self._proving_games_left(learner, now)
+        unproven = self._initial_canary_games_left(learner, now)
         left_s = 0.0 if unproven else self._due_in_s(learner, now)
         if left_s > 0:
             reason = f"the next check of the champion starts in {left_s:.0f} s"
-            return Decision(waits=(build_wait(game, "canary", reason),))
+            return Decision(waits=(wait_condition(game, "canary", reason),))
         task = CanaryTask(
             game=game,
             model=reign.sha256,
@@ -59,7 +59,7 @@ class ShadowTournament:
         attempts = self._settings.jobs.attempts_max
         return Decision((Enqueue(task=task, priority=CANARY_PRIORITY, attempts_max=attempts),))
 
-    def _proving_games_left(self, learner: Learner, now: float) -> int:
+    def _initial_canary_games_left(self, learner: Learner, now: float) -> int:
         """Games that the champion still has to play before a disaster would have shown."""
         players = ConfigKey.parse(learner.game).players
         since = max((at for at in self._withdrawn().values() if at <= now), default=0.0)

@@ -63,12 +63,12 @@ class UnifiedSignalComputer:
             game=game,
             elo=None if rating is None else rating[0],
             elo_margin=None if rating is None else rating[1],
-            elo_per_h=elo_velocity(learner),
+            elo_per_h=elo_gain_per_hour(learner),
             freshness_h=max(0.0, now - total.newest_at) / 3600 if total.newest_at else None,
             new_games=new_games,
             games_wanted=needed,
             rows_per_new_row=samples / total.rows if total.rows else 0.0,
-            stuck=count_failed_candidates(learner),
+            stuck=failed_candidate_streak(learner),
             regression=_has_regressed(learner),
             urgency=_training_urgency(learner, new_games / needed, now),
             should_train=wait is None,
@@ -82,7 +82,7 @@ def elo_with_margin(learner: Learner, sha256: str | None) -> tuple[float, float]
     return None if best is None else (best.elo, best.margin)
 
 
-def elo_velocity(learner: Learner) -> float:
+def elo_gain_per_hour(learner: Learner) -> float:
     """Elo gained per hour from the first to the latest rated champion, by their latest ratings; 0 if unknown."""
     rated = [(reign.at, elo_with_margin(learner, reign.sha256)) for reign in learner.reigns]
     known = [(at, rating[0]) for at, rating in rated if rating is not None]
@@ -91,7 +91,7 @@ def elo_velocity(learner: Learner) -> float:
     return (known[-1][1] - known[0][1]) / ((known[-1][0] - known[0][0]) / 3600)
 
 
-def count_failed_candidates(learner: Learner) -> int:
+def failed_candidate_streak(learner: Learner) -> int:
     """How many of the latest candidates in a row did not pass."""
     count = 0
     for net in reversed(learner.nets.values()):
@@ -111,7 +111,7 @@ def _training_urgency(learner: Learner, ready: float, now: float) -> TrainingUrg
     newest = learner.total_data.newest_at
     if newest and (now - newest) / 3600 > STALE_H:
         return TrainingUrgency.CRITICAL
-    if _has_regressed(learner) or count_failed_candidates(learner) >= CANDIDATES_STUCK:
+    if _has_regressed(learner) or failed_candidate_streak(learner) >= CANDIDATES_STUCK:
         return TrainingUrgency.HIGH
     if ready >= 1.0:
         return TrainingUrgency.NORMAL

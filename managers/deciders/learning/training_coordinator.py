@@ -7,17 +7,17 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 
 from collections.abc import Collection
 
-from managers.deciders.decision import Decision, build_wait, failure_backoff, failure_streak
+from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
 from managers.deciders.learning import net_growth
-from managers.deciders.learning.gpu_requirement import decide_without_gpu
-from managers.deciders.learning.pace import BATCH_MIN, FULL_TIME_SHARE, LearningPace, RunSize
-from managers.deciders.scheduling.training_machines import concurrent_runs_max, exclude_silent, gpu_trainers
+from managers.deciders.learning.gpu_requirement import cancel_or_warn_gpuless_runs
+from managers.deciders.learning.pace import BATCH_MIN, FULL_TIME_SHARE, LearningLoopTuner, StepsAndBatch
+from managers.deciders.scheduling.training_machines import concurrent_runs_max, gpu_trainers, mark_silent_as_draining
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
-from managers.state.records.tasks import GateOptions, RivalTask, TrainingTask
+from managers.state.records.tasks import GauntletOptions, RivalTrainingTask, TrainingTask
 from managers.state.reducers.apply import derive_seed
 from managers.state.schema import NotFinalizedError
 from ringrift_core.config.schema import Settings
@@ -37,7 +37,7 @@ class TrainingCoordinator:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._pace = LearningPace(settings)
+        self._pace = LearningLoopTuner(settings)
 
     def decide(
         self, state: ClusterState, now: float, *, has_gpu: bool = True, silent: Collection[str] = ()
@@ -47,7 +47,7 @@ class TrainingCoordinator:
         `has_gpu` is as for `training_task`. The GPUs of `silent` members do not count.
         """
         decision, has_gpu = Decision(), has_gpu and bool(gpu_trainers(state, self._settings))
-        available = exclude_silent(state, silent)
+        available = mark_silent_as_draining(state, silent)
         for game in sorted(self._settings.active_games, key=lambda game: state.learner(game).trained_at or 0.0):
             if (wait := self.wait_reason(available, game, now, len(decision.commands))) is None:
                 decision += Decision((self.dispatch_training_job(available, game, has_gpu=has_gpu),))
@@ -56,7 +56,7 @@ class TrainingCoordinator:
         if has_gpu:
             return decision
         had_gpu = any(speed.on_gpu for speed in self._pace.learning_speeds(state).values())
-        return decide_without_gpu(state, self._settings, now, had_gpu=had_gpu) + decision
+        return cancel_or_warn_gpuless_runs(state, self._settings, now, had_gpu=had_gpu) + decision
 
     def dispatch_training_job(
         self, state: ClusterState, config_key: str, size: str | None = None, *, has_gpu: bool = True
@@ -65,11 +65,11 @@ class TrainingCoordinator:
         return Enqueue(
             task=self.training_task(state, config_key, size, has_gpu=has_gpu),
             priority=TRAINING_PRIORITY,
-            cores=self._settings.training.threads or self._idle_cores(state, config_key),
+            cores=self._settings.training.threads or self._default_run_cores(state, config_key),
             attempts_max=self._settings.jobs.attempts_max,
         )
 
-    def _idle_cores(self, state: ClusterState, game: str) -> int:
+    def _default_run_cores(self, state: ClusterState, game: str) -> int:
         """The cores of a run when `training.threads` is not set: one, or all idle cores of a node for the first net.
 
         When the heuristic has played its games, and only one configuration is learned, selfplay pauses until there is a
@@ -79,7 +79,7 @@ class TrainingCoordinator:
         played = selfplay.bootstrap == "heuristic" and learner.untrained_data.games >= selfplay.bootstrap_games
         if not played or learner.current is not None or self._settings.active_games != (game,):
             return 1
-        running = state.jobs.by_node()
+        running = state.jobs.assigned_by_node()
         idle = [
             member.cores - sum(job.cores for job in running.get(member.node, ()) if job.kind != "selfplay")
             for member in state.members.values()
@@ -102,37 +102,37 @@ class TrainingCoordinator:
             run = self._first_run_size(training.bootstrap_steps)
         else:
             if grown is None:
-                sizes = self._choose_sizes(state, learner, parent)
+                sizes = self._choose_net_sizes(state, learner, parent)
             else:
                 sizes = net_growth.NetSizes(net_growth.validate_larger_size(game, parent, grown))
             cost = net_growth.relative_step_cost(game, parent, *sizes)
             run = self._pace.choose_run_size(state, game, cost, has_gpu=has_gpu)
         net_growth.require_known_size(state, sizes.size)
         seed = derive_seed(f"{self._settings.seed}/training/{game}", len(learner.nets))
-        gate = gate_options(self._settings) if self._tests_every_net else None
+        gate = gauntlet_options(self._settings) if self._tests_every_net else None
         task = _downgrade_for_schema(state, self.build_task(learner, parent, sizes.size, run, seed))
         is_paced = parent is not None and training.steps == "auto"
         if state.schema_version >= 2 and (is_paced or not has_gpu):
             task = task.model_copy(update={"sized_for": "gpu" if has_gpu else "cpu"})
         return task.model_copy(update={"gate": gate, "rival_size": sizes.rival_size})
 
-    def _choose_sizes(self, state: ClusterState, learner: Learner, net: NetRecord) -> net_growth.NetSizes:
+    def _choose_net_sizes(self, state: ClusterState, learner: Learner, net: NetRecord) -> net_growth.NetSizes:
         """As `choose_net_sizes`; after a failure the net stays as it is, because a larger one needs more memory."""
         if failure_streak(state, learner.game, "training").count:
             return net_growth.NetSizes()
         return net_growth.choose_net_sizes(state, learner.game, net, self._settings)
 
-    def rival_task(self, state: ClusterState, job: Job) -> RivalTask | None:
+    def rival_task(self, state: ClusterState, job: Job) -> RivalTrainingTask | None:
         """A run of the loop, for the larger net beside it: as many of its steps as one machine has time for."""
         game, task = job.game, job.task
-        rival, learner = net_growth.find_rival(state, game, self._settings), state.learner(game)
+        rival, learner = net_growth.find_rival_net_to_train(state, game, self._settings), state.learner(game)
         if rival is None or not isinstance(task, TrainingTask):
             return None
         cost = net_growth.relative_step_cost(game, learner.nets[learner.player or ""], rival.size)
         run = self._pace.choose_run_size(state, game, cost)
         steps = int(run.steps * run.batch / task.batch / self._pace.helper_speedup(state, game))
         changes = {"parent": None, "gate": None, "size": rival.size, "steps": min(task.steps, max(1, steps))}
-        return RivalTask(run=job.id, training=task.model_copy(update=changes), node=rival.node)
+        return RivalTrainingTask(run=job.id, training=task.model_copy(update=changes), node=rival.node)
 
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
         """The training of a small net from scratch, on the newest games; PreconditionError when there are too few."""
@@ -140,17 +140,17 @@ class TrainingCoordinator:
         task = self.build_task(state.learner(game), None, size, self._first_run_size(0), seed)
         return _downgrade_for_schema(state, task)
 
-    def _first_run_size(self, steps: int) -> RunSize:
+    def _first_run_size(self, steps: int) -> StepsAndBatch:
         """How much a net learns that begins with random weights; 0 steps: as many as two passes need."""
         batch = self._settings.training.batch_size
-        return RunSize(steps, BATCH_MIN if batch == "auto" else batch)
+        return StepsAndBatch(steps, BATCH_MIN if batch == "auto" else batch)
 
     def build_task(
         self,
         learner: Learner,
         parent: NetRecord | None,
         size: str | None,
-        run: RunSize,
+        run: StepsAndBatch,
         seed: int,
         *,
         warmup: bool = True,
@@ -185,7 +185,7 @@ class TrainingCoordinator:
             **training.hyperparameters | {"learning_rate": rate},
         )
 
-    def data_shortage(self, state: ClusterState, game: str, now: float) -> str | None:
+    def data_shortage_reason(self, state: ClusterState, game: str, now: float) -> str | None:
         """Why the samples do not allow the next run: too few, or too old; None when they do."""
         hours, newest = self._settings.training.max_age_hours, state.learner(game).total_data.newest_at
         if hours and newest and now - newest > 3600 * hours:
@@ -202,13 +202,13 @@ class TrainingCoordinator:
     def wait_reason(self, state: ClusterState, game: str, now: float, others: int = 0) -> Condition | None:
         """Why no training can be queued now; None when one can. `others` are runs that are about to be queued."""
         if game in self._settings.paused_games:
-            return build_wait(game, "training", f"{game} is paused")
+            return wait_condition(game, "training", f"{game} is paused")
         reason = self._busy_reason(state, game, others)
         failures_max = self._settings.safety.max_consecutive_failures
-        if reason is None and (pause := failure_backoff(state, game, "training", now, failures_max)) is not None:
+        if reason is None and (pause := backoff_condition(state, game, "training", now, failures_max)) is not None:
             return pause
         reason = reason or self._not_due_reason(state, game, now)
-        return None if reason is None else build_wait(game, "training", reason)
+        return None if reason is None else wait_condition(game, "training", reason)
 
     def _busy_reason(self, state: ClusterState, game: str, others: int) -> str | None:
         running = [job for job in state.jobs.active.values() if job.kind == "training"]
@@ -228,7 +228,7 @@ class TrainingCoordinator:
             return f"{new_games} of {needed} new games"
         if (left_s := self._pace.next_run_at(state, game) - now) > 0:
             return f"the next run can start in {left_s:.0f} s"
-        return self.data_shortage(state, game, now)
+        return self.data_shortage_reason(state, game, now)
 
     @property
     def _tests_every_net(self) -> bool:
@@ -264,10 +264,10 @@ def imported_net_lr_factor(learner: Learner, net: NetRecord) -> float:
     return 1.0
 
 
-def gate_options(settings: Settings) -> GateOptions:
+def gauntlet_options(settings: Settings) -> GauntletOptions:
     """The thresholds, games and priority of a candidate's gauntlet, from the settings."""
     evaluation, promotion = settings.evaluation, settings.promotion
-    return GateOptions(
+    return GauntletOptions(
         games=evaluation.games,
         games_max=evaluation.games_max,
         random=promotion.random_win_rate,

@@ -24,16 +24,19 @@ CHAMPIONS_BYTES_MAX = 16_000_000  # of all champions together, up to which rente
 ROUNDED_SHARE, EXACT_SHARE = 0.36, 0.85  # of a net's file that is left in byte planes; measured
 
 
-def transfer_bytes(size_bytes: int) -> int:
+def estimate_net_transfer_bytes(size_bytes: int) -> int:
     """About how many bytes are sent for a trained net whose file has this size."""
     return round(size_bytes * (ROUNDED_SHARE if size_bytes >= WEIGHT_BYTES * ROUNDED_WEIGHTS_MIN else EXACT_SHARE))
 
 
-def net_interval_s(state: ClusterState, game: str) -> float:
+def min_new_net_interval_s(state: ClusterState, game: str) -> float:
     """The shortest time between two nets of a configuration that the budgets allow; 0 without rented machines."""
     if not any(map(state.is_rented, chain(state.members, state.invitations))):
         return 0.0
-    sent = {name: transfer_bytes(_net_file_bytes(learner, learner.current)) for name, learner in state.learners.items()}
+    sent = {
+        name: estimate_net_transfer_bytes(_net_file_bytes(learner, learner.current))
+        for name, learner in state.learners.items()
+    }
     leader_s = sum(max(LEADER_NET_S, size / LEADER_BYTES_S) for size in sent.values() if size)
     return max(leader_s, sent.get(game, 0) / PLAYER_BYTES_S)
 
@@ -50,7 +53,7 @@ def affordable_helpers(state: ClusterState, size_bytes: int, run_s: float, runs:
     return min(MACHINES_MAX - 1, int(rented * HELPER_BYTES_S * run_s / runs / max(1, helper_traffic_bytes(size_bytes))))
 
 
-def run_copy_interval_s(state: ClusterState, trainer: str, size_bytes: int) -> float:
+def run_backup_interval_s(state: ClusterState, trainer: str, size_bytes: int) -> float:
     """The time between two copies of a run; a rented trainer also waits this long before the first one."""
     runs = max(1, sum(job.kind == "training" for job in state.jobs.active.values()))
     budget = RUN_COPY_BYTES_S * max(1, _count_rented(state)) / runs if state.is_rented(trainer) else inf

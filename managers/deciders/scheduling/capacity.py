@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from managers.deciders.decision import INSUFFICIENT_MEMORY
-from managers.deciders.scheduling.experiment_trials import trial_slots
-from managers.deciders.scheduling.job_resources import GB, job_memory_bytes, usable_devices, uses_gpu
+from managers.deciders.scheduling.experiment_trials import member_trial_slots
+from managers.deciders.scheduling.job_resources import GB, job_devices_max, job_memory_bytes, uses_gpu
 from managers.deciders.scheduling.selfplay_job_size import is_preemptible, process_count
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.commands import Assign, Cancel, CommandPayload
@@ -104,7 +104,7 @@ class FreeCapacity:
         """The cores that a job gets here; one that requests more than the node has gets all of them."""
         return min(job.cores, self.member.cores)
 
-    def needed_bytes(self, job: Job) -> int:
+    def job_memory_needed(self, job: Job) -> int:
         """The memory that a job needs here."""
         return job_memory_bytes(job, gpus=self.slots > 0)
 
@@ -117,7 +117,7 @@ class FreeCapacity:
         cores, free, free_bytes = self.job_cores(job), self.free_cores, self.memory_bytes
         if process_count(job) > self.member.cores:  # a team is made for a larger machine
             return TOO_FEW_CORES
-        if reason := self._optional_job_wait(job):
+        if reason := self._optional_job_wait_reason(job):
             return reason
         if job.kind not in {"selfplay", "canary"}:  # a canary is short, and a rollback may depend on it
             if self.reserved:
@@ -127,32 +127,36 @@ class FreeCapacity:
                 return SELFPLAY_SHARE if self.other_cores_max < self.member.cores else TOO_FEW_CORES
         if not is_preemptible(job):
             free += sum(it.cores for it in self.selfplay)
-            free_bytes += sum(self.needed_bytes(it) for it in self.selfplay)
+            free_bytes += sum(self.job_memory_needed(it) for it in self.selfplay)
         if free < cores:
             return TOO_FEW_CORES
-        return TOO_LITTLE_MEMORY if free_bytes < self.needed_bytes(job) else None
+        return TOO_LITTLE_MEMORY if free_bytes < self.job_memory_needed(job) else None
 
-    def _optional_job_wait(self, job: Job) -> Condition | None:
+    def _optional_job_wait_reason(self, job: Job) -> Condition | None:
         """Why a helper, rival or trial must wait, rather than compute slowly here."""
-        if is_child_task(job.task) and (self.is_training or (self.member.gpus and not self.is_gpu_match(job))):
+        if is_child_task(job.task) and (self.is_training or (self.member.gpus and not self.uses_gpu_slots_well(job))):
             return ALREADY_TRAINING if self.is_training else NO_GPU
         if job.task.kind == "trial" and (job.task.needs_gpu or self.slots):
-            return None if self.is_gpu_match(job) and self.trials < trial_slots(self.member, needs_gpu=True) else NO_GPU
+            return (
+                None
+                if self.uses_gpu_slots_well(job) and self.trials < member_trial_slots(self.member, needs_gpu=True)
+                else NO_GPU
+            )
         return None
 
     def explain_unschedulable(self, job: Job) -> str:
         """Why a job cannot begin here, as a message for people; "" when it can."""
         condition = self.unschedulable_reason(job)
         if condition is TOO_LITTLE_MEMORY:
-            preemptible = 0 if is_preemptible(job) else sum(self.needed_bytes(it) for it in self.selfplay)
-            left, needed = max(0.0, self.memory_bytes + preemptible) / GB, self.needed_bytes(job) / GB
+            preemptible = 0 if is_preemptible(job) else sum(self.job_memory_needed(it) for it in self.selfplay)
+            left, needed = max(0.0, self.memory_bytes + preemptible) / GB, self.job_memory_needed(job) / GB
             return f"has {left:.2f} GB of memory left for jobs; the job needs {needed:.2f} GB"
         if condition is TOO_FEW_CORES:
             free = max(0, self.free_cores)
             return f"{free} of {self.member.cores} cores are free; the job needs {self.job_cores(job)}"
         return "" if condition is None else condition.message
 
-    def is_gpu_match(self, job: Job) -> bool:
+    def uses_gpu_slots_well(self, job: Job) -> bool:
         """Whether a job finds a GPU slot here or, if it needs none, leaves a free core for each free GPU slot."""
         if not uses_gpu(job.task):
             return self.free_cores - self.job_cores(job) >= self.slots - sum(map(process_count, self.on_gpu.values()))
@@ -163,17 +167,22 @@ class FreeCapacity:
     def has_gpu_without_training(self) -> bool:
         """Whether another training run would not have to share a device with one that is here."""
         trainings = (job for job in self.on_gpu.values() if job.process_kind == "training")
-        return sum(usable_devices(job.task) for job in trainings) < self.member.gpus
+        return sum(job_devices_max(job.task) for job in trainings) < self.member.gpus
 
-    def assign_job(self, job: Job) -> list[CommandPayload]:
+    def reserve_and_assign(self, job: Job) -> list[CommandPayload]:
         """Reserve capacity for a job, and return its commands: selfplay jobs to cancel, then the assignment."""
-        cores, needed, commands = self.job_cores(job), self.needed_bytes(job), list[CommandPayload]()
-        if job.kind == "selfplay" and job.pinned_node is not None and uses_gpu(job.task) and not self.is_gpu_match(job):
+        cores, needed, commands = self.job_cores(job), self.job_memory_needed(job), list[CommandPayload]()
+        if (
+            job.kind == "selfplay"
+            and job.pinned_node is not None
+            and uses_gpu(job.task)
+            and not self.uses_gpu_slots_well(job)
+        ):
             holders = [other for other in self.selfplay if other.id in self.on_gpu]
             commands += [self._preempt_selfplay(holders[-1], job)] if holders else []
         while self.free_cores < cores or self.memory_bytes < needed:
             commands.append(self._preempt_selfplay(self.selfplay[-1], job))
-        if uses_gpu(job.task) and self.is_gpu_match(job):
+        if uses_gpu(job.task) and self.uses_gpu_slots_well(job):
             self.on_gpu[job.id] = job
         self.free_cores -= cores
         self.memory_bytes -= needed
@@ -187,7 +196,7 @@ class FreeCapacity:
     def _preempt_selfplay(self, victim: Job, job: Job) -> Cancel:
         self.selfplay = [other for other in self.selfplay if other is not victim]
         self.free_cores += victim.cores
-        self.memory_bytes += self.needed_bytes(victim)
+        self.memory_bytes += self.job_memory_needed(victim)
         self.on_gpu.pop(victim.id, None)
         return Cancel(job=victim.id, reason=f"stopped to make room for {job.id}")
 

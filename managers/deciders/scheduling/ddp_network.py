@@ -1,4 +1,4 @@
-"""DdpNetwork: which machines can train one net together through torch.distributed (DDP); pure.
+"""DdpGroupPlanner: which machines can train one net together through torch.distributed (DDP); pure.
 
 All ranks wait for the slowest one and for the network in every step. So groups consist of equal machines where
 possible, and are not formed again for a while if one was slower than a single machine. A number in `training.machines`
@@ -31,7 +31,7 @@ class GroupSize(NamedTuple):
     reason: str = ""  # why there is only one
 
 
-class DdpNetwork:
+class DdpGroupPlanner:
     """The machines in `training.trusted_network` in one state. A *host* is the machine of a run, with rank 0."""
 
     def __init__(self, state: ClusterState, settings: Settings) -> None:
@@ -44,7 +44,7 @@ class DdpNetwork:
         """The machines in the network that take jobs."""
         members = self._state.members.values() if self._cidr else ()
         usable = (member for member in members if member.cores and member.is_real and not member.draining)
-        return {member.node: member for member in usable if not self.exclusion_reason(member)}
+        return {member.node: member for member in usable if not self.outside_network_reason(member)}
 
     @cached_property
     def slow_gpu_models(self) -> frozenset[str]:
@@ -53,7 +53,7 @@ class DdpNetwork:
         nodes = {job.node for job in jobs if job.cause is JobEndCause.SLOW_GROUP and job.kind == "helper"}
         return frozenset(member.gpu_model for member in self.members.values() if member.node in nodes)
 
-    def exclusion_reason(self, member: Member) -> str:
+    def outside_network_reason(self, member: Member) -> str:
         """Why a member is outside the network; "" if it is inside."""
         if member.is_guest:
             return "is not one of your own machines"
@@ -73,7 +73,7 @@ class DdpNetwork:
     def group_size(self, host: Member, batch: int, cores: int = 1, alone_s: float = inf) -> GroupSize:
         """The group for a run that would take its host `alone_s`."""
         if host.node not in self.members:
-            return GroupSize(1, f"{host.node} {self.exclusion_reason(host) or 'is draining'}")
+            return GroupSize(1, f"{host.node} {self.outside_network_reason(host) or 'is draining'}")
         most = ceil(min(MACHINES_MAX, alone_s / DDP_SHARE_S)) if self._is_auto else MACHINES_MAX
         if most <= 1:
             return GroupSize(1, f"the run takes at most {DDP_SHARE_S:.0f} s")
@@ -83,9 +83,9 @@ class DdpNetwork:
             self._sizes[key] = min(by_batch, self._size_limit_by_peers(host, batch, cores))
         return min(self._sizes[key], GroupSize(most))
 
-    def rank_count(self, host: Member, batch: int, cores: int = 1) -> int:
+    def usable_rank_count(self, host: Member, batch: int, cores: int = 1) -> int:
         """How many GPUs, or machines without one, a long run on any member can use."""
-        return self.group_size(host, batch, cores).machines * max(1, local_gpu_count(host, batch))
+        return self.group_size(host, batch, cores).machines * max(1, gpus_used_for_batch(host, batch))
 
     def machines_max(self, batch: int) -> int:
         """The size of the largest group for a batch size."""
@@ -93,7 +93,7 @@ class DdpNetwork:
 
     def gpus_max(self, batch: int) -> int:
         """The most GPUs that a run in the network can use with a batch size."""
-        return max((self.rank_count(host, batch) for host in self._possible_hosts if host.gpus), default=0)
+        return max((self.usable_rank_count(host, batch) for host in self._possible_hosts if host.gpus), default=0)
 
     @cached_property
     def _possible_hosts(self) -> list[Member]:
@@ -104,7 +104,7 @@ class DdpNetwork:
     def _hardware_mismatch(self, member: Member, host: Member, batch: int, cores: int) -> str:
         if bool(member.gpus) != bool(host.gpus):
             return "has no GPU" if host.gpus else "has a GPU, but the run is on a CPU"
-        if member.gpus < local_gpu_count(host, batch):
+        if member.gpus < gpus_used_for_batch(host, batch):
             return "has fewer GPUs than the run uses on each machine"
         if self._is_auto and not host.gpus and 2 * member.cores <= min(cores, host.cores):
             return "has too few cores to keep up"
@@ -112,7 +112,7 @@ class DdpNetwork:
 
     def _size_limit_by_batch(self, host: Member, batch: int) -> GroupSize:
         per_rank = 1 if not self._is_auto else SAMPLES_PER_DEVICE if host.gpus else SAMPLES_PER_CPU_RANK
-        per_machine = per_rank * max(1, local_gpu_count(host, batch))
+        per_machine = per_rank * max(1, gpus_used_for_batch(host, batch))
         if batch < 2 * per_machine:
             return GroupSize(1, f"its batch of {batch} fits one machine (training.batch_size)")
         return GroupSize(batch // per_machine)
@@ -130,7 +130,7 @@ class DdpNetwork:
         return GroupSize(max(2, (1 + len(peers)) // active_run_count(self._state, self._settings)))
 
 
-def local_gpu_count(member: Member, batch: int) -> int:
+def gpus_used_for_batch(member: Member, batch: int) -> int:
     """How many of a machine's GPUs a run uses: as many as its batch fills and divides."""
     most = min(member.gpus, max(1, batch // SAMPLES_PER_DEVICE))
     return next((count for count in range(most, 0, -1) if batch % count == 0), 0)

@@ -22,13 +22,13 @@ from itertools import islice, takewhile
 from types import MappingProxyType
 
 from managers.deciders.audit.trust import TrustPolicy
-from managers.deciders.decision import Decision, build_wait, describe_retry
+from managers.deciders.decision import Decision, describe_retry, wait_condition
 from managers.deciders.learning.gpu_requirement import nodes_without_gpu
-from managers.deciders.learning.net_growth import find_rival
+from managers.deciders.learning.net_growth import find_rival_net_to_train
 from managers.deciders.scheduling.capacity import NO_GPU, TOO_LITTLE_MEMORY, FreeCapacity, ReportedCapacity, usable_gpus
-from managers.deciders.scheduling.child_jobs import rank_child_nodes
-from managers.deciders.scheduling.ddp_network import DdpNetwork, local_gpu_count
-from managers.deciders.scheduling.experiment_trials import trial_slots
+from managers.deciders.scheduling.child_jobs import rank_nodes_for_child_job
+from managers.deciders.scheduling.ddp_network import DdpGroupPlanner, gpus_used_for_batch
+from managers.deciders.scheduling.experiment_trials import member_trial_slots
 from managers.deciders.scheduling.job_resources import GB, gpu_slots, job_memory_bytes, process_memory_bytes
 from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
 from managers.deciders.scheduling.selfplay_job_size import is_open_ended, process_count
@@ -36,7 +36,7 @@ from managers.deciders.scheduling.selfplay_scheduler import GameAssignment, Self
 from managers.deciders.scheduling.training_machines import RUN_S, rank_helper_nodes
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Cancel, CommandPayload, Release
+from managers.state.commands import Cancel, CommandPayload, RequeueJob
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import CHILD_KINDS, GauntletPartTask, GauntletTask, is_child_task, required_nets
 from ringrift_core.config.schema import Settings
@@ -78,13 +78,13 @@ class Dispatcher:
         """
         if state.halt is not None:
             return Decision()
-        commands: list[CommandPayload] = [*_evict_draining(state), *self._requeue_for_gpus(state, now, unfit)]
+        commands: list[CommandPayload] = [*_evict_draining(state), *self._requeue_cpu_runs_for_gpu(state, now, unfit)]
         if not (queued := _ready_jobs(state, now)):
-            return Decision(tuple(commands), tuple(_retry_conditions(state, now)))
+            return Decision(tuple(commands), tuple(_retry_wait_conditions(state, now)))
         placer = self._build_placer(state, now, unfit, machines)
         for job in queued:
             commands += placer.place(job, now)
-        return Decision(tuple(commands), (*_retry_conditions(state, now), *placer.wait_conditions()))
+        return Decision(tuple(commands), (*_retry_wait_conditions(state, now), *placer.wait_conditions()))
 
     def unschedulable_reasons(
         self,
@@ -100,7 +100,9 @@ class Dispatcher:
             placer.place(earlier, now)
         return placer.unschedulable_reasons(job, now)
 
-    def _requeue_for_gpus(self, state: ClusterState, now: float, unfit: Mapping[str, str]) -> Iterator[Release]:
+    def _requeue_cpu_runs_for_gpu(
+        self, state: ClusterState, now: float, unfit: Mapping[str, str]
+    ) -> Iterator[RequeueJob]:
         """Requeue long runs that began on CPU cores before any rented GPU had joined: paid machines wait for them."""
         for job in state.jobs.active.values():
             if job.kind != "training" or job.pinned_node or job.started_at is None or now - job.started_at <= RUN_S:
@@ -110,19 +112,21 @@ class Dispatcher:
             free = (state.members[node] for node in rank_helper_nodes(state, self._settings, job) if node not in unfit)
             joined = [member.joined_at for member in free if member.gpus and member.is_rented]
             if joined and min(joined) > job.started_at:
-                yield Release(job=job.id, fence=job.fence, reason="moving to a rented GPU")
+                yield RequeueJob(job=job.id, fence=job.fence, reason="moving to a rented GPU")
 
     def _build_placer(
         self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, ReportedCapacity]
     ) -> "JobPlacer":
         selector = NodeSelector(state, unfit, TrustPolicy.from_settings(self._settings, self._quarantined()))
-        assigned = self._scheduler.assign_rented(state, now, unfit) if len(self._settings.active_games) > 1 else {}
+        assigned = (
+            self._scheduler.assign_games_to_rentals(state, now, unfit) if len(self._settings.active_games) > 1 else {}
+        )
         return JobPlacer(state, selector, self._free_capacities(state, selector, machines), self._settings, assigned)
 
     def _free_capacities(
         self, state: ClusterState, selector: NodeSelector, machines: Mapping[str, ReportedCapacity]
     ) -> Mapping[str, FreeCapacity]:
-        running, capacities = state.jobs.by_node(), {}
+        running, capacities = state.jobs.assigned_by_node(), {}
         for node, member in state.members.items():
             if not selector.why_unfit(member):
                 machine, cores = machines.get(node), self._scheduler.reserved_cores(member)
@@ -132,7 +136,7 @@ class Dispatcher:
 
 
 @dataclass(slots=True)
-class SelfplayNodeQueue:
+class SelfplayNodeFillOrder:
     """Nodes in the order in which selfplay jobs with equal needs fill them: first those that suit them, then all."""
 
     steps: deque[tuple[FreeCapacity, bool]]  # nodes, and whether they must suit the job
@@ -175,7 +179,7 @@ class JobPlacer:
         self._assigned = assigned
         self._unplaceable: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
         self._ranked: dict[tuple[str, tuple[str, ...], bool], list[FreeCapacity]] = {}  # for selfplay, by what it plays
-        self._queues: dict[tuple[str, tuple[str, ...], bool, int], SelfplayNodeQueue] = {}  # the same, and by cores
+        self._queues: dict[tuple[str, tuple[str, ...], bool, int], SelfplayNodeFillOrder] = {}  # the same, and by cores
         # by game and kind: the first job that fit nowhere, and its unschedulable reasons
         self._waiting: dict[tuple[str, str], tuple[Job, Mapping[str, str]]] = {}
         self._largest = sorted((capacity.memory_max_bytes, node) for node, capacity in capacities.items())[-2:]
@@ -188,9 +192,9 @@ class JobPlacer:
         """
         if job.pinned_node is not None:
             return self._place_pinned(job, job.pinned_node, now)
-        exhausted = self._out_of_memory_node(job, now)
+        exhausted = self._last_oom_node(job, now)
         if job.kind == "selfplay":
-            capacity = self._selfplay_queue(job).first_fit(job, exhausted)
+            capacity = self._selfplay_node_order(job).first_fit(job, exhausted)
         elif job.kind == "trial":
             capacity = self._place_trial(job, exhausted)
         elif is_child_task(job.task):
@@ -198,24 +202,24 @@ class JobPlacer:
         else:
             capacity = self._choose_node(job, exhausted, now)
         if capacity is not None:
-            return capacity.assign_job(job)
+            return capacity.reserve_and_assign(job)
         if (job.game, job.kind) not in self._waiting:
             self._waiting[job.game, job.kind] = job, {} if job.kind in FILLERS else self.unschedulable_reasons(job, now)
         if job.kind not in {"selfplay", "part", "canary", "trial", *CHILD_KINDS} and now - job.queued_at > AGEING_S:
             refused = set(self._selector.refusals(job))
             refused.update(node for node in self._gpuless_nodes(job, now) if not self._free[node].slots)
             for node, it in self._free.items():
-                it.reserved = it.reserved or (node not in refused and it.memory_max_bytes >= it.needed_bytes(job))
+                it.reserved = it.reserved or (node not in refused and it.memory_max_bytes >= it.job_memory_needed(job))
         return []
 
     def wait_conditions(self) -> Iterator[Condition]:
         """Why jobs fit nowhere: the reason of the first one of each game and kind."""
         for (game, kind), (job, reasons) in self._waiting.items():
             if kind in CHILD_KINDS:  # optional, so a lack of memory needs nobody to act
-                yield build_wait(game, kind, f"{job.id} {describe_node_wait(reasons)}")
+                yield wait_condition(game, kind, f"{job.id} {describe_unschedulable_job(reasons)}")
                 continue
             most, node = self._largest[-1] if self._largest else (math.inf, "")
-            needed = self._free[node].needed_bytes(job) if node else 0
+            needed = self._free[node].job_memory_needed(job) if node else 0
             with_cores = (free for free in self._free.values() if free.free_cores > 0)
             short = (free for free in with_cores if free.unschedulable_reason(job) is TOO_LITTLE_MEMORY)
             if most < needed:
@@ -225,14 +229,14 @@ class JobPlacer:
                 )
             elif capacity := next(short, None):
                 left = f"{capacity.free_cores} free cores and {max(0.0, capacity.memory_bytes) / GB:.2f} GB left"
-                needed = capacity.needed_bytes(job)
+                needed = capacity.job_memory_needed(job)
                 reason = f"{capacity.member.node} has {left}: close other programs there, or lower its node.cores"
             else:
                 if reasons:
-                    yield build_wait(game, kind, f"{job.id} {describe_node_wait(reasons)}")
+                    yield wait_condition(game, kind, f"{job.id} {describe_unschedulable_job(reasons)}")
                 continue
             reason = f"{job.id} needs {needed / GB:.2f} GB of memory; {reason}"
-            yield build_wait(game, kind, reason, is_stuck=True, lacks_memory=True)
+            yield wait_condition(game, kind, reason, is_stuck=True, lacks_memory=True)
 
     def unschedulable_reasons(self, job: Job, now: float) -> dict[str, str]:
         """Why each node does not take a job; "" where it fits."""
@@ -243,22 +247,22 @@ class JobPlacer:
         found |= dict.fromkeys(self._gpuless_nodes(job, now), NO_GPU.message)
         found |= {node: reason for node, reason in self._selector.refusals(job).items() if node in self._free}
         if is_open_ended(job):
-            found |= dict.fromkeys(self._other_game_nodes(job), "plays other configurations")
+            found |= dict.fromkeys(self._rentals_on_other_games(job), "plays other configurations")
         for node, reason in (
-            (self._out_of_memory_node(job, now), "ran out of memory on this job, so another node will try first"),
-            (gauntlet_node(job, self._state), "is running that gauntlet itself"),
+            (self._last_oom_node(job, now), "ran out of memory on this job, so another node will try first"),
+            (parent_gauntlet_node(job, self._state), "is running that gauntlet itself"),
         ):
             if node is not None and node in self._free:
                 found[node] = reason
         if is_child_task(job.task):  # the nodes that it may use come first, because messages name only a few
-            ranked = rank_child_nodes(self._state, self._settings, job, now)
+            ranked = rank_nodes_for_child_job(self._state, self._settings, job, now)
             return {node: found[node] or ranked[node] for node in sorted(ranked, key=lambda node: bool(ranked[node]))}
         return found
 
     def _place_pinned(self, job: Job, node: str, now: float) -> list[CommandPayload]:
         """Only selfplay may wait for capacity without a limit: a queued run blocks all training of its game."""
         if not (reason := self._pinned_wait_reason(job, node, now)):
-            return self._free[node].assign_job(job)
+            return self._free[node].reserve_and_assign(job)
         is_overdue = now - max(job.queued_at, job.not_before) > PINNED_WAIT_S
         may_wait = not is_overdue or (job.kind == "selfplay" and node in self._free)
         if may_wait and node in self._state.members:
@@ -282,7 +286,9 @@ class JobPlacer:
         """The node on which a trial is least in the way; after each failure, the next one."""
         refused = {*self._selector.refusals(job), exhausted}
         fitting = [free for node, free in self._free.items() if node not in refused and free.can_fit(job)]
-        fitting.sort(key=lambda free: (free.other_cores + free.trials) / trial_slots(free.member, needs_gpu=False))
+        fitting.sort(
+            key=lambda free: (free.other_cores + free.trials) / member_trial_slots(free.member, needs_gpu=False)
+        )
         return fitting[job.attempts % len(fitting)] if fitting else None
 
     def _gpuless_nodes(self, job: Job, now: float) -> tuple[str, ...]:
@@ -291,7 +297,7 @@ class JobPlacer:
         refused = self._selector.refusals(job)
         return nodes_without_gpu(job, {node: free for node, free in self._free.items() if node not in refused}, now)
 
-    def _out_of_memory_node(self, job: Job, now: float) -> str | None:
+    def _last_oom_node(self, job: Job, now: float) -> str | None:
         """The node on which a job's last attempt ran out of memory, if another node has enough.
 
         A selfplay job may return to that node AGEING_S after its retry was due.
@@ -307,14 +313,14 @@ class JobPlacer:
         return node if any(it != node for it in enough) else None
 
     def _choose_node(self, job: Job, exhausted: str | None, now: float) -> FreeCapacity | None:
-        barred = tuple(node for node in (gauntlet_node(job, self._state), exhausted) if node is not None)
+        barred = tuple(node for node in (parent_gauntlet_node(job, self._state), exhausted) if node is not None)
         barred += self._gpuless_nodes(job, now)
         made = job.task.candidate if isinstance(job.task, GauntletTask) else ""  # its trainer does not evaluate it
         size = (f"{job.kind} {made}", job.cores, process_memory_bytes(job.task), barred)
         if size in self._unplaceable:
             return None
         given = {node: capacity.assigned_cores for node, capacity in self._free.items()}
-        with_gpu = {node for node, capacity in self._free.items() if capacity.is_gpu_match(job)}
+        with_gpu = {node for node, capacity in self._free.items() if capacity.uses_gpu_slots_well(job)}
         for it in self._rerank_nodes(job, self._selector.rank_nodes(job, given, with_gpu), with_gpu):
             if not it.unfit and it.node not in barred and self._free[it.node].can_fit(job):
                 return self._free[it.node]
@@ -323,10 +329,17 @@ class JobPlacer:
 
     def _rerank_nodes(self, job: Job, ranked: Sequence[RankedNode], with_gpu: Set[str]) -> Sequence[RankedNode]:
         """Move nodes back, but not behind those without a GPU, that would download the nets or train more slowly."""
-        foreign, busy, rivals, widths = self._other_game_nodes(job), set[str](), set[str](), self._ddp_rank_counts(job)
+        foreign, busy, rivals, widths = (
+            self._rentals_on_other_games(job),
+            set[str](),
+            set[str](),
+            self._ddp_rank_counts(job),
+        )
         if job.kind == "training":
             busy = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
-            beside = (find_rival(self._state, game, self._settings) for game in self._settings.active_games)
+            beside = (
+                find_rival_net_to_train(self._state, game, self._settings) for game in self._settings.active_games
+            )
             rivals = {rival.node for rival in beside if rival is not None}
         busy |= {node for node in with_gpu if 0 < self._free[node].member.gpus <= self._free[node].trials}
         if not (foreign or busy or rivals or len(set(widths.values())) > 1):
@@ -343,36 +356,39 @@ class JobPlacer:
         """How many ranks a training run could have on each node: with a DDP group, and on that machine alone."""
         if job.task.kind != "training":
             return {}
-        network, batch = DdpNetwork(self._state, self._settings), job.task.batch
+        network, batch = DdpGroupPlanner(self._state, self._settings), job.task.batch
         return {
-            node: (network.rank_count(free.member, batch, job.cores), max(1, local_gpu_count(free.member, batch)))
+            node: (
+                network.usable_rank_count(free.member, batch, job.cores),
+                max(1, gpus_used_for_batch(free.member, batch)),
+            )
             for node, free in self._free.items()
         }
 
-    def _other_game_nodes(self, job: Job) -> set[str]:
+    def _rentals_on_other_games(self, job: Job) -> set[str]:
         """The rented machines that play other configurations than a job's."""
         return {node for node, games in self._assigned.items() if job.game not in games}
 
-    def _selfplay_queue(self, job: Job) -> SelfplayNodeQueue:
+    def _selfplay_node_order(self, job: Job) -> SelfplayNodeFillOrder:
         """The nodes for selfplay jobs like this one, ranked once at the start of the decision."""
         work = (job.game, required_nets(job.task), is_open_ended(job))
         key = (*work, job.cores)
         if work not in self._ranked:
-            foreign = self._other_game_nodes(job) if is_open_ended(job) else ()
+            foreign = self._rentals_on_other_games(job) if is_open_ended(job) else ()
             free = [node for node, capacity in self._free.items() if capacity.free_cores > 0 and node not in foreign]
             ranked = sorted(self._selector.rank_nodes(job, among=free), key=lambda it: it.node not in self._assigned)
             self._ranked[work] = [self._free[it.node] for it in ranked]
         if key not in self._queues:
             steps = deque((capacity, suited) for suited in (True, False) for capacity in self._ranked[work])
-            self._queues[key] = SelfplayNodeQueue(steps)
+            self._queues[key] = SelfplayNodeFillOrder(steps)
         return self._queues[key]
 
 
 def _can_accept(capacity: FreeCapacity, suited: bool, job: Job) -> bool:  # noqa: FBT001 - a queue's item
-    return capacity.can_fit(job) and (not suited or capacity.is_gpu_match(job))
+    return capacity.can_fit(job) and (not suited or capacity.uses_gpu_slots_well(job))
 
 
-def describe_node_wait(by_node: Mapping[str, str]) -> str:
+def describe_unschedulable_job(by_node: Mapping[str, str]) -> str:
     """What a queued job is waiting for, as a message that lists each node's unschedulable reason."""
     reasons = [f"{node}: {reason or HAS_CAPACITY}" for node, reason in islice(by_node.items(), NODES_MAX)]
     return f"waiting for a node ({'; '.join(reasons) or 'none has joined'})"
@@ -384,13 +400,13 @@ def _ready_jobs(state: ClusterState, now: float) -> list[Job]:
     return sorted(queued, key=lambda job: (-aged_priority(job, now), -process_count(job), job.queued_at))
 
 
-def _retry_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
+def _retry_wait_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
     for job in state.jobs.active.values():
         if job.status is JobStatus.QUEUED and (reason := describe_retry(job, now)):
-            yield build_wait(job.game, job.kind, f"{job.id} is {reason}")
+            yield wait_condition(job.game, job.kind, f"{job.id} is {reason}")
 
 
-def gauntlet_node(job: Job, state: ClusterState) -> str | None:
+def parent_gauntlet_node(job: Job, state: ClusterState) -> str | None:
     """The node that runs the gauntlet of a part; it gets no part of it, because it plays missing chunks itself."""
     if not isinstance(job.task, GauntletPartTask):
         return None
@@ -398,15 +414,15 @@ def gauntlet_node(job: Job, state: ClusterState) -> str | None:
     return None if whole is None else whole.node
 
 
-def _evict_draining(state: ClusterState) -> Iterator[Cancel | Release]:
+def _evict_draining(state: ClusterState) -> Iterator[Cancel | RequeueJob]:
     draining = [member.node for member in state.members.values() if member.draining]
-    running = state.jobs.by_node() if draining else {}
+    running = state.jobs.assigned_by_node() if draining else {}
     for node in draining:
         for job in running.get(node, ()):
             if job.kind == "selfplay":
                 yield Cancel(job=job.id, reason=f"{node} is draining")
             elif is_child_task(job.task) or (job.kind == "trial" and state.is_rented(node)):
-                yield Release(job=job.id, fence=job.fence, reason=f"{node} is draining")
+                yield RequeueJob(job=job.id, fence=job.fence, reason=f"{node} is draining")
 
 
 def aged_priority(job: Job, now: float) -> float:

@@ -12,9 +12,9 @@ from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision
 from managers.deciders.scheduling.training_machines import GUEST_GPUS_MAX
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import CommandPayload, DiscardTrials, EndExperiment, Enqueue, ReportExperimentUsage
-from managers.state.reason_text import job_reason
-from managers.state.records.experiments import READING_S, Experiment, ExperimentStatus, SlotUsage
+from managers.state.commands import CommandPayload, DiscardNodeTrials, EndExperiment, Enqueue, ReportExperimentSlots
+from managers.state.reason_text import describe_job_end_reason
+from managers.state.records.experiments import READING_S, Experiment, ExperimentSlotUsage, ExperimentStatus
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
 from managers.state.records.members import Member
 from managers.state.records.tasks import TrialTask
@@ -36,18 +36,18 @@ def decide_experiments(
     commands = list[CommandPayload]()
     for experiment in admitted_experiments(state):
         if suspects := sorted({result.node for result in experiment.results.values() if result.node in withdrawn}):
-            commands += [DiscardTrials(experiment=experiment.id, node=node) for node in suspects]
+            commands += [DiscardNodeTrials(experiment=experiment.id, node=node) for node in suspects]
             continue
         jobs, last = state.jobs.active_trials(experiment.id), experiment.usage
-        slots = count_trial_slots(state, settings, {*unfit, *withdrawn}, needs_gpu=experiment.plan.design.needs_gpu)
+        slots = cluster_trial_slots(state, settings, {*unfit, *withdrawn}, needs_gpu=experiment.plan.design.needs_gpu)
         reading = {"busy": sum(job.status in ASSIGNED for job in jobs), "slots": 0 if state.halt else slots}
         usage = last.advance(now).model_copy(update=reading)
-        if end := _decide_end(state, experiment, jobs, usage, now):
+        if end := _decide_experiment_end(state, experiment, jobs, usage, now):
             commands.append(end)
             continue
         is_due = any(reading.values()) and now - last.at >= READING_S
         if is_due or (usage.busy, usage.slots) != (last.busy, last.slots):
-            commands.append(ReportExperimentUsage(experiment=experiment.id, busy=usage.busy, slots=usage.slots))
+            commands.append(ReportExperimentSlots(experiment=experiment.id, busy=usage.busy, slots=usage.slots))
         others = len(state.jobs.active_trials()) + sum(isinstance(payload, Enqueue) for payload in commands) - len(jobs)
         vacant = _concurrent_trials_max(experiment, usage, others) - len(jobs)
         wanted = min(vacant, _affordable_trials(experiment, jobs, usage, now))
@@ -66,17 +66,17 @@ def admitted_experiments(state: ClusterState) -> Iterator[Experiment]:
             yield experiment
 
 
-def count_trial_slots(state: ClusterState, settings: Settings, unfit: Collection[str], *, needs_gpu: bool) -> int:
+def cluster_trial_slots(state: ClusterState, settings: Settings, unfit: Collection[str], *, needs_gpu: bool) -> int:
     """How many trials the cluster could run at once if it did nothing else."""
     trust = TrustPolicy.from_settings(settings)
     return sum(
-        trial_slots(member, needs_gpu=needs_gpu)
+        member_trial_slots(member, needs_gpu=needs_gpu)
         for node, member in state.members.items()
         if member.is_real and not (member.draining or node in unfit or trust.refusal_reason(member.origin, "trial"))
     )
 
 
-def trial_slots(member: Member, *, needs_gpu: bool) -> int:
+def member_trial_slots(member: Member, *, needs_gpu: bool) -> int:
     """How many trials one machine can run at once."""
     if not member.gpus:
         return 0 if needs_gpu else member.cores
@@ -88,8 +88,8 @@ def expected_trial_s(experiment: Experiment) -> float:
     return max(1.0, fmean([result.took_s for result in experiment.results.values()] or [experiment.plan.trial_s]))
 
 
-def _decide_end(
-    state: ClusterState, experiment: Experiment, jobs: Sequence[Job], usage: SlotUsage, now: float
+def _decide_experiment_end(
+    state: ClusterState, experiment: Experiment, jobs: Sequence[Job], usage: ExperimentSlotUsage, now: float
 ) -> EndExperiment | None:
     end = partial(EndExperiment, experiment=experiment.id)
     if len(experiment.results) >= experiment.plan.design.trials:
@@ -98,13 +98,13 @@ def _decide_end(
     for job in state.jobs.recent_jobs(max(experiment.created_at, experiment.usage.at - READING_S)):
         is_own = job.task.kind == "trial" and job.task.experiment == experiment.id
         if is_own and job.status in {JobStatus.FAILED, JobStatus.LOST}:
-            return end(status=ExperimentStatus.FAILED, reason=f"{job.id} failed: {job_reason(job)}")
+            return end(status=ExperimentStatus.FAILED, reason=f"{job.id} failed: {describe_job_end_reason(job)}")
     if usage.used_s >= experiment.plan.budget_s or not (jobs or _affordable_trials(experiment, jobs, usage, now)):
         return end(status=ExperimentStatus.FINISHED, reason=OUT_OF_BUDGET)
     return None
 
 
-def _concurrent_trials_max(experiment: Experiment, usage: SlotUsage, others: int) -> int:
+def _concurrent_trials_max(experiment: Experiment, usage: ExperimentSlotUsage, others: int) -> int:
     """How many trials may be active beside the `others` of other experiments.
 
     A fraction of a slot is saved up: one more trial starts once half of its excess is covered.
@@ -118,7 +118,7 @@ def _concurrent_trials_max(experiment: Experiment, usage: SlotUsage, others: int
     return min(whole + has_extra, spare - others)
 
 
-def _affordable_trials(experiment: Experiment, jobs: Sequence[Job], usage: SlotUsage, now: float) -> int:
+def _affordable_trials(experiment: Experiment, jobs: Sequence[Job], usage: ExperimentSlotUsage, now: float) -> int:
     """How many more trials the budget is expected to cover; the first one always gets its chance."""
     trial_s = expected_trial_s(experiment) * (1.0 if experiment.results else ESTIMATE_MARGIN)
     committed_s = sum(max(0.0, trial_s - (now - (job.started_at or now))) for job in jobs)

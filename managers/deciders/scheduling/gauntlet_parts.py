@@ -37,7 +37,7 @@ def parse_pending_chunks(report: Mapping[str, object]) -> tuple[PendingChunk, ..
         return ()
 
 
-def find_parts(state: ClusterState, gauntlet: Job) -> tuple[Job, ...]:
+def find_gauntlet_part_jobs(state: ClusterState, gauntlet: Job) -> tuple[Job, ...]:
     """The parts of a gauntlet that are in the state, ended ones too."""
     # The state keeps thousands of jobs; those that ended before the gauntlet was queued are not part of it.
     ended = takewhile(lambda job: (job.ended_at or 0.0) >= gauntlet.queued_at, reversed(state.jobs.finished.values()))
@@ -54,7 +54,7 @@ def part_chunk(part: Job) -> PendingChunk:
 def count_chunks_by_node(state: ClusterState, gauntlet: Job) -> Mapping[str, int]:
     """How many chunks each other node has played of a gauntlet."""
     found: dict[str, int] = {}
-    for part in find_parts(state, gauntlet):
+    for part in find_gauntlet_part_jobs(state, gauntlet):
         if part.status is JobStatus.SUCCEEDED and part.node is not None:
             found[part.node] = found.get(part.node, 0) + 1
     return found

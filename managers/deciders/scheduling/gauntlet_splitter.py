@@ -7,8 +7,8 @@ and plays the missing ones itself. So a part is tried only once, and is cancelle
 from collections.abc import Iterable, Iterator, Mapping
 
 from managers.deciders.audit.trust import TrustPolicy
-from managers.deciders.decision import Decision, failure_backoff
-from managers.deciders.scheduling.gauntlet_parts import PendingChunk, find_parts, part_chunk
+from managers.deciders.decision import Decision, backoff_condition
+from managers.deciders.scheduling.gauntlet_parts import PendingChunk, find_gauntlet_part_jobs, part_chunk
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
@@ -51,13 +51,13 @@ class GauntletSplitter:
         unfit: Mapping[str, str],
         now: float,
     ) -> Decision:
-        parts = find_parts(state, job)
+        parts = find_gauntlet_part_jobs(state, job)
         useless = tuple(_cancel_unneeded_parts(job, parts, ahead))
         gone = {payload.job for payload in useless}
         parts_max = self._parts_max(state, job, unfit)
         if not ahead or not parts_max:
             return Decision(useless)
-        pause = failure_backoff(state, job.game, "part", now, self._settings.safety.max_consecutive_failures)
+        pause = backoff_condition(state, job.game, "part", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
             return Decision(useless, (pause,))
         active = sum(part.id in state.jobs.active and part.id not in gone for part in parts)
@@ -68,14 +68,14 @@ class GauntletSplitter:
 
     def _parts_max(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
         """How many parts may be active: one per other node with a spare core, at most `evaluation.split_max`."""
-        running = state.jobs.by_node()
+        running = state.jobs.assigned_by_node()
         helpers = (
             it
             for it in state.members.values()
             if it.node != job.node
             and it.node not in unfit
             and not self._trust.refusal_reason(it.origin, "part")
-            and not _plays_other_games(it, job.game, running.get(it.node, ()))
+            and not _is_rental_on_other_games(it, job.game, running.get(it.node, ()))
             and self._has_spare_core(it, running.get(it.node, ()))
         )
         return min(self._settings.evaluation.split_max, sum(1 for _ in helpers))
@@ -91,7 +91,7 @@ class GauntletSplitter:
         return not others or others + 1 <= member.cores - self._scheduler.reserved_cores(member)
 
 
-def _plays_other_games(member: Member, game: str, running: Iterable[Job]) -> bool:
+def _is_rental_on_other_games(member: Member, game: str, running: Iterable[Job]) -> bool:
     """Whether a rented machine would have to download all nets of a gauntlet for one part."""
     played = {job.game for job in running if job.kind == "selfplay"}
     return bool(played) and game not in played and member.is_rented

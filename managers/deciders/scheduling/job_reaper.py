@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from managers.deciders.decision import Decision
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import ExpireLeases, Release
+from managers.state.commands import ExpireLeases, RequeueJob
 from managers.state.records.jobs import Job, JobStatus
 
 UNREPORTED_S = 120.0  # for a node to name the job in a heartbeat; at least two leases, in which four heartbeats come
@@ -24,7 +24,7 @@ PAUSE_MAX_S = 3600.0
 
 
 @dataclass(frozen=True, slots=True)
-class NodePenalty:
+class NodeAssignmentBackoff:
     """The jobs that a node let lapse in a row, and until when it gets no other."""
 
     count: int
@@ -33,15 +33,15 @@ class NodePenalty:
 
 def expire_silent_leases(state: ClusterState, silent: Collection[str]) -> Decision:
     """Expire the leases of nodes that have jobs and were silent for a full lease period."""
-    working = state.jobs.by_node() if silent else {}
+    working = state.jobs.assigned_by_node() if silent else {}
     gone = (it for it in state.members.values() if it.node in silent and it.node in working)
     return Decision(tuple(ExpireLeases(node=it.node, session=it.session) for it in gone))
 
 
-def extend_penalty(known: NodePenalty | None, at: float) -> NodePenalty:
+def extend_penalty(known: NodeAssignmentBackoff | None, at: float) -> NodeAssignmentBackoff:
     """A node's penalty after one more lapse; old ones are forgotten."""
     count = 1 if known is None or at - known.until > PAUSE_MAX_S else known.count + 1
-    return NodePenalty(count, at + min(PAUSE_S * 4 ** min(count - 1, 10), PAUSE_MAX_S))
+    return NodeAssignmentBackoff(count, at + min(PAUSE_S * 4 ** min(count - 1, 10), PAUSE_MAX_S))
 
 
 class UnstartedJobReaper:
@@ -50,7 +50,7 @@ class UnstartedJobReaper:
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
         self._since: dict[tuple[str, int], float] = {}  # by job and fence
-        self._penalties: dict[str, NodePenalty] = {}
+        self._penalties: dict[str, NodeAssignmentBackoff] = {}
 
     def decide(self, state: ClusterState, reported: Collection[str], at: float) -> Decision:
         """Take back the jobs that did not start in time; `reported` are those that their nodes' heartbeats list."""
@@ -81,5 +81,5 @@ class UnstartedJobReaper:
         }
 
 
-def _release_unstarted(job: Job) -> Release:
-    return Release(job=job.id, fence=job.fence, reason=f"{job.node} did not start the job in time")
+def _release_unstarted(job: Job) -> RequeueJob:
+    return RequeueJob(job=job.id, fence=job.fence, reason=f"{job.node} did not start the job in time")

@@ -29,7 +29,7 @@ def uses_gpu(task: Task) -> bool:
     return not (isinstance(task, SelfplayTask) and task.model in NET_FREE_EVALUATORS)
 
 
-def usable_devices(task: Task) -> int:
+def job_devices_max(task: Task) -> int:
     """How many devices a job can use at the same time."""
     if task.kind == "helper" and task.devices:
         return task.devices
@@ -39,7 +39,7 @@ def usable_devices(task: Task) -> int:
     return max(1, task.batch // SAMPLES_PER_DEVICE) if isinstance(task, TrainingTask) else 1
 
 
-def slots_per_device(cores: int, gpus: int, settings: Settings) -> int:
+def jobs_per_gpu_max(cores: int, gpus: int, settings: Settings) -> int:
     """How many jobs may share each of the `gpus` GPUs of a node with this many cores.
 
     While a job of one process grows its trees, its GPU waits for it. So by default each core may feed a GPU, and the
@@ -53,7 +53,7 @@ def slots_per_device(cores: int, gpus: int, settings: Settings) -> int:
 
 def gpu_slots(cores: int, gpus: int, settings: Settings) -> int:
     """How many jobs may compute on the GPUs of a node at the same time."""
-    return gpus * slots_per_device(cores, gpus, settings)
+    return gpus * jobs_per_gpu_max(cores, gpus, settings)
 
 
 def process_memory_bytes(task: Task, *, gpus: bool = False) -> int:

@@ -13,13 +13,13 @@ from itertools import islice
 from statistics import median
 from types import MappingProxyType
 
-from managers.deciders.audit.trust import TRUST_SETTINGS, TrustPolicy, trainer_node
+from managers.deciders.audit.trust import TRUST_SETTINGS, TrustPolicy, node_that_trained_net
 from managers.deciders.scheduling.job_resources import uses_gpu
-from managers.state.bounds import bounded_sum
+from managers.state.bounds import sum_plausible_counts
 from managers.state.cluster_state import ClusterState
 from managers.state.records import tasks
 from managers.state.records.jobs import Job, JobStatus
-from managers.state.records.members import Member, NodeOrigin, describe_implausible
+from managers.state.records.members import Member, NodeTrustOrigin, describe_implausible_member
 
 WEIGHTS = {"throughput": 0.45, "reliability": 0.3, "free": 0.1, "locality": 0.15}  # a GPU outweighs free and locality
 WITHOUT_GPU = 0.1  # throughput of a net on cores, where that on a GPU is 1 and neither was measured
@@ -76,7 +76,7 @@ class NodeSelector:
                 self._helped[whole] = self._helped.get(whole, 0) + job.outcome.games
         for job in latest:
             self._record_finished_job(job)
-        self._speeds = {work: relative_rates(rates) for work, rates in self._rates.items()}  # 1: the fastest node
+        self._speeds = {work: relative_node_speeds(rates) for work, rates in self._rates.items()}  # 1: the fastest node
 
     def rank_nodes(
         self,
@@ -91,7 +91,7 @@ class NodeSelector:
         have a GPU free for the job; None: all that have one.
         """
         slow = self._cpu_only_nodes(job, with_gpu) if uses_gpu(job.task) else frozenset[str]()
-        refusals, members, holder = self.refusals(job), self._state.members, rival_holder(self._state, job)
+        refusals, members, holder = self.refusals(job), self._state.members, node_with_rival_net(self._state, job)
         ranked = [
             self._score_node(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""), holder=holder)
             for node in (members if among is None else among)
@@ -107,21 +107,21 @@ class NodeSelector:
         """The nodes that are not trusted with a job, and why."""
         if job.kind not in TRUST_SETTINGS:
             return {}
-        by_origin = {origin: self._trust.refusal_reason(origin, job.kind) for origin in NodeOrigin}
+        by_origin = {origin: self._trust.refusal_reason(origin, job.kind) for origin in NodeTrustOrigin}
         found = {node: reason for node, member in self._state.members.items() if (reason := by_origin[member.origin])}
         for node, reason in self._trust.doubted.items():
             if self._state.is_guest(node) or self._has_alternative(node, found):
                 found.setdefault(node, reason)
-        party, reason = self._interested_node(job)
+        party, reason = self._conflict_of_interest(job)
         is_new = self._state.now - job.queued_at < OTHER_NODE_WAIT_S
         if party is not None and is_new and self._has_alternative(party, found):
             found.setdefault(party, reason)
         return found
 
-    def _interested_node(self, job: Job) -> tuple[str | None, str]:
+    def _conflict_of_interest(self, job: Job) -> tuple[str | None, str]:
         """The node whose work a job is to confirm, if there is one, and why another node should do the job."""
         if isinstance(job.task, tasks.GauntletTask):
-            trainer = trainer_node(self._state, job.game, job.task.candidate)
+            trainer = node_that_trained_net(self._state, job.game, job.task.candidate)
             return trainer, "it trained the net, so another machine will test it"
         played = self._state.learner(job.game).job_games if job.kind == "canary" else ()
         if played and (last := played[-1].node) is not None and self._state.is_guest(last):
@@ -151,7 +151,7 @@ class NodeSelector:
         if member.draining:
             return "draining"
         if not member.is_real:
-            return describe_implausible(member)
+            return describe_implausible_member(member)
         return "it has no cores for jobs" if not member.cores else self._unfit.get(member.node, "")
 
     def _score_components(
@@ -216,7 +216,7 @@ class NodeSelector:
                 measured.append(rate)
 
 
-def rival_holder(state: ClusterState, job: Job) -> str | None:
+def node_with_rival_net(state: ClusterState, job: Job) -> str | None:
     """The node on which the larger net of a contest was trained last; None if it has no GPU while others have."""
     task = job.task
     if not tasks.is_size_contest(task):
@@ -229,7 +229,7 @@ def rival_holder(state: ClusterState, job: Job) -> str | None:
     return None
 
 
-def relative_rates(rates: Mapping[str, list[float]]) -> Mapping[str, float]:
+def relative_node_speeds(rates: Mapping[str, list[float]]) -> Mapping[str, float]:
     """The median rate of each node, as a share of the highest one."""
     medians = {node: median(it) for node, it in rates.items()}
     most = max(medians.values())
@@ -259,7 +259,7 @@ def _work_done(job: Job) -> int:
         case tasks.TrainingOutcome() as found:
             return found.steps
         case tasks.SelfplayOutcome() | tasks.GauntletPartOutcome() as found:
-            return bounded_sum((found.games,), "games")
+            return sum_plausible_counts((found.games,), "games")
         case tasks.GauntletOutcome() as found:
-            return bounded_sum((matchup.games for matchup in found.rows), "games")
+            return sum_plausible_counts((matchup.games for matchup in found.rows), "games")
     return job.task.games if isinstance(job.task, tasks.CanaryTask) else 0

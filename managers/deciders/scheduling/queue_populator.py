@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import ceil
 
-from managers.deciders.decision import Decision, build_wait
+from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.scheduling.capacity import ReportedCapacity, free_memory_bytes, usable_gpus
 from managers.deciders.scheduling.dispatcher import NO_HEARTBEATS, NO_UNFIT
 from managers.deciders.scheduling.job_resources import process_memory_bytes
@@ -29,7 +29,7 @@ from managers.deciders.scheduling.selfplay_scheduler import (
     BOOTSTRAPPED,
     GameAssignment,
     SelfplayScheduler,
-    ShareBalance,
+    SelfplayShareBalance,
 )
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
@@ -69,12 +69,14 @@ class QueuePopulator:
         if state.halt is not None:
             return Decision()
         if not self._settings.active_games:
-            paused = tuple(build_wait(game, "selfplay", "the game is in paused_games") for game in self._settings.games)
-            return Decision(tuple(map(self._cancel_inactive, _preemptible_jobs(state))), paused)
+            paused = tuple(
+                wait_condition(game, "selfplay", "the game is in paused_games") for game in self._settings.games
+            )
+            return Decision(tuple(map(self._cancel_for_inactive_game, _preemptible_jobs(state))), paused)
         waits = tuple(self._scheduler.pause_conditions(state, now))
         resting = {wait.game for wait in waits}
         balance = self._scheduler.share_balance(state, now)
-        assigned = self._scheduler.assign_rented(state, now, unfit)
+        assigned = self._scheduler.assign_games_to_rentals(state, now, unfit)
         ended = tuple(self._cancel_obsolete(state, balance, resting, assigned, now))
         gone = {payload.job for payload in ended}
         draining = {member.node for member in state.members.values() if member.draining}
@@ -83,19 +85,19 @@ class QueuePopulator:
             missing = self.target_selfplay_cores(state) - sum(job.cores for job in kept)
             wanted, surplus = [(1, "")] * min(missing, PASS_MAX), _cancel_surplus(kept, -missing)
         else:
-            teams = Counter(self._plan_teams(state, size, unfit, machines, assigned))
+            teams = Counter(self._plan_multicore_jobs(state, size, unfit, machines, assigned))
             for job in kept:
                 if job.status is JobStatus.QUEUED:
                     teams[job.cores, job.game if teams[job.cores, job.game] > 0 else ""] -= 1
             wanted, surplus = sorted(teams.elements(), reverse=True), _cancel_surplus(kept, -teams.total())
         for name in gone:
-            balance = self._balance_without(balance, state.jobs.active[name], now)
+            balance = self._share_balance_without_job(balance, state.jobs.active[name], now)
         capacity = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
         return Decision((*ended, *surplus, *self._enqueue_selfplay(state, balance, resting, wanted[:capacity])), waits)
 
     def target_selfplay_cores(self, state: ClusterState) -> int:
         """How many cores should play selfplay: those that no other job has, at least those kept for selfplay."""
-        wanted, running = 0, state.jobs.by_node()
+        wanted, running = 0, state.jobs.assigned_by_node()
         for member in state.members.values():
             if member.draining or not member.is_real:
                 continue
@@ -104,7 +106,7 @@ class QueuePopulator:
             wanted += max(targets.gpu + targets.cpu - others, self._scheduler.reserved_cores(member))
         return wanted
 
-    def _plan_teams(
+    def _plan_multicore_jobs(
         self,
         state: ClusterState,
         size: int,
@@ -113,7 +115,7 @@ class QueuePopulator:
         assigned: GameAssignment,
     ) -> Iterator[Team]:
         """The jobs that the machines have cores and memory for now, whichever configuration they play."""
-        running, tasks = state.jobs.by_node(), list[SelfplayTask]()
+        running, tasks = state.jobs.assigned_by_node(), list[SelfplayTask]()
         for node, member in state.members.items():
             jobs, machine = running.get(node, ()), machines.get(node)
             free = member.cores - sum(job.cores for job in jobs)
@@ -124,21 +126,26 @@ class QueuePopulator:
             needed = max(process_memory_bytes(task, gpus=gpus) for task in tasks)
             free = int(min(free, free_memory_bytes(member, jobs, machine, gpus=gpus) / needed))
             if node in assigned:
-                yield from _divide_cores(free, assigned[node], jobs)
+                yield from _divide_cores_among_games(free, assigned[node], jobs)
             else:
                 yield from ((cores, "") for cores in split_cores(free, size))
 
     def _cancel_obsolete(
-        self, state: ClusterState, balance: ShareBalance, resting: Collection[str], assigned: GameAssignment, now: float
+        self,
+        state: ClusterState,
+        balance: SelfplayShareBalance,
+        resting: Collection[str],
+        assigned: GameAssignment,
+        now: float,
     ) -> Iterator[Cancel]:
         games, scheduler, fields = self._settings.active_games, self._scheduler, self._configured_fields
         tasks = {game: scheduler.build_task(state, game) for game in games}
-        bootstrapped = {game for game in games if scheduler.is_bootstrapped(state, game, now)}
-        reassigned = _find_reassigned(state, assigned, resting) if len(games) > 1 else ()
+        bootstrapped = {game for game in games if scheduler.has_enough_bootstrap_games(state, game, now)}
+        reassigned = _find_misassigned_selfplay(state, assigned, resting) if len(games) > 1 else ()
         for job in _preemptible_jobs(state):
             assert isinstance(job.task, SelfplayTask)
             if job.game not in games:
-                yield self._cancel_inactive(job)
+                yield self._cancel_for_inactive_game(job)
             elif job.task.model != tasks[job.game].model and self._has_outdated_net(job, job.task.model, now):
                 yield Cancel(job=job.id, reason="selfplay has switched to another net")
             elif self._has_outdated_sims(job, job.task, tasks[job.game].sims, now):
@@ -149,13 +156,13 @@ class QueuePopulator:
                 yield Cancel(job=job.id, reason=BOOTSTRAPPED)
             elif job.id in reassigned:
                 yield Cancel(job=job.id, reason=f"{job.node} has been assigned other configurations")
-            elif job.node not in assigned and self._should_yield_turn(job, balance, resting, now):
+            elif job.node not in assigned and self._should_yield_to_other_game(job, balance, resting, now):
                 reason = "stopped at the end of its time slice, to give another configuration a turn"
                 yield Cancel(job=job.id, reason=reason)
-            elif _is_unplaceable_team(job, now):
+            elif _is_stuck_multicore_job(job, now):
                 yield Cancel(job=job.id, reason=f"no node has room for {job.cores} selfplay processes")
 
-    def _cancel_inactive(self, job: Job) -> Cancel:
+    def _cancel_for_inactive_game(self, job: Job) -> Cancel:
         status = "paused" if job.game in self._settings.games else "no longer trained"
         return Cancel(job=job.id, reason=f"{job.game} is {status}")
 
@@ -190,18 +197,20 @@ class QueuePopulator:
     def _runtime_s(job: Job, now: float) -> float:
         return 0.0 if job.started_at is None else now - job.started_at
 
-    def _should_yield_turn(self, job: Job, balance: ShareBalance, resting: Collection[str], now: float) -> bool:
+    def _should_yield_to_other_game(
+        self, job: Job, balance: SelfplayShareBalance, resting: Collection[str], now: float
+    ) -> bool:
         if self._runtime_s(job, now) < self._time_slice_s or len(balance.shares) <= 1:
             return False
-        return self._balance_without(balance, job, now).most_underserved(resting) not in {None, job.game}
+        return self._share_balance_without_job(balance, job, now).most_underserved(resting) not in {None, job.game}
 
-    def _balance_without(self, balance: ShareBalance, job: Job, now: float) -> ShareBalance:
+    def _share_balance_without_job(self, balance: SelfplayShareBalance, job: Job, now: float) -> SelfplayShareBalance:
         if job.game not in balance.received:
             return balance
         return balance.with_core_seconds(job.game, -self._scheduler.core_seconds(job, now))
 
     def _enqueue_selfplay(
-        self, state: ClusterState, balance: ShareBalance, resting: Collection[str], wanted: Iterable[Team]
+        self, state: ClusterState, balance: SelfplayShareBalance, resting: Collection[str], wanted: Iterable[Team]
     ) -> Iterator[Enqueue]:
         """Commands for these jobs; each choice counts the jobs before it as queued."""
         tasks: dict[str, SelfplayTask] = {}
@@ -216,7 +225,7 @@ class QueuePopulator:
             balance = balance.with_core_seconds(game, cores * self._time_slice_s)
 
 
-def _divide_cores(free: int, games: Sequence[str], running: Sequence[Job]) -> Iterator[Team]:
+def _divide_cores_among_games(free: int, games: Sequence[str], running: Sequence[Job]) -> Iterator[Team]:
     """Teams for the free cores of a machine, so that its configurations have about equally many."""
     playing = {game: sum(job.cores for job in running if (job.kind, job.game) == ("selfplay", game)) for game in games}
     added = Counter[str]()
@@ -225,7 +234,7 @@ def _divide_cores(free: int, games: Sequence[str], running: Sequence[Job]) -> It
     return ((cores, game) for game, count in added.items() for cores in split_cores(count, TEAM_MAX))
 
 
-def _find_reassigned(state: ClusterState, assigned: GameAssignment, resting: Collection[str]) -> set[str]:
+def _find_misassigned_selfplay(state: ClusterState, assigned: GameAssignment, resting: Collection[str]) -> set[str]:
     """Open-ended selfplay of other configurations than its machine's, or with cores that one of those should have."""
     names, cores = set[str](), Counter[tuple[str, str]]()
     for job in filter(is_open_ended, _preemptible_jobs(state)):
@@ -244,7 +253,7 @@ def _cancel_surplus(kept: Sequence[Job], surplus: int) -> Iterator[Cancel]:
             yield Cancel(job=job.id, reason="there are not enough cores for all jobs")
 
 
-def _is_unplaceable_team(job: Job, now: float) -> bool:
+def _is_stuck_multicore_job(job: Job, now: float) -> bool:
     is_waiting_team = job.status is JobStatus.QUEUED and process_count(job) > 1
     return is_waiting_team and now - max(job.queued_at, job.not_before) > TEAM_WAIT_S
 

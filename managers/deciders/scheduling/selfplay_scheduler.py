@@ -17,9 +17,9 @@ from dataclasses import dataclass, replace
 from itertools import chain, islice, takewhile
 from math import ceil
 
-from managers.deciders.decision import build_wait, failure_backoff, failure_streak
-from managers.deciders.learning.pace import LearningPace
-from managers.deciders.learning.signal_computer import elo_velocity
+from managers.deciders.decision import backoff_condition, failure_streak, wait_condition
+from managers.deciders.learning.pace import LearningLoopTuner
+from managers.deciders.learning.signal_computer import elo_gain_per_hour
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.job_resources import gpu_slots
 from managers.runtime.condition import Condition
@@ -45,7 +45,7 @@ GameAssignment = Mapping[str, tuple[str, ...]]  # configurations by machine
 
 
 @dataclass(frozen=True, slots=True)
-class JobTargets:
+class SelfplayJobTargets:
     """How many selfplay jobs a node should run."""
 
     gpu: int
@@ -53,7 +53,7 @@ class JobTargets:
 
 
 @dataclass(frozen=True, slots=True)
-class ShareBalance:
+class SelfplayShareBalance:
     """The share that each configuration should have, and the core-seconds that it has had recently."""
 
     shares: Mapping[str, float]
@@ -65,7 +65,7 @@ class ShareBalance:
         awake = [game for game in self.shares if game not in resting]
         return max(awake, key=lambda game: (self.shares[game] - self.received[game] / whole, game), default=None)
 
-    def with_core_seconds(self, game: str, core_seconds: float) -> "ShareBalance":
+    def with_core_seconds(self, game: str, core_seconds: float) -> "SelfplayShareBalance":
         """A copy in which a configuration has received this many core-seconds more, or less."""
         return replace(self, received={**self.received, game: self.received[game] + core_seconds})
 
@@ -76,12 +76,12 @@ class SelfplayScheduler:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._training = TrainingCoordinator(settings)
-        self._pace = LearningPace(settings)
+        self._pace = LearningLoopTuner(settings)
 
-    def get_hybrid_job_targets(self, member: Member) -> JobTargets:
+    def get_hybrid_job_targets(self, member: Member) -> SelfplayJobTargets:
         """One job per GPU slot, and one per remaining core, because every GPU job keeps a core busy."""
         gpu = min(member.cores, gpu_slots(member.cores, member.gpus, self._settings))
-        return JobTargets(gpu=gpu, cpu=member.cores - gpu)
+        return SelfplayJobTargets(gpu=gpu, cpu=member.cores - gpu)
 
     def reserved_cores(self, member: Member) -> int:
         """Cores that selfplay keeps on a node while other jobs wait; none on a node with a single core."""
@@ -93,9 +93,9 @@ class SelfplayScheduler:
         """The configuration that the next selfplay job plays; None when all of them are `resting`."""
         return self.share_balance(state, now).most_underserved(resting)
 
-    def pick_configs(self, state: ClusterState, now: float, unfit: Collection[str]) -> Mapping[str, str | None]:
+    def pick_config_per_node(self, state: ClusterState, now: float, unfit: Collection[str]) -> Mapping[str, str | None]:
         """The configuration that each member plays next; a rented machine plays one that is assigned to it."""
-        balance, assigned = self.share_balance(state, now), self.assign_rented(state, now, unfit)
+        balance, assigned = self.share_balance(state, now), self.assign_games_to_rentals(state, now, unfit)
         resting = {pause.game for pause in self.pause_conditions(state, now)}
         default = balance.most_underserved(resting) or balance.most_underserved()
         return {
@@ -103,16 +103,16 @@ class SelfplayScheduler:
             for node in state.members
         }
 
-    def share_balance(self, state: ClusterState, now: float) -> ShareBalance:
+    def share_balance(self, state: ClusterState, now: float) -> SelfplayShareBalance:
         """Shares and received selfplay.
 
-        Scans all nets and thousands of jobs, so call it once and then use `ShareBalance.with_core_seconds`.
+        Scans all nets and thousands of jobs, so call it once and then use `SelfplayShareBalance.with_core_seconds`.
         """
         if len(games := self._settings.active_games) == 1:
-            return ShareBalance({games[0]: 1.0}, {games[0]: 0.0})
-        return ShareBalance(self.target_shares(state, now), self.recent_core_seconds(state, now))
+            return SelfplayShareBalance({games[0]: 1.0}, {games[0]: 0.0})
+        return SelfplayShareBalance(self.target_shares(state, now), self.recent_core_seconds(state, now))
 
-    def assign_rented(self, state: ClusterState, now: float, unfit: Collection[str]) -> GameAssignment:
+    def assign_games_to_rentals(self, state: ClusterState, now: float, unfit: Collection[str]) -> GameAssignment:
         """The configurations that each rented machine plays; other machines play whichever has its turn."""
         able = (node for node, member in state.members.items() if member.cores and not member.draining)
         nodes = [node for node in able if node not in unfit and state.is_rented(node)]
@@ -120,24 +120,24 @@ class SelfplayScheduler:
             return {}
         resting = {wait.game for wait in self.pause_conditions(state, now)}
         shares = {game: share for game, share in self.target_shares(state, now).items() if game not in resting}
-        return assign_games(state, nodes, shares)
+        return assign_games_to_nodes(state, nodes, shares)
 
     def pause_conditions(self, state: ClusterState, now: float) -> Iterator[Condition]:
         """Configurations that get no job now, and why."""
         failures_max = self._settings.safety.max_consecutive_failures
         for game in self._settings.active_games:
-            if (pause := failure_backoff(state, game, "selfplay", now, failures_max)) is not None:
+            if (pause := backoff_condition(state, game, "selfplay", now, failures_max)) is not None:
                 yield pause
-            elif self.is_bootstrapped(state, game, now):
-                training = failure_backoff(state, game, "training", now, failures_max)
+            elif self.has_enough_bootstrap_games(state, game, now):
+                training = backoff_condition(state, game, "training", now, failures_max)
                 reason = BOOTSTRAPPED if training is None else f"{BOOTSTRAPPED}: {training.message}"
-                yield build_wait(game, "selfplay", reason)
+                yield wait_condition(game, "selfplay", reason)
 
     def target_shares(self, state: ClusterState, now: float) -> Mapping[str, float]:
         """The share of selfplay that each configuration should have; they sum to 1."""
         games = self._settings.active_games
         scores = {game: sum(self.score_components(state, game, now).values()) for game in games}
-        floor = self._settings.scheduler.share_floor(len(games))
+        floor = self._settings.scheduler.min_share_per_game(len(games))
         total = sum(scores.values())
         free = 1.0 - floor * len(games)
         return {game: floor + free * (scores[game] / total if total else 1 / len(games)) for game in games}
@@ -152,7 +152,7 @@ class SelfplayScheduler:
         spread = curriculum.weight_max - curriculum.weight_min
         return {
             "staleness": weights.staleness * (min(1.0, max(0.0, now - newest) / 3600 / STALE_H) if newest else 1.0),
-            "elo_velocity": weights.elo_velocity * min(1.0, max(0.0, elo_velocity(learner)) / VELOCITY_ELO_PER_H),
+            "elo_velocity": weights.elo_velocity * min(1.0, max(0.0, elo_gain_per_hour(learner)) / VELOCITY_ELO_PER_H),
             "curriculum": weights.curriculum * ((weight - curriculum.weight_min) / spread if spread else 0.5),
             "quality": weights.quality * _canary_success_rate(learner),
             "data_deficit": weights.data_deficit * max(0.0, 1 - new_games / needed),
@@ -161,7 +161,7 @@ class SelfplayScheduler:
     @property
     def usage_window_s(self) -> float:
         """How long past selfplay counts: if it counted for less, some configurations would play twice before others."""
-        floor = self._settings.scheduler.share_floor(len(self._settings.active_games))
+        floor = self._settings.scheduler.min_share_per_game(len(self._settings.active_games))
         job_s = 60 * self._settings.selfplay.minutes_per_job
         return max(USAGE_WINDOW_S, USAGE_WINDOW_ROUNDS * job_s / floor) if floor else USAGE_WINDOW_S
 
@@ -182,23 +182,23 @@ class SelfplayScheduler:
             return job.cores * max(60 * self._settings.selfplay.minutes_per_job, now - started)
         return 0.0 if job.started_at is None else job.cores * (job.ended_at - job.started_at)
 
-    def is_bootstrapped(self, state: ClusterState, game: str, now: float) -> bool:
+    def has_enough_bootstrap_games(self, state: ClusterState, game: str, now: float) -> bool:
         """Whether the heuristic has played enough for the first net: more games would crowd out those of that net."""
         selfplay, learner = self._settings.selfplay, state.learner(game)
         return (
             selfplay.bootstrap == "heuristic"
             and learner.current is None
             and learner.untrained_data.games >= max(1, selfplay.bootstrap_games)
-            and self._training.data_shortage(state, game, now) is None
-            and not self._may_lack_games(state, game, now)
+            and self._training.data_shortage_reason(state, game, now) is None
+            and not self._may_have_lost_games(state, game, now)
         )
 
-    def _may_lack_games(self, state: ClusterState, game: str, now: float) -> bool:
+    def _may_have_lost_games(self, state: ClusterState, game: str, now: float) -> bool:
         """Whether training is pausing after a failure that may be due to lost games, which schema 1 cannot record."""
         if state.schema_version >= 2:
             return False
         streak = failure_streak(state, game, "training")
-        return streak.cause is None and streak.pause_left_s(now, self._settings.safety.max_consecutive_failures) > 0
+        return streak.cause is None and streak.backoff_left_s(now, self._settings.safety.max_consecutive_failures) > 0
 
     def choose_model(self, state: ClusterState, game: str) -> str:
         """The player of a configuration's selfplay: its current net; before there is one, "heuristic" or "random"."""
@@ -229,7 +229,7 @@ class SelfplayScheduler:
             drawn_decisions=selfplay.drawn_decisions,
             opponents=tuple(SelfplayOpponent(model=name, share=share) for name, share in opponents),
         )
-        if first or min(selfplay.search_version, state.search_version) == 1:
+        if first or min(selfplay.search_version, state.common_search_version) == 1:
             return task
         return task.model_copy(update=selfplay.model_dump(include={"search_version", "target_weight"}))
 
@@ -253,7 +253,7 @@ def curriculum_weight(learner: Learner, settings: Settings, now: float) -> float
     return weight
 
 
-def assign_games(state: ClusterState, nodes: Sequence[str], shares: Mapping[str, float]) -> GameAssignment:
+def assign_games_to_nodes(state: ClusterState, nodes: Sequence[str], shares: Mapping[str, float]) -> GameAssignment:
     """Give each machine one configuration, in proportion to `shares` and at least one machine for each.
 
     Too few machines divide the configurations evenly; one that would have more of them than cores is left out.
@@ -264,7 +264,7 @@ def assign_games(state: ClusterState, nodes: Sequence[str], shares: Mapping[str,
     if len(nodes) < len(games):
         groups = {node: games[index :: len(nodes)] for index, node in enumerate(nodes)}
         return {node: group for node, group in groups.items() if len(group) <= state.members[node].cores}
-    played, scale = _find_last_played(state, set(nodes)), len(nodes) / (sum(shares.values()) or 1.0)
+    played, scale = _last_played_game_by_node(state, set(nodes)), len(nodes) / (sum(shares.values()) or 1.0)
     players = {game: [node for node in nodes if played.get(node) == game] for game in games}
 
     def surplus(game: str) -> float:
@@ -281,7 +281,7 @@ def assign_games(state: ClusterState, nodes: Sequence[str], shares: Mapping[str,
     return {node: (game,) for game in games for node in players[game]}
 
 
-def _find_last_played(state: ClusterState, nodes: Collection[str]) -> dict[str, str]:
+def _last_played_game_by_node(state: ClusterState, nodes: Collection[str]) -> dict[str, str]:
     played: dict[str, str] = {}
     ended = islice(reversed(state.jobs.finished.values()), ENDED_JOBS_MAX)
     for job in chain(reversed(state.jobs.active.values()), ended):

@@ -4,8 +4,8 @@ from collections.abc import Collection
 from math import ceil
 
 from managers.deciders.audit.trust import TrustPolicy
-from managers.deciders.learning.transfer_budgets import affordable_helpers, net_interval_s
-from managers.deciders.scheduling.job_resources import usable_devices
+from managers.deciders.learning.transfer_budgets import affordable_helpers, min_new_net_interval_s
+from managers.deciders.scheduling.job_resources import job_devices_max
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
 from managers.state.records.members import Member
@@ -20,13 +20,13 @@ RUN_S = 300.0  # a run takes at most about this long, so that a new net comes ev
 SHARE_S = 90.0  # of work for each machine; with much less, a helper would spend most of the run starting
 
 
-def exclude_silent(state: ClusterState, silent: Collection[str]) -> ClusterState:
+def mark_silent_as_draining(state: ClusterState, silent: Collection[str]) -> ClusterState:
     """The state with silent members marked as draining, for sizing runs: a dead machine stays a member for days."""
     lost = {node: state.members[node].model_copy(update={"draining": True}) for node in silent if node in state.members}
     return state.model_copy(update={"members": state.members | lost}) if lost else state
 
 
-def training_gpus(state: ClusterState, settings: Settings) -> list[int]:
+def gpu_counts_per_trainer(state: ClusterState, settings: Settings) -> list[int]:
     """The number of GPUs of each machine that may train."""
     return [min(it.gpus, GUEST_GPUS_MAX) if it.is_guest else it.gpus for it in _eligible_trainers(state, settings)]
 
@@ -41,7 +41,7 @@ def concurrent_runs_max(state: ClusterState, settings: Settings) -> int:
     if (limit := settings.training.concurrency_limit) is not None:
         return limit
     games = len(settings.active_games)
-    return 1 if games == 1 else max(1, min(games, sum(training_gpus(state, settings)) // GPUS_PER_RUN))
+    return 1 if games == 1 else max(1, min(games, sum(gpu_counts_per_trainer(state, settings)) // GPUS_PER_RUN))
 
 
 def diloco_machines_max(state: ClusterState, settings: Settings, devices: int = 1) -> int:
@@ -51,7 +51,7 @@ def diloco_machines_max(state: ClusterState, settings: Settings, devices: int = 
 
 def trainers_max(state: ClusterState, settings: Settings, devices: int = 1) -> int:
     """How many machines selfplay can spare for training one configuration, whether or not they can share a run."""
-    gpus = training_gpus(state, settings)
+    gpus = gpu_counts_per_trainer(state, settings)
     if settings.training.machines != "auto":
         return max(1, min(settings.training.machines, len(gpus)))
     runs = active_run_count(state, settings)
@@ -61,19 +61,19 @@ def trainers_max(state: ClusterState, settings: Settings, devices: int = 1) -> i
 
 def diloco_group_size(state: ClusterState, settings: Settings, job: Job, alone_s: float) -> int:
     """How many machines should share a run by DiLoCo that would take its own node `alone_s`."""
-    most = diloco_machines_max(state, settings, usable_devices(job.task))
+    most = diloco_machines_max(state, settings, job_devices_max(job.task))
     if most == 1 or settings.training.machines != "auto":
         return most
     learner, runs = state.learner(job.game), active_run_count(state, settings)
     net = learner.nets.get(learner.player or "")
     wanted = max(1, min(most, ceil(alone_s / SHARE_S)))
-    run_s = max(net_interval_s(state, job.game), min(alone_s, RUN_S))
+    run_s = max(min_new_net_interval_s(state, job.game), min(alone_s, RUN_S))
     return min(wanted, 1 + affordable_helpers(state, 0 if net is None else net.size_bytes, run_s, runs))
 
 
 def rank_helper_nodes(state: ClusterState, settings: Settings, job: Job) -> list[str]:
     """The nodes that may help with a run, the best first; the order is stable, so they can reuse their shards."""
-    busy, devices = {it.node for it in state.jobs.active.values() if it.kind == "training"}, usable_devices(job.task)
+    busy, devices = {it.node for it in state.jobs.active.values() if it.kind == "training"}, job_devices_max(job.task)
     free = [it for it in _eligible_trainers(state, settings) if it.node not in busy]
     free.sort(key=lambda it: (-min(devices, it.gpus), it.is_guest, derive_seed(f"{job.game}/{it.node}", 0)))
     return [it.node for it in free]

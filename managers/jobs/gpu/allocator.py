@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterable
 from math import inf
 
-from managers.deciders.scheduling.job_resources import GPU_WAIT_S, slots_per_device, usable_devices
+from managers.deciders.scheduling.job_resources import GPU_WAIT_S, job_devices_max, jobs_per_gpu_max
 from managers.jobs.gpu.ledger import COOLDOWN_S, GpuGrant, GpuLedger, estimate_training_bytes, required_gpu_bytes
 from managers.jobs.gpu.ledger import GIB as GIB  # noqa: PLC0414 - released under this module
 from managers.jobs.memory_budget import selfplay_processes_max
@@ -74,7 +74,7 @@ class GpuAllocator:
             return selfplay_processes_max(memory, len(devices())) if (memory := host_bytes()) else inf
 
         def slots(count: int) -> int:
-            return slots_per_device(cores, count, live.for_own_jobs)
+            return jobs_per_gpu_max(cores, count, live.for_own_jobs)
 
         return cls(slots, devices=devices, selfplay_max=selfplay_max)
 
@@ -97,7 +97,7 @@ class GpuAllocator:
         """Whether selfplay that gets no GPU should run on cores instead of waiting for one."""
         now = self._monotonic()
         return self._selfplay_max() is None or not any(
-            ledger.has_cuda and (ledger.preemptible_grants or (ledger.is_healthy(now) and ledger.is_in_use(now)))
+            ledger.has_cuda and (ledger.preemptible_grants or (ledger.is_healthy(now) and ledger.is_recently_used(now)))
             for ledger in self._refresh_ledgers()
         )
 
@@ -153,7 +153,7 @@ class GpuAllocator:
         `devices` overrides the number of GPUs that the task can use.
         """
         process = effective_task(task)
-        gpus = self.try_allocate(job, process.kind, devices or usable_devices(task), preemptible=False)
+        gpus = self.try_allocate(job, process.kind, devices or job_devices_max(task), preemptible=False)
         ledgers = [self._ledgers[gpu.index] for gpu in gpus]
         if isinstance(process, TrainingTask):
             for ledger in ledgers:
@@ -165,7 +165,7 @@ class GpuAllocator:
             self._refused_at = min(self._refused_at, self._monotonic())
         return gpus
 
-    def handle_job_report(self, job: str, report: JobMessage) -> None:
+    def check_device_report(self, job: str, report: JobMessage) -> None:
         """Check a job's report: logs a device that was not granted, and starts a cooldown for one that has failed."""
         grant, event, device = self._grants.get(job), report.get("event"), reported_device(report)
         if warning := describe_device_mismatch("" if grant is None else cuda_visible_devices(grant.gpus), device):

@@ -1,4 +1,4 @@
-"""GpuFallbackTracker: conditions for jobs that have fallen back to a slower way of using their GPU."""
+"""GpuSlowModeTracker: conditions for jobs that have fallen back to a slower way of using their GPU."""
 
 from collections.abc import Callable, Mapping
 
@@ -17,7 +17,7 @@ REMEDIES: Mapping[str, str] = {
 }
 
 
-class GpuFallbackTracker:
+class GpuSlowModeTracker:
     """The latest fallback of each kind on one node."""
 
     def __init__(self, node: str, monotonic: Callable[[], float]) -> None:
@@ -43,7 +43,7 @@ class GpuFallbackTracker:
                 subject=kind,
             )
 
-    def conditions(self) -> list[Condition]:
+    def active_warnings(self) -> list[Condition]:
         """The fallbacks of jobs that are running or have ended recently."""
         recent = {kind for (kind, _), at in self._reported_at.items() if self._monotonic() - at < LINGER_S}
         return [condition for kind, condition in self._latest.items() if kind in recent]

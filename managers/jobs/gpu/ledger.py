@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from math import ceil, inf
 
-from managers.deciders.scheduling.job_resources import usable_devices
+from managers.deciders.scheduling.job_resources import job_devices_max
 from managers.machine.gpu_probe import Gpu
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.backoff import backoff_s
@@ -42,7 +42,7 @@ def estimate_training_bytes(task: TrainingTask, parent_size: str | None, gpus: i
     except RulesError:
         return TRAINING_BYTES_MIN
     cells = len(geometry.list_cells(geometry.SHAPES[ConfigKey.parse(task.game).board_type]))
-    samples = task.batch // max(1, min(gpus, usable_devices(task)))
+    samples = task.batch // max(1, min(gpus, job_devices_max(task)))
     activations = ACTIVATION_BYTES * samples * cells * arch.channels * (arch.blocks + OUTER_BLOCKS)
     weights = WEIGHT_COPIES * WEIGHT_BYTES * count_parameters(task.game, size)
     return max(TRAINING_BYTES_MIN, PROCESS_BYTES + weights + activations)
@@ -98,7 +98,7 @@ class GpuLedger:
         """Whether selfplay and matches may use this GPU."""
         return not self.gpu.trouble and now >= self.cooldown_until
 
-    def is_in_use(self, now: float) -> bool:
+    def is_recently_used(self, now: float) -> bool:
         """Whether the latest probe may include processes of this node."""
         return bool(self.grants) or now - self.released_at < PROBE_S
 
@@ -112,7 +112,7 @@ class GpuLedger:
             return "failed in a recent training run: see the node's log, and run `ringrift-p2p doctor --gpu`"
         if (self.gpu.memory_bytes or inf) < TRAINING_BYTES_MIN:
             return f"has less than the {TRAINING_BYTES_MIN // GIB} GiB of memory that training needs"
-        if self.free_bytes() < TRAINING_BYTES_MIN and (self.is_low_on_memory or not self.is_in_use(now)):
+        if self.free_bytes() < TRAINING_BYTES_MIN and (self.is_low_on_memory or not self.is_recently_used(now)):
             return (
                 f"has less than {TRAINING_BYTES_MIN // GIB} GiB of free memory: stop other programs that use it "
                 "(nvidia-smi lists them)"

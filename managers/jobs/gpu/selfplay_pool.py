@@ -1,4 +1,4 @@
-"""SelfplayPool: runs as many of a node's selfplay processes as its GPUs have use and memory for.
+"""SelfplayGpuPool: runs as many of a node's selfplay processes as its GPUs have use and memory for.
 
 The leader assigns selfplay for every core, because only the node sees the load and memory of its GPUs. A process that
 is not needed is on standby: its job counts as running, but nothing is launched. A process whose GPU is revoked saves
@@ -25,7 +25,7 @@ REPORT_EVERY_S = 10.0  # on standby, so that the job's measured speed falls to z
 logger = logging.getLogger(__name__)
 
 
-class SelfplayPool:
+class SelfplayGpuPool:
     """Divides the GPUs among the open-ended selfplay of one node."""
 
     def __init__(self, grants: GpuAllocator, launcher: ports.Launcher, stop_s: Callable[[], float]) -> None:
@@ -39,13 +39,13 @@ class SelfplayPool:
     async def start(self, request: ports.LaunchRequest, game: str) -> ports.JobProcess:
         """As `Launcher.start`, but the pool chooses the GPU, and the process may begin on standby.
 
-        The caller reads the child's reports to their end, and passes them to `GpuAllocator.handle_job_report`.
+        The caller reads the child's reports to their end, and passes them to `GpuAllocator.check_device_report`.
         """
         self._games[request.name] = game
         self._scheduled_at = -inf
-        process = PooledProcess(self, request)
+        process = PooledSelfplayProcess(self, request)
         try:
-            await process.launch()
+            await process.launch_if_placed()
         except BaseException:
             self.remove(request.name)
             raise
@@ -94,10 +94,10 @@ class SelfplayPool:
                 grant.revoked = True
 
 
-class PooledProcess:
+class PooledSelfplayProcess:
     """A JobProcess that is launched and stopped as its placement changes; totals span launches."""
 
-    def __init__(self, pool: SelfplayPool, request: ports.LaunchRequest) -> None:
+    def __init__(self, pool: SelfplayGpuPool, request: ports.LaunchRequest) -> None:
         self._pool, self._request = pool, request
         self._child: ports.JobProcess | None = None
         self._gpu = ""  # of the latest launch
@@ -120,7 +120,7 @@ class PooledProcess:
             raise ProcessLookupError(f"{self.name} is on standby")
         return self._child.pid
 
-    async def launch(self) -> None:
+    async def launch_if_placed(self) -> None:
         """Launch the process if it has a placement; raises as `Launcher.start` does."""
         async with self._launching:
             self._pool.requeue_if_revoked(self.name)
@@ -151,7 +151,7 @@ class PooledProcess:
                     reported_at = clock()
                     yield {"event": "progress", **self._totals, "standby": 1}
                 await asyncio.sleep(POLL_S)
-                await self.launch()
+                await self.launch_if_placed()
         except (ports.LaunchError, StorageError) as error:
             self._exit = replace(self._exit, cause=ports.ExitCause.FAILED, code=None, error=str(error))
         finally:

@@ -1,4 +1,4 @@
-"""LocalChild: one job's process as the event loop sees it."""
+"""LocalJobProcess: one job's process as the event loop sees it."""
 
 import asyncio
 import logging
@@ -23,7 +23,7 @@ LINE_LOGGED_BYTES = 200  # of a line that is too long to be a report
 log = logging.getLogger(__name__)
 
 
-class LocalChild:
+class LocalJobProcess:
     """The `JobProcess` of a local job. Its launcher runs `monitor_until_exit` and sets `exited`."""
 
     def __init__(
@@ -113,7 +113,7 @@ class LocalChild:
         starved = done.oom_killed or self._reported_out_of_memory
         self._publish_exit(classify_exit(done.status, cpu_s, self._end_cause, self._tail, starved=starved))
 
-    def mark_abandoned(self) -> None:
+    def publish_exit_if_missing(self) -> None:
         """Publish a JobExit when `monitor_until_exit` was cancelled or never ran, so that `wait` returns."""
         if not self._ended.done():
             cause = self._end_cause[0] if self._end_cause else ExitCause.KILLED
@@ -146,9 +146,9 @@ class LocalChild:
         self._activity.record(report, self._monotonic())
         self._reported_out_of_memory |= report["event"] == OUT_OF_MEMORY_EVENT
         if self._queue.is_full:
-            self._activity.set_waiting(waiting=True, now=self._monotonic())
+            self._activity.set_blocked_on_reader(waiting=True, now=self._monotonic())
             await self._queue.put(report)
-            self._activity.set_waiting(waiting=False, now=self._monotonic())
+            self._activity.set_blocked_on_reader(waiting=False, now=self._monotonic())
         else:
             await self._queue.put(report)
 

@@ -24,13 +24,13 @@ from typing import Self, TypeVar
 
 from managers.jobs.job_log import RotatingJobLog, prune_old_logs
 from managers.jobs.local import orphan_sweeper
-from managers.jobs.local.child import LocalChild
+from managers.jobs.local.child import LocalJobProcess
 from managers.jobs.local.environment import build_job_environment
 from managers.jobs.local.exit_cause import hang_message, memory_limit_message
 from managers.jobs.local.process_group import OomKillDetector, ProcessGroup, ProcessUsage, sample_job_usage
 from managers.machine.hardware import read_boot_id
 from managers.state.ports import ExitCause, LaunchError, LaunchRequest, LeftoverJob
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvariantError, PreconditionError, StorageError
 from ringrift_core.storage import make_folder, write_atomic
@@ -44,7 +44,7 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class LauncherSettings:
+class WatchdogAndLogSettings:
     """How jobs are watched and logged."""
 
     # without a sign of work; compiling all kernels on a busy machine takes minutes: warm up first
@@ -67,7 +67,7 @@ class LocalLauncher:
         self,
         jobs_folder: Path,
         log_folder: Path,
-        settings: LauncherSettings | None = None,
+        settings: WatchdogAndLogSettings | None = None,
         *,
         command: Sequence[str] = JOB_COMMAND,
         environment: Mapping[str, str] | None = None,
@@ -80,13 +80,13 @@ class LocalLauncher:
         """
         self._jobs_folder = jobs_folder
         self._log_folder = log_folder
-        self._settings = settings or LauncherSettings()
+        self._settings = settings or WatchdogAndLogSettings()
         self._get_hang_s = get_hang_s or (lambda: self._settings.hang_s)
         self._command = tuple(command)
-        self._environment = environment if environment is not None else process_environment()
+        self._environment = environment if environment is not None else copy_environment()
         self._monotonic = monotonic
         self._oom_detector = OomKillDetector()
-        self._children: dict[str, LocalChild] = {}
+        self._children: dict[str, LocalJobProcess] = {}
         self._starting: set[str] = set()
         self._open = False
         self._writer = ThreadPoolExecutor(1, thread_name_prefix="launcher-writer")
@@ -116,11 +116,11 @@ class LocalLauncher:
                 await self._tasks.__aexit__(kind, error, trace)
             finally:
                 for child in self._children.values():  # whose tasks were cancelled before they began
-                    child.mark_abandoned()
+                    child.publish_exit_if_missing()
                 self._writer.shutdown(wait=False)
                 self._sampler.shutdown(wait=False, cancel_futures=True)
 
-    async def start(self, order: LaunchRequest) -> LocalChild:
+    async def start(self, order: LaunchRequest) -> LocalJobProcess:
         """Start a job; see `managers.state.ports.Launcher.start`."""
         if order.folder.parent != self._jobs_folder:
             raise InvariantError(f"job {order.name}: {order.folder} is not in {self._jobs_folder}")
@@ -131,7 +131,7 @@ class LocalLauncher:
         self._starting.add(order.name)
         try:
             job_log = RotatingJobLog(self._log_folder / f"{order.name}.log", self._settings.log_bytes_max)
-            group = await self._spawn_in_writer(partial(self._spawn, order, job_log))
+            group = await self._spawn_in_io_thread(partial(self._spawn, order, job_log))
             return self._register_child(order, group, job_log)
         finally:
             self._starting.discard(order.name)
@@ -142,7 +142,7 @@ class LocalLauncher:
             raise PreconditionError(
                 "cannot clean up leftover processes while jobs are running: call sweep before starting the first job"
             )
-        return await self._run_in_writer(self._kill_orphans_blocking)
+        return await self._run_in_io_thread(self._kill_orphans_blocking)
 
     def _kill_orphans_blocking(self) -> list[LeftoverJob]:
         try:
@@ -153,7 +153,7 @@ class LocalLauncher:
             raise StorageError(f"{self._jobs_folder}: cannot be read ({error.strerror})") from error
         return orphan_sweeper.kill_orphaned_jobs(folders, self._settings.stop_s)
 
-    async def _spawn_in_writer(self, spawn: Callable[[], ProcessGroup]) -> ProcessGroup:
+    async def _spawn_in_io_thread(self, spawn: Callable[[], ProcessGroup]) -> ProcessGroup:
         """Start a process in the writer thread; it is killed again when the caller is cancelled meanwhile."""
         if not self._open:
             raise InvariantError("the launcher is not running")
@@ -195,11 +195,11 @@ class LocalLauncher:
             orphan_sweeper.write_pid_record(request.folder, orphan_sweeper.add_pid_to_record(record, group.pid))
         return group
 
-    def _register_child(self, request: LaunchRequest, group: ProcessGroup, job_log: RotatingJobLog) -> LocalChild:
+    def _register_child(self, request: LaunchRequest, group: ProcessGroup, job_log: RotatingJobLog) -> LocalJobProcess:
         async def write(content: bytes) -> None:
-            await self._run_in_writer(partial(job_log.write, content))
+            await self._run_in_io_thread(partial(job_log.write, content))
 
-        child = LocalChild(request, group, write, self._monotonic)
+        child = LocalJobProcess(request, group, write, self._monotonic)
         reaping = (child, self._oom_detector, asyncio.get_running_loop())
         reaper = threading.Thread(target=_reap_child, args=reaping, name=f"reap-{request.name}", daemon=True)
         try:
@@ -207,22 +207,22 @@ class LocalLauncher:
         except RuntimeError:
             group.signal(signal.SIGKILL)
             self._writer.submit(group.wait)
-            child.mark_abandoned()
+            child.publish_exit_if_missing()
             raise LaunchError(f"job {request.name}: cannot start a thread; run fewer jobs here") from None
         if not self._open:  # the launcher was closed while this job was started
             group.signal(signal.SIGKILL)
-            child.mark_abandoned()
+            child.publish_exit_if_missing()
             raise InvariantError("the launcher is not running")
         self._children[request.name] = child
         self._tasks.create_task(self._monitor_child(child), name=f"job-{request.name}")
         return child
 
-    async def _monitor_child(self, child: LocalChild) -> None:
+    async def _monitor_child(self, child: LocalJobProcess) -> None:
         remove_record = partial(orphan_sweeper.remove_pid_record, child.request.folder)
         try:
-            await child.monitor_until_exit(partial(self._run_in_writer, remove_record))
+            await child.monitor_until_exit(partial(self._run_in_io_thread, remove_record))
         finally:
-            child.mark_abandoned()
+            child.publish_exit_if_missing()
             del self._children[child.name]  # before those that wait for its end continue
 
     async def _run_watchdog(self) -> None:
@@ -250,7 +250,7 @@ class LocalLauncher:
         self._oom_detector.poll()
         return sample_job_usage(pids)
 
-    def _enforce_limits(self, child: LocalChild) -> None:
+    def _enforce_limits(self, child: LocalJobProcess) -> None:
         if child.is_ending:
             return
         usage, max_bytes, hang_s = child.usage(), child.request.memory_bytes_max, self._get_hang_s()
@@ -260,11 +260,11 @@ class LocalLauncher:
         elif usage.silent_s > hang_s:
             self._tasks.create_task(child.terminate(ExitCause.HANG, hang_message(hang_s), self._settings.stop_s))
 
-    async def _run_in_writer(self, do: Callable[[], T]) -> T:
+    async def _run_in_io_thread(self, do: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._writer, do)
 
 
-def _reap_child(child: LocalChild, oom_detector: OomKillDetector, loop: asyncio.AbstractEventLoop) -> None:
+def _reap_child(child: LocalJobProcess, oom_detector: OomKillDetector, loop: asyncio.AbstractEventLoop) -> None:
     """Wait for a job's process and pass its exit to the event loop; runs in a separate thread."""
     done = child.group.wait()
     done = replace(done, oom_killed=done.status == -signal.SIGKILL and oom_detector.has_recent_kill())

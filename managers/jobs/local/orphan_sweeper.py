@@ -15,7 +15,7 @@ from pathlib import Path
 import psutil
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from managers.jobs.local.process_group import iter_marked_processes, wait_for_exit
+from managers.jobs.local.process_group import iter_env_marked_processes, wait_for_exit
 from managers.machine.hardware import read_boot_id
 from managers.state.ports import LeftoverJob
 from ringrift_core.errors import StorageError
@@ -134,7 +134,7 @@ def _terminate_processes(records: list[JobPidRecord], grace_s: float) -> dict[st
 def _find_live_processes(records: list[JobPidRecord]) -> dict[str, list[psutil.Process]]:
     marks = {record.mark for record in records}
     found: dict[str, list[psutil.Process]] = {}
-    for process, mark in iter_marked_processes():
+    for process, mark in iter_env_marked_processes():
         if mark in marks:
             found.setdefault(mark, []).append(process)
     for record in records:

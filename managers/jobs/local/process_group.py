@@ -97,12 +97,12 @@ class ProcessGroup:
         waits_without_reaping = hasattr(os, "waitid")
         if waits_without_reaping:
             os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
-            kill_marked_processes({self._mark})
+            kill_env_marked_processes({self._mark})
             self.signal(signal.SIGKILL)
         while (done := self._reap()) is None:
             time.sleep(POLL_S)
         if not waits_without_reaping:
-            kill_marked_processes({self._mark})
+            kill_env_marked_processes({self._mark})
         return done
 
     def _reap(self) -> ProcessExit | None:
@@ -120,10 +120,10 @@ class ProcessGroup:
         self.stderr.close()
 
 
-def kill_marked_processes(marks: set[str]) -> None:
+def kill_env_marked_processes(marks: set[str]) -> None:
     """SIGKILL every process with one of these marks, such as the ranks of torchrun, which lead their own groups."""
     for _ in range(ROUNDS):
-        found = [process for process, mark in iter_marked_processes() if mark in marks]
+        found = [process for process, mark in iter_env_marked_processes() if mark in marks]
         for process in found:
             with suppress(psutil.Error):
                 process.kill()
@@ -150,7 +150,7 @@ def _is_alive(process: psutil.Process) -> bool:
     return not zombie and process.is_running()
 
 
-def iter_marked_processes() -> Iterator[tuple[psutil.Process, str]]:
+def iter_env_marked_processes() -> Iterator[tuple[psutil.Process, str]]:
     """Every other living process with a mark, and its mark."""
     for pid in psutil.pids():
         with suppress(psutil.Error, OSError):

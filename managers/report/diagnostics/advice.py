@@ -15,7 +15,7 @@ from managers.report.diagnostics.headline import choose_headline
 from managers.report.diagnostics.slow_nodes import main_slowdown_cause
 from managers.report.diagnostics.status_conditions import LEARNING, join_reasons, list_conditions
 from managers.report.status_records import NodeRow, NodeStatus
-from managers.report.text_format import add_period, as_sentence, join_names, pluralize, spell_number, upper_first
+from managers.report.text_format import add_period, as_sentence, count_with_noun, join_names, spell_number, upper_first
 from managers.runtime.condition import Condition, ConditionType, Severity
 
 ADVICE_MAX = 20  # rows in a response
@@ -202,12 +202,12 @@ def _estimate_lost_work(
     match None if first.forwarded else first.type:
         case ConditionType.NODE_UNSCHEDULABLE | ConditionType.NODE_DOWN:
             share = min(1.0, len(group) / total)
-            text = f"{len(group)} of {pluralize(max(total, len(group)), 'machine')}"
+            text = f"{len(group)} of {count_with_noun(max(total, len(group)), 'machine')}"
         case ConditionType.GPU_DEGRADED:
             share = min(1.0, len(group) / total)
         case ConditionType.NODE_SLOW:
             share = lost / (sum(row.expected_per_h or 0.0 for row in machines) or 1.0)
-            text = f"{pluralize(round(lost), 'game')} per hour" if lost >= 1 else ""
+            text = f"{count_with_noun(round(lost), 'game')} per hour" if lost >= 1 else ""
         case ConditionType.GPU_TIME_WASTED if (efficiency := status.gpu_efficiency) is not None:
             share = 1 - efficiency.share
             text = f"{share * efficiency.gpu_hours:,.1f} of {efficiency.gpu_hours:,.1f} GPU hours"

@@ -38,7 +38,7 @@ def find_gpu_conditions(
         member = state.members.get(node)
         if state.halt is None and member is not None and member.cores and not member.draining:
             idle = [device for device in known.devices if not device.jobs and not device.trouble]
-            text = _describe_idle_gpus(node, idle, find_job_without_gpu(running.get(node, ()), known), queued)
+            text = _describe_idle_gpus(node, idle, find_job_running_on_cpu(running.get(node, ()), known), queued)
             if text:
                 yield _degraded_condition(node, "idle", text)
 
@@ -59,7 +59,7 @@ def describe_gpu(gpu: GpuReport) -> str:
     return f"GPU {gpu.index} {gpu.name}: {busy}, {memory}, {', '.join(gpu.jobs) or 'no job'}"
 
 
-def find_job_without_gpu(running: Iterable[Job], gpus: NodeGpus) -> Job | None:
+def find_job_running_on_cpu(running: Iterable[Job], gpus: NodeGpus) -> Job | None:
     """The first of a node's running jobs that has no GPU, so that its net computes on cores; None if all have one."""
     granted = {name for device in gpus.devices for name in device.jobs}
     return next((job for job in running if job.id not in granted), None)

@@ -6,19 +6,19 @@ from typing import Literal
 
 from managers.cluster.learning_watchdog import DUTY_OF_JOB
 from managers.report.diagnostics.advice_records import AdviceRow, Headline
-from managers.report.diagnostics.status_conditions import RECENT_S, active_games, champion_label
+from managers.report.diagnostics.status_conditions import RECENT_S, champion_label, unpaused_games
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.report.text_format import (
     DAY_S,
     MINUTE_S,
     add_period,
     as_sentence,
+    count_with_noun,
     format_date,
     format_duration,
     format_eta_range,
     format_since,
     join_names,
-    pluralize,
 )
 from managers.runtime.condition import Condition, ConditionType
 
@@ -27,7 +27,7 @@ HeadlineRule = Callable[[NodeStatus, Sequence[AdviceRow]], Headline | None]
 
 def choose_headline(status: NodeStatus, problems: Sequence[AdviceRow]) -> Headline:
     """The headline of a status; `problems` are its advice, the most costly first."""
-    status = status.model_copy(update={"games": active_games(status) or status.games})
+    status = status.model_copy(update={"games": unpaused_games(status) or status.games})
     headlines = (rule(status, problems) for rule in RULES.values())
     return next(it for it in headlines if it is not None)
 
@@ -46,7 +46,7 @@ def describe_new_champion(game: str, champion: ChampionStatus) -> str:
 # ---- the rules ----
 
 
-def _make_problem_rule(kind: str) -> HeadlineRule:
+def _headline_rule_for_problem(kind: str) -> HeadlineRule:
     """The rule for a problem that is the headline wherever it is in the advice."""
 
     def rule(_status: NodeStatus, problems: Sequence[AdviceRow]) -> Headline | None:
@@ -56,8 +56,8 @@ def _make_problem_rule(kind: str) -> HeadlineRule:
     return rule
 
 
-def _paused_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline | None:
-    if active_games(status):
+def _all_games_paused_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline | None:
+    if unpaused_games(status):
         return None
     text = f"Training is paused for {join_names([game.game for game in status.games])}."
     second = "Resume in the dashboard's settings, or run `ringrift-p2p config resume-game GAME`."
@@ -123,7 +123,7 @@ def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> He
     parts = [format_elo(champion), age]
     if distribution is not None:
         installed = len(distribution.nodes)
-        parts.append(f"on {installed} of {pluralize(installed + len(distribution.missing), 'machine')}")
+        parts.append(f"on {installed} of {count_with_noun(installed + len(distribution.missing), 'machine')}")
     level: Literal["news", "quiet"] = "news" if _is_recent_champion(champion, status.at) else "quiet"
     latest = f"{champion_label(champion)}, {', '.join(parts)}"
     if len(status.games) == 1:
@@ -152,12 +152,12 @@ def _first_champion_eta(game: GameStatus) -> str:
 
 RULES: Mapping[str, HeadlineRule] = MappingProxyType(
     {  # by the first word of the headline's id
-        "majority": _make_problem_rule("majority"),
-        "failing": _make_problem_rule("failing"),
-        "halted": _make_problem_rule("halted"),
+        "majority": _headline_rule_for_problem("majority"),
+        "failing": _headline_rule_for_problem("failing"),
+        "halted": _headline_rule_for_problem("halted"),
         "rollback": _rollback_headline,
-        "regression": _make_problem_rule("regression"),
-        "paused": _paused_headline,
+        "regression": _headline_rule_for_problem("regression"),
+        "paused": _all_games_paused_headline,
         "stopped": _stuck_headline,
         "standstill": _plateau_headline,
         "stronger": _improved_headline,

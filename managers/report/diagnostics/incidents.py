@@ -73,7 +73,7 @@ class IncidentTracker:
         outcomes = {key: outcome for key in self.open if (outcome := self.resolution(key)) is not None}
         return changes + [IncidentChange(outcome, self.open.pop(key)) for key, outcome in outcomes.items()]
 
-    def active_s(self, key: ConditionKey) -> float:
+    def active_duration_s(self, key: ConditionKey) -> float:
         """For how long a condition has held while this process was awake; 0 if it does not hold now."""
         return self._now - self._first_seen[key] if self._last_seen.get(key) == self._now else 0.0
 
@@ -127,7 +127,7 @@ def _describe_condition(condition: Condition) -> str:
     return add_period(message if message.startswith((f"{node} ", f"{node}:")) else f"{node}: {message}")
 
 
-def describe_raised(conditions: Sequence[Condition]) -> str:
+def describe_opened_incidents(conditions: Sequence[Condition]) -> str:
     """One text for any number of conditions of one type, with the remedy of the first."""
     first = conditions[0]
     if first.type is ConditionType.NODE_DOWN and len(conditions) > 1:
@@ -137,7 +137,7 @@ def describe_raised(conditions: Sequence[Condition]) -> str:
     return f"{text} {as_sentence(first.remedy)}".strip()
 
 
-def describe_closed(change: ChangeKind, conditions: Sequence[Condition]) -> str:
+def describe_closed_incidents(change: ChangeKind, conditions: Sequence[Condition]) -> str:
     """One text for any number of conditions of one type that have ended in the same way."""
     nodes = list(dict.fromkeys(condition.node for condition in conditions))
     subject = f"{join_names(nodes)} {'is' if len(nodes) == 1 else 'are'}"
@@ -156,7 +156,12 @@ def summarize_changes(changes: Iterable[IncidentChange]) -> list[tuple[ChangeKin
     for change, condition in changes:
         groups.setdefault((change, condition.type), []).append(condition)
     return [
-        (change, describe_raised(conditions) if change == "raised" else describe_closed(change, conditions))
+        (
+            change,
+            describe_opened_incidents(conditions)
+            if change == "raised"
+            else describe_closed_incidents(change, conditions),
+        )
         for (change, _), conditions in groups.items()
     ]
 

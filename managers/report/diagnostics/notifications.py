@@ -47,7 +47,7 @@ class Notification(NamedTuple):
     entries: NotificationLog
 
 
-def merge_logs(own: NotificationLog, other: NotificationLog) -> NotificationLog:
+def merge_notification_logs(own: NotificationLog, other: NotificationLog) -> NotificationLog:
     """The later entry of each topic."""
     return own | {topic: entry for topic, entry in other.items() if topic not in own or entry.at > own[topic].at}
 
@@ -73,7 +73,7 @@ def _find_unsent_incidents(
     for key, condition in tracker.open.items():
         if condition.severity is Severity.INFO or notified.get(key) in {condition.severity, Severity.CRITICAL}:
             continue
-        delay_s, active_s = delay(condition), tracker.active_s(key)
+        delay_s, active_s = delay(condition), tracker.active_duration_s(key)
         if delay_s is not None and active_s and not _is_throttled(now, log.get(condition.type)):
             unsent.append(condition)
             is_due |= active_s >= delay_s

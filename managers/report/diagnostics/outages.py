@@ -12,7 +12,7 @@ from functools import lru_cache
 from managers.report.text_format import join_names
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
-from managers.state.records.members import MEMBERS_MAX, Member, NodeOrigin
+from managers.state.records.members import MEMBERS_MAX, Member, NodeTrustOrigin
 
 DOWN_AFTER_S = 10.0  # without contact; a live node refutes a suspicion sooner
 RESTART_S = 300.0  # for a node that was stopped cleanly, or that starts together with this one, to come back
@@ -31,7 +31,7 @@ class AbsenceReason(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Connectivity:
+class MemberReachability:
     """What one node knows about the members at one moment."""
 
     state: ClusterState
@@ -53,11 +53,11 @@ class OutageDetector:
         self._contacted: set[str] = set()
 
     @property
-    def is_restarting(self) -> bool:
+    def is_any_node_restarting(self) -> bool:
         """Whether a node is expected back soon or has only just returned, so other conditions may be side effects."""
         return self._updated_at - self._restarting_at < STARTUP_S
 
-    def update(self, now: float, view: Connectivity) -> list[Condition]:
+    def update(self, now: float, view: MemberReachability) -> list[Condition]:
         """The conditions that hold now."""
         if now - self._updated_at > SUSPENDED_S:
             self._contacts_valid_at = now if self._updated_at == -math.inf else now + STARTUP_S
@@ -78,14 +78,14 @@ class OutageDetector:
         down = {node: absence for node, absence in absent.items() if node in view.unreachable}
         conditions = [*_check_quorum(view.state, absent)]
         if now - self._awake_since >= STARTUP_S:
-            conditions += _check_compute(view, down)
+            conditions += _detect_no_workers(view, down)
         return conditions + [
             _node_down_condition(node, absence)
             for node, absence in down.items()
             if not (absence is AbsenceReason.PLANNED and members[node].is_rented)
         ]
 
-    def _classify_absence(self, member: Member, view: Connectivity, absent_s: float) -> AbsenceReason:
+    def _classify_absence(self, member: Member, view: MemberReachability, absent_s: float) -> AbsenceReason:
         node = member.node
         if member.draining or (node in view.paused and node not in view.state.acting_voters):
             return AbsenceReason.PLANNED
@@ -155,7 +155,7 @@ def _check_quorum(state: ClusterState, absent: Mapping[str, AbsenceReason]) -> I
     )
 
 
-def _check_compute(view: Connectivity, down: Mapping[str, AbsenceReason]) -> Iterator[Condition]:
+def _detect_no_workers(view: MemberReachability, down: Mapping[str, AbsenceReason]) -> Iterator[Condition]:
     state, failed = view.state, {}
     workers = [member for member in state.members.values() if member.cores]
     for member in workers:
@@ -171,7 +171,7 @@ def _check_compute(view: Connectivity, down: Mapping[str, AbsenceReason]) -> Ite
     elif workers:
         reason, severity = "Drained", Severity.INFO
         remedy = "All workers are drained or paused. Run `ringrift-p2p nodes resume NODE`, or add a machine."
-    elif state.invitations or NodeOrigin.RENTED in state.former_members.values():
+    elif state.invitations or NodeTrustOrigin.RENTED in state.former_members.values():
         reason, severity = "NoGuests", Severity.INFO
         remedy = "No rented or invited machine is connected. Wait for one to start, or add a machine."
     else:

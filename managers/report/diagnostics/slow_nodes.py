@@ -14,7 +14,7 @@ from managers.cluster.heartbeats import NodesSnapshot
 from managers.cluster.machine_reports import GpuReport, MachineReport
 from managers.report.condition_rows import CAUSE_KINDS, SlowdownCause, render_slowdown_causes
 from managers.report.status_records import NodeRow
-from managers.report.text_format import format_duration, join_names, pluralize
+from managers.report.text_format import count_with_noun, format_duration, join_names
 from managers.runtime import unschedulable
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
@@ -49,7 +49,7 @@ def add_slowdown_causes(rows: Iterable[NodeRow], inputs: SlowdownInputs) -> tupl
     for row in rows:
         causes = tuple(render_slowdown_causes(analyzer.find_causes(row), row.node_id))
         analyzed.append(row.model_copy(update={"hardware": analyzer.describe_hardware(row), "causes": causes}))
-    expected = expected_game_rates(analyzed, analyzer.shares)
+    expected = expected_games_per_h(analyzed, analyzer.shares)
     return tuple(row.model_copy(update={"expected_per_h": expected[row.node_id]}) for row in analyzed)
 
 
@@ -69,7 +69,7 @@ class SlowdownAnalyzer:
                 self._jobs[job.node].append(job)
         self._idle_since = {it.node: it.ended_at for it in state.jobs.finished.values() if it.node is not None}
         machines = {node: machine for node, machine in inputs.seen.machines.items() if node in alive}
-        self._colocated = find_colocated_nodes(state.members, machines)
+        self._colocated = find_oversubscribed_nodes(state.members, machines)
         self._callers: dict[str, list[tuple[str, str]]] = defaultdict(list)  # by node: who cannot call it, and why
         for caller, machine in machines.items():
             for node, detail in machine.unreached.items():
@@ -86,7 +86,7 @@ class SlowdownAnalyzer:
     def find_causes(self, row: NodeRow) -> Iterator[Condition]:
         """Why a machine plays less than it should; what stops it altogether comes first."""
         if not row.alive:
-            yield self._silent_condition(row)
+            yield self._no_contact_condition(row)
             return
         causes = [*self._unschedulable_causes(row), *self._self_reported_causes(row), *self._network_causes(row)]
         yield from causes
@@ -100,7 +100,7 @@ class SlowdownAnalyzer:
         others = sum(job.cores for job in self._jobs[member.node] if job.kind != "selfplay")
         return max(0.0, 1 - others / member.cores)
 
-    def _silent_condition(self, row: NodeRow) -> Condition:
+    def _no_contact_condition(self, row: NodeRow) -> Condition:
         for_s, probed = row.heard_ago_s, self._inputs.seen.probed.get(row.node_id, "")
         how = "no contact" if for_s is None else f"no contact for {format_duration(for_s)}"
         return Condition(
@@ -113,7 +113,7 @@ class SlowdownAnalyzer:
 
     def _unschedulable_causes(self, row: NodeRow) -> Iterator[Condition]:
         """Why a machine gets no jobs, whatever its free capacity."""
-        reason = unschedulable.resolve_reason(row.unfit_reason, row.unfit)
+        reason = unschedulable.infer_reason_code(row.unfit_reason, row.unfit)
         colocated, machine = self._colocated.get(row.node_id, ()), self._inputs.seen.machines.get(row.node_id)
         if reason and not (reason in MEASURED and machine is not None):
             yield Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=row.unfit)
@@ -155,7 +155,7 @@ class SlowdownAnalyzer:
         since = max(self._idle_since.get(row.node_id) or 0.0, member.joined_at, *latest, 0.0)
         if idle <= IDLE_SHARE * row.cores or now - since < IDLE_S:
             return
-        summary = f"{idle} of {pluralize(row.cores, 'core')} {'is' if idle == 1 else 'are'} idle"
+        summary = f"{idle} of {count_with_noun(row.cores, 'core')} {'is' if idle == 1 else 'are'} idle"
         reason = "NoJobs"
         selfplay = next((it for it in self._inputs.waits if it.subject == "selfplay"), None)
         if state.halt is not None:
@@ -164,19 +164,19 @@ class SlowdownAnalyzer:
         elif selfplay is not None:
             detail = f"selfplay of {selfplay.game} is paused: {selfplay.message}"
         elif self._queued:
-            detail = f"{pluralize(self._queued, 'job')} waiting, but none can run on this machine"
+            detail = f"{count_with_noun(self._queued, 'job')} waiting, but none can run on this machine"
         else:
             detail = "the queue is empty"
         message = f"no work is available: {summary}; {detail}"
         yield Condition(type=ConditionType.NODE_IDLE, message=message, value=idle, since=since, reason=reason)
 
 
-def expected_game_rates(rows: Sequence[NodeRow], shares: Mapping[str, float]) -> dict[str, float | None]:
+def expected_games_per_h(rows: Sequence[NodeRow], shares: Mapping[str, float]) -> dict[str, float | None]:
     """What each machine should play per hour; None where no other machine shows it.
 
     `shares` are the shares of their cores that may play now.
     """
-    free = [row for row in rows if row.games_per_h and shares.get(row.node_id) and is_unthrottled(row)]
+    free = [row for row in rows if row.games_per_h and shares.get(row.node_id) and runs_at_full_speed(row)]
     whole = {row.node_id: (row.games_per_h or 0.0) / shares[row.node_id] for row in free}  # with all cores
     alike = defaultdict[str, list[str]](list)
     for row in free:
@@ -186,7 +186,7 @@ def expected_game_rates(rows: Sequence[NodeRow], shares: Mapping[str, float]) ->
     expected: dict[str, float | None] = {}
     for row in rows:
         share, own = shares.get(row.node_id, 0.0), [row.node_id]
-        if not share or unschedulable.resolve_reason(row.unfit_reason, row.unfit) in unschedulable.INTENDED:
+        if not share or unschedulable.infer_reason_code(row.unfit_reason, row.unfit) in unschedulable.INTENDED:
             expected[row.node_id] = 0.0
         elif row.hardware in best and alike[row.hardware] != own:
             expected[row.node_id] = share * best[row.hardware]
@@ -197,7 +197,7 @@ def expected_game_rates(rows: Sequence[NodeRow], shares: Mapping[str, float]) ->
     return expected
 
 
-def is_unthrottled(row: NodeRow) -> bool:
+def runs_at_full_speed(row: NodeRow) -> bool:
     """Whether nothing holds a machine back now; a disk that will be full later does not."""
     return not row.unfit and all(cause.kind not in SLOWING | {"work"} for cause in row.causes)
 
@@ -211,7 +211,7 @@ def main_slowdown_cause(row: NodeRow) -> SlowdownCause | None:
     return next((it for it in row.causes if it.kind in SLOWING), None)
 
 
-def find_colocated_nodes(
+def find_oversubscribed_nodes(
     members: Mapping[str, Member], machines: Mapping[str, MachineReport]
 ) -> dict[str, tuple[Member, ...]]:
     """The other nodes on a node's machine, where all of them together offer more cores than it has."""

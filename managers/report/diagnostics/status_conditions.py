@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.learning.signal_computer import CANDIDATES_STUCK
 from managers.events.transition_text import short_digest
-from managers.report.condition_rows import parse_findings
+from managers.report.condition_rows import findings_to_conditions
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.report.text_format import (
     add_period,
@@ -20,9 +20,9 @@ from managers.report.text_format import (
     spell_number,
     upper_first,
 )
-from managers.runtime.condition import Condition, ConditionType, Severity, merge_conditions
+from managers.runtime.condition import Condition, ConditionType, Severity, dedupe_conditions
 from managers.runtime.health import HEALTHY_STATES
-from managers.runtime.unschedulable import INTENDED, SILENT, resolve_reason
+from managers.runtime.unschedulable import INTENDED, SILENT, infer_reason_code
 from managers.state.records.members import CLOCK_SESSION_MIN
 from managers.state.schema import FINALIZE_HINT
 
@@ -39,9 +39,9 @@ PLATEAU_REMEDY = "Add machines, or train a larger net."
 def derive_conditions(status: NodeStatus) -> tuple[Condition, ...]:
     """The conditions that follow from the other fields of a status."""
     checks = (
-        *(_check_halt, _check_quorum, _check_node_failing, _check_compute),
-        *(_check_rejections, _check_regressions, _check_plateau, _check_stuck_work, _check_gpu_waste),
-        *(_check_missing_games, _check_paused_rollbacks, _check_services, _check_pending_upgrade),
+        *(_check_halt, _check_quorum, _check_node_failing, _check_no_workers),
+        *(_check_rejected_candidates, _check_regressions, _check_plateau, _check_stuck_work, _check_gpu_waste),
+        *(_check_offline_shards, _check_paused_rollbacks, _check_services, _check_pending_upgrade),
     )
     return tuple(condition for check in checks for condition in check(status))
 
@@ -58,11 +58,11 @@ def escalate_severity(condition: Condition, status: NodeStatus) -> Condition:
 
 def list_conditions(status: NodeStatus) -> list[Condition]:
     """All conditions of a status of any release, the most severe first."""
-    reported = status.conditions or parse_findings(status.findings, status.node_id)
-    return merge_conditions((*reported, *derive_conditions(status)))
+    reported = status.conditions or findings_to_conditions(status.findings, status.node_id)
+    return dedupe_conditions((*reported, *derive_conditions(status)))
 
 
-def active_games(status: NodeStatus) -> tuple[GameStatus, ...]:
+def unpaused_games(status: NodeStatus) -> tuple[GameStatus, ...]:
     """The games that are expected to improve."""
     return tuple(game for game in status.games if not game.paused)
 
@@ -93,7 +93,7 @@ def unschedulable_nodes(status: NodeStatus) -> dict[str, str]:
     return {condition.node: condition.detail for condition in _check_unschedulable(status)}
 
 
-def has_workers(status: NodeStatus) -> bool:
+def has_schedulable_workers(status: NodeStatus) -> bool:
     """Whether any machine with cores for jobs takes some; a status lists unhealthy ones first, and not all others."""
     if status.self.cores and not status.self.unfit:
         return True
@@ -148,7 +148,7 @@ def _check_unschedulable(status: NodeStatus) -> Iterator[Condition]:
     rows = [(peer.node_id, peer.unfit_reason, peer.unfit, peer.alive) for peer in status.peers if not peer.draining]
     rows.append((status.node_id, status.self.unfit_reason, status.self.unfit, True))
     for node, sent_reason, text, is_alive in rows:
-        if (text or not is_alive) and (reason := resolve_reason(sent_reason, text)) not in INTENDED:
+        if (text or not is_alive) and (reason := infer_reason_code(sent_reason, text)) not in INTENDED:
             yield Condition(
                 type=ConditionType.NODE_UNSCHEDULABLE,
                 reason=reason if is_alive else SILENT,
@@ -160,9 +160,9 @@ def _check_unschedulable(status: NodeStatus) -> Iterator[Condition]:
             )
 
 
-def _check_compute(status: NodeStatus) -> Iterator[Condition]:
+def _check_no_workers(status: NodeStatus) -> Iterator[Condition]:
     yield from _check_unschedulable(status)
-    if not has_workers(status) and (reasons := _unschedulable_reasons(status)):
+    if not has_schedulable_workers(status) and (reasons := _unschedulable_reasons(status)):
         yield Condition(
             type=ConditionType.NO_COMPUTE,
             severity=Severity.INFO,
@@ -211,8 +211,8 @@ def _unpaused_training_s(status: NodeStatus, game: GameStatus) -> float:
     return 0.0 if status.halt is not None else status.at - max(cluster_up_since(status), game.resumed_at or 0.0)
 
 
-def _check_rejections(status: NodeStatus) -> Iterator[Condition]:
-    for game in active_games(status):
+def _check_rejected_candidates(status: NodeStatus) -> Iterator[Condition]:
+    for game in unpaused_games(status):
         if game.stuck >= CANDIDATES_STUCK:
             verdict = game.candidates[0].reason if game.candidates else ""
             latest = f". The latest: {verdict}" if verdict else ""
@@ -251,7 +251,7 @@ def _check_regressions(status: NodeStatus) -> Iterator[Condition]:
 
 
 def _check_plateau(status: NodeStatus) -> Iterator[Condition]:
-    games = active_games(status)
+    games = unpaused_games(status)
     latest = max((game.champion.since for game in games if game.champion is not None), default=status.at)
     stalled = [game for game in games if _unpaused_training_s(status, game) >= RECENT_S]
     if status.at - latest >= RECENT_S and stalled:
@@ -277,7 +277,7 @@ def _check_stuck_work(status: NodeStatus) -> Iterator[Condition]:
             )
 
 
-def _check_missing_games(status: NodeStatus) -> Iterator[Condition]:
+def _check_offline_shards(status: NodeStatus) -> Iterator[Condition]:
     for missing in status.missing:
         games, nodes = f"{missing.games:,} games of {missing.game} ({missing.shards:,} shards)", missing.nodes
         yield Condition(

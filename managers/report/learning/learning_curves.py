@@ -104,13 +104,13 @@ def encode_tensorboard(curves: LearningCurves) -> bytes:
     started_at = curves.runs[0].started_at if curves.runs else 0
     writer.write(Event(wall_time=started_at, file_version="brain.Event:2").SerializeToString())
     for run in curves.runs:
-        for step, at, scalars in _list_scalars(run):
+        for step, at, scalars in _tensorboard_scalars(run):
             values = [{"tag": tag, "simple_value": it} for tag, it in scalars.items() if isinstance(it, int | float)]
             writer.write(Event(step=step, wall_time=at, summary={"value": values}).SerializeToString())
     return content.getvalue()
 
 
-def _list_scalars(run: TrainingRunRow) -> Iterator[Scalars]:
+def _tensorboard_scalars(run: TrainingRunRow) -> Iterator[Scalars]:
     for point in run.curve:
         values = {**_get_losses(point), "learning_rate": point.learning_rate}
         yield point.samples, point.at, _prefix_keys("train/", values)

@@ -10,7 +10,7 @@ from managers.report.learning.model_history import win_rate_thresholds
 from managers.report.status_records import GameStatus, JobStatusRow
 from managers.state.cluster_state import ClusterState
 from managers.state.records.base import StateRecord
-from managers.state.records.tasks import GateOptions, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
+from managers.state.records.tasks import GauntletOptions, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
 
 POINTS_MAX = 120  # a page polls them every few seconds
 RESULTS_MAX = 60  # the latest training runs, and the latest gauntlets
@@ -37,7 +37,7 @@ class TrainingPoint(StateRecord):
     loss: float | None  # on games that are never trained on
 
 
-class GauntletPoint(StateRecord):
+class HeuristicWinRatePoint(StateRecord):
     """The games of a finished gauntlet against the heuristic."""
 
     at: int
@@ -53,7 +53,7 @@ class LiveCurves(StateRecord):
     game: str
     samples: tuple[CurveSample, ...]
     trainings: tuple[TrainingPoint, ...]
-    gauntlets: tuple[GauntletPoint, ...]
+    gauntlets: tuple[HeuristicWinRatePoint, ...]
     heuristic_needed: float | None  # the share that a candidate must exceed
 
 
@@ -84,7 +84,7 @@ class CurveSampler:
 
 
 def build_live_curves(
-    state: ClusterState, game: str, samples: tuple[CurveSample, ...], gate: GateOptions
+    state: ClusterState, game: str, samples: tuple[CurveSample, ...], gate: GauntletOptions
 ) -> LiveCurves:
     """The curves of a configuration; scans all finished jobs, so call it in a thread."""
     points = list(_finished_job_points(state, game))
@@ -92,12 +92,12 @@ def build_live_curves(
         game=game,
         samples=samples,
         trainings=tuple(it for it in points if isinstance(it, TrainingPoint))[-RESULTS_MAX:],
-        gauntlets=tuple(it for it in points if isinstance(it, GauntletPoint))[-RESULTS_MAX:],
+        gauntlets=tuple(it for it in points if isinstance(it, HeuristicWinRatePoint))[-RESULTS_MAX:],
         heuristic_needed=win_rate_thresholds(game, gate).get("heuristic"),
     )
 
 
-def _finished_job_points(state: ClusterState, game: str) -> Iterator[TrainingPoint | GauntletPoint]:
+def _finished_job_points(state: ClusterState, game: str) -> Iterator[TrainingPoint | HeuristicWinRatePoint]:
     for job in (it for it in state.jobs.finished.values() if it.game == game):
         at = int(job.ended_at or job.queued_at)
         match job.task, job.outcome:
@@ -111,4 +111,4 @@ def _finished_job_points(state: ClusterState, game: str) -> Iterator[TrainingPoi
                 version = state.learner(game).net_version(task.candidate)
                 for matchup in (it for it in outcome.rows if it.opponent == "heuristic"):
                     shares = {name: round(getattr(matchup, name), 3) for name in ("share", "low", "high")}
-                    yield GauntletPoint(at=at, version=version, **shares)
+                    yield HeuristicWinRatePoint(at=at, version=version, **shares)

@@ -7,14 +7,20 @@ kind or the recent rate of games, then a first guess from the settings and the c
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from managers.jobs.job_progress import ProgressMetrics, format_compiling
-from managers.report.learning.time_estimates import FEW_SAMPLES_FACTOR, NOW, UNKNOWN, DefaultTimeModel, TimeEstimate
-from managers.report.status_records import CandidateStage, Milestone
+from managers.jobs.job_progress import ProgressMetrics, format_compile_progress
+from managers.report.learning.time_estimates import (
+    FEW_SAMPLES_FACTOR,
+    NOW,
+    UNKNOWN,
+    FallbackDurationModel,
+    TimeEstimate,
+)
+from managers.report.status_records import CandidateStage, PredictedMilestone
 from managers.report.text_format import upper_first
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetStatus
-from managers.state.records.tasks import GauntletTask, is_dry_run
+from managers.state.records.tasks import GauntletTask, is_dry_run_gauntlet
 
 DURATIONS_MAX = 5  # latest jobs of a kind that its duration is taken from
 SCANNED_JOBS_MAX = 2_000  # latest ended jobs that are searched for them
@@ -48,14 +54,14 @@ class EtaEstimator:
     state: ClusterState
     now: float
     gauges: Mapping[str, ProgressMetrics] = field(default_factory=dict)  # of running jobs, by id
-    guess: DefaultTimeModel | None = None
+    guess: FallbackDurationModel | None = None
     _measured_s: dict[tuple[str, str], list[float]] = field(default_factory=dict)  # durations that were looked up
 
-    def job_gauge(self, job: Job) -> ProgressMetrics:
+    def job_progress_metrics(self, job: Job) -> ProgressMetrics:
         """What is measured of a job; nothing unless it is running."""
         return self.gauges.get(job.id, NO_GAUGE) if job.status is JobStatus.RUNNING else NO_GAUGE
 
-    def job_duration(self, game: str, kind: str, job: Job | None = None) -> TimeEstimate:
+    def typical_job_duration(self, game: str, kind: str, job: Job | None = None) -> TimeEstimate:
         """How long a job of a kind takes, by the latest that succeeded."""
         before_s = self._recent_durations_s(game, kind)
         if before_s or self.guess is None:
@@ -64,30 +70,38 @@ class EtaEstimator:
 
     def time_left(self, job: Job) -> TimeEstimate:
         """How long a job will still take; unknown for selfplay, which continues until it is stopped."""
-        run, spent_s = self.job_gauge(job).run, self.elapsed_s(job)
+        run, spent_s = self.job_progress_metrics(job).run, self.elapsed_s(job)
         if run is not None:
             low_s, likely_s, high_s = sorted((run.low_s, run.likely_s, run.high_s))
             return TimeEstimate(likely_s, low_s, high_s).minus_elapsed(spent_s)
         if job.kind == "selfplay":
             return UNKNOWN
-        if (compiled := self.job_gauge(job).compiled) is not None and self.guess is not None:  # its work has not begun
-            return self.guess.compile_time(compiled).followed_by(self.job_duration(job.game, job.kind, job))
+        if (
+            compiled := self.job_progress_metrics(job).compiled
+        ) is not None and self.guess is not None:  # its work has not begun
+            return self.guess.compile_time_left(compiled).followed_by(
+                self.typical_job_duration(job.game, job.kind, job)
+            )
         if longer_s := [it for it in self._recent_durations_s(job.game, job.kind) if it > spent_s]:
             return TimeEstimate.from_durations(longer_s).minus_elapsed(spent_s)
-        expected = self.job_duration(job.game, job.kind, job).minus_elapsed(spent_s)
+        expected = self.typical_job_duration(job.game, job.kind, job).minus_elapsed(spent_s)
         return expected.in_parallel(TimeEstimate(LATE * spent_s, 0.0, spent_s))
 
-    def compiled_share(self, game: str) -> float | None:
+    def kernel_compile_progress(self, game: str) -> float | None:
         """The share of the kernels that is ready, while all selfplay of a configuration is waiting for them."""
-        shares = [self.job_gauge(job).compiled for job in self.state.jobs.for_game(game, "selfplay") if job.started_at]
+        shares = [
+            self.job_progress_metrics(job).compiled
+            for job in self.state.jobs.active_for_game(game, "selfplay")
+            if job.started_at
+        ]
         return None if None in shares else max((it for it in shares if it is not None), default=None)
 
-    def selfplay_time(self, game: str, count: int, rate: SelfplayRate) -> TimeEstimate:
+    def time_to_play_games(self, game: str, count: int, rate: SelfplayRate) -> TimeEstimate:
         """Until this many games are played."""
         if rate.per_h or self.guess is None:
             return rate.time_to_play(count)
-        compiled = self.compiled_share(game)
-        compiling = NOW if compiled is None else self.guess.compile_time(compiled)
+        compiled = self.kernel_compile_progress(game)
+        compiling = NOW if compiled is None else self.guess.compile_time_left(compiled)
         return self.guess.selfplay_time(game, count).followed_by(compiling)
 
     def elapsed_s(self, job: Job) -> float:
@@ -108,7 +122,7 @@ class EtaEstimator:
 
 def predict_milestones(
     eta: EtaEstimator, game: str, missing: int, rate: SelfplayRate, *, held: bool = False
-) -> tuple[Milestone, ...]:
+) -> tuple[PredictedMilestone, ...]:
     """The next steps in their order; the next training needs `missing` more games, which come at this rate.
 
     `held`: something else delays the training, too, for an unknown time.
@@ -126,27 +140,29 @@ def candidate_stage(
     passed = [it for it in learner.nets.values() if it.status is NetStatus.PASSED and it.against == learner.champion]
     if passed:
         return CandidateStage(number=3, share=None, text=f"v{passed[-1].version} has passed its gauntlet")
-    gauntlets = (job for job in jobs.for_game(game, "gauntlet") if not is_dry_run(job.task))
+    gauntlets = (job for job in jobs.active_for_game(game, "gauntlet") if not is_dry_run_gauntlet(job.task))
     if (gauntlet := next(gauntlets, None)) is not None:
         text = _describe_job_progress(f"Testing {_candidate_label(learner, gauntlet)}", gauntlet, progress)
         return CandidateStage(number=2, share=_done_share(eta, gauntlet), text=text, job=gauntlet.id)
-    if (training := next(iter(jobs.for_game(game, "training")), None)) is not None:
+    if (training := next(iter(jobs.active_for_game(game, "training")), None)) is not None:
         text = _describe_job_progress("Training a candidate", training, progress)
         return CandidateStage(number=1, share=_done_share(eta, training), text=text, job=training.id)
-    if not new_games and (compiled := eta.compiled_share(game)) is not None:
-        return CandidateStage(number=0, share=0.0, text=upper_first(format_compiling(compiled)))
+    if not new_games and (compiled := eta.kernel_compile_progress(game)) is not None:
+        return CandidateStage(number=0, share=0.0, text=upper_first(format_compile_progress(compiled)))
     share = min(1.0, max(0.0, new_games / games_wanted)) if games_wanted else 1.0
     return CandidateStage(number=0, share=share, text=f"{new_games:,} of {games_wanted:,} new games")
 
 
 def _iter_milestones(
     eta: EtaEstimator, game: str, missing: int, rate: SelfplayRate, *, held: bool
-) -> Iterator[Milestone]:
+) -> Iterator[PredictedMilestone]:
     learner = eta.state.learner(game)
-    ordinal, pass_rate = "next" if learner.has_started else "first", pass_probability(learner)
-    gauntlet_time = eta.job_duration(game, "gauntlet")
-    training = next(iter(eta.state.jobs.for_game(game, "training")), None)
-    gauntlet = next((job for job in eta.state.jobs.for_game(game, "gauntlet") if not is_dry_run(job.task)), None)
+    ordinal, pass_rate = "next" if learner.has_learning_started else "first", pass_probability(learner)
+    gauntlet_time = eta.typical_job_duration(game, "gauntlet")
+    training = next(iter(eta.state.jobs.active_for_game(game, "training")), None)
+    gauntlet = next(
+        (job for job in eta.state.jobs.active_for_game(game, "gauntlet") if not is_dry_run_gauntlet(job.task)), None
+    )
     if training is not None:
         trained = eta.time_left(training)
         yield _build_milestone("candidate", f"{ordinal} candidate", trained)
@@ -156,11 +172,11 @@ def _iter_milestones(
     if gauntlet is not None:
         evaluated = eta.time_left(gauntlet)
         yield _build_milestone("verdict", "gauntlet result", evaluated, pass_rate)
-    played = eta.selfplay_time(game, missing, rate)
+    played = eta.time_to_play_games(game, missing, rate)
     if missing <= 0:
         played = UNKNOWN if held and gauntlet is None else NOW
     begins = played.in_parallel(evaluated)
-    trained = begins.followed_by(eta.job_duration(game, "training"))
+    trained = begins.followed_by(eta.typical_job_duration(game, "training"))
     yield _build_milestone("training", f"{ordinal} training starts", begins)
     yield _build_milestone("candidate", f"{ordinal} candidate", trained)
     if gauntlet is None:
@@ -183,10 +199,10 @@ def format_short_duration(seconds: float) -> str:
     return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
 
 
-def _build_milestone(what: str, text: str, when: TimeEstimate, chance: float | None = None) -> Milestone:
+def _build_milestone(what: str, text: str, when: TimeEstimate, chance: float | None = None) -> PredictedMilestone:
     fields = {"in_s": when.likely_s, "in_s_low": when.low_s, "in_s_high": when.high_s, "chance": chance}
     separator = ": " if when.likely_s is None else " "
-    return Milestone.model_validate({"what": what, "text": f"{text}{separator}{_format_eta(when)}", **fields})
+    return PredictedMilestone.model_validate({"what": what, "text": f"{text}{separator}{_format_eta(when)}", **fields})
 
 
 def _format_eta(when: TimeEstimate) -> str:
@@ -220,4 +236,4 @@ def _describe_job_progress(what: str, job: Job, progress: Mapping[str, str]) -> 
 
 def _done_share(eta: EtaEstimator, job: Job) -> float | None:
     """The share of a job's work that is done; None while its node has not measured it."""
-    return 0.0 if job.started_at is None else eta.job_gauge(job).share
+    return 0.0 if job.started_at is None else eta.job_progress_metrics(job).share

@@ -103,7 +103,7 @@ def gate_report_from_file(folder: NodeFolder, game: str, stem: str) -> GateRepor
     )
 
 
-def win_rate_thresholds(game: str, gate: tasks.GateOptions) -> dict[str, float]:
+def win_rate_thresholds(game: str, gate: tasks.GauntletOptions) -> dict[str, float]:
     """The share of first places that a candidate must exceed, by opponent; {} for an invalid gate."""
     try:
         thresholds = GateThresholds(random=gate.random, heuristic=gate.heuristic, champion=gate.champion)

@@ -6,12 +6,12 @@ from typing import Annotated
 
 from pydantic import ConfigDict, Field
 
-from managers.promotion.version_numbers import VersionNumbers
+from managers.promotion.version_numbers import NetVersionResolver
 from managers.state.cluster_state import ClusterState
 from managers.state.reason_text import net_status_reason
 from managers.state.records.base import StateRecord
 from managers.state.records.learners import Learner
-from managers.state.records.ratings import promotion_elo
+from managers.state.records.ratings import elo_at_promotion
 from managers.state.records.tasks import CanaryOutcome, GauntletOutcome
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
@@ -19,7 +19,7 @@ from ringrift_core.registry import ModelRegistry
 MODELS_MAX = 5000  # in a response
 
 
-class ReignRow(StateRecord):
+class ChampionPeriodRow(StateRecord):
     """A time in which a net was champion, in unix seconds."""
 
     model_config = ConfigDict(validate_by_name=True, validate_by_alias=True, serialize_by_alias=True)
@@ -44,7 +44,7 @@ class ModelRow(StateRecord):
     parent: str | None
     path: str | None  # below models/
     reason: str  # of its status, or why it is blocked
-    reigns: tuple[ReignRow, ...] = ()  # when it was champion, the latest last
+    reigns: tuple[ChampionPeriodRow, ...] = ()  # when it was champion, the latest last
     generation: int | None = None  # along its parents: the same on all nodes, and shared by nets of one parent
     registry_version: int | None = None  # its number in this node's ModelRegistry
     name: str = ""  # given by a user, and unique in the cluster
@@ -73,7 +73,7 @@ def list_model_rows(state: ClusterState, registry: ModelRegistry, games: tuple[s
     rows: list[ModelRow] = []
     for game in games:
         learner = state.learner(game)
-        numbers = VersionNumbers(learner, registry)
+        numbers = NetVersionResolver(learner, registry)
         rows += [_build_model_row(learner, sha256, numbers) for sha256 in numbers.generations]
     return tuple(sorted(rows, key=lambda row: -row.at)[:MODELS_MAX])
 
@@ -110,7 +110,7 @@ def net_role(learner: Learner, sha256: str) -> str | None:
     return "candidate" if net is not None and net.status in {"candidate", "passed"} else None
 
 
-def _build_model_row(learner: Learner, sha256: str, numbers: VersionNumbers) -> ModelRow:
+def _build_model_row(learner: Learner, sha256: str, numbers: NetVersionResolver) -> ModelRow:
     known = numbers.stored.get(sha256)
     net, rating = learner.nets.get(sha256), learner.rating(sha256)
     assert net is not None or known is not None, "it comes from one of the two"
@@ -124,7 +124,7 @@ def _build_model_row(learner: Learner, sha256: str, numbers: VersionNumbers) -> 
         sha256=sha256,
         status="registered" if net is None else net.status.value,
         role=net_role(learner, sha256),
-        elo=promotion_elo(learner, sha256) if rating is None else rating.elo,
+        elo=elo_at_promotion(learner, sha256) if rating is None else rating.elo,
         elo_margin=None if rating is None else rating.margin,
         at=at,
         size_bytes=size,
@@ -132,16 +132,16 @@ def _build_model_row(learner: Learner, sha256: str, numbers: VersionNumbers) -> 
         parent=net.parent if net is not None else known.parent if known is not None else None,
         path=None if known is None else f"versions/{sha256}.pth",
         reason=learner.blocked.get(sha256, "" if net is None else net_status_reason(net)),
-        reigns=list_reigns(learner, sha256),
+        reigns=list_champion_periods(learner, sha256),
         name="" if net is None else net.name,
         note="" if net is None else net.note,
     )
 
 
-def list_reigns(learner: Learner, sha256: str) -> tuple[ReignRow, ...]:
+def list_champion_periods(learner: Learner, sha256: str) -> tuple[ChampionPeriodRow, ...]:
     """When a net was champion, as far as the state remembers; each reign ends when the next one begins."""
     return tuple(
-        ReignRow(since=reign.at, until=None if successor is None else successor.at)
+        ChampionPeriodRow(since=reign.at, until=None if successor is None else successor.at)
         for reign, successor in zip_longest(learner.reigns, learner.reigns[1:])
         if reign.sha256 == sha256
     )

@@ -10,7 +10,7 @@ from operator import add
 from statistics import median
 
 from managers.deciders.learning.pace import BATCH_MIN, RUN_OVERHEAD_S
-from managers.jobs.progress_estimator import MatchupForecast, gauntlet_opponent_roles
+from managers.jobs.progress_estimator import MatchupLengthForecast, gauntlet_opponent_roles
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import TrainingTask
@@ -70,7 +70,7 @@ NOW = TimeEstimate(0.0, 0.0, 0.0)
 
 
 @dataclass(frozen=True, slots=True)
-class DefaultTimeModel:
+class FallbackDurationModel:
     """The times that the settings and the members' cores suggest."""
 
     state: ClusterState
@@ -82,7 +82,7 @@ class DefaultTimeModel:
         if not cores:
             return UNKNOWN
         by_net = self.state.learner(game).current is not None
-        each_s = scale_to_board(game, NET_GAME if by_net else HEURISTIC_GAME)
+        each_s = scale_cost_to_board_size(game, NET_GAME if by_net else HEURISTIC_GAME)
         return self._with_uncertainty(count * each_s * max(1, len(self.settings.active_games)) / cores, by_net=by_net)
 
     def job_duration(self, game: str, kind: str, job: Job | None = None) -> TimeEstimate:
@@ -92,10 +92,10 @@ class DefaultTimeModel:
         if kind != "gauntlet":
             return UNKNOWN
         roles = gauntlet_opponent_roles(has_champion=self.state.learner(game).champion is not None, anchors=0)
-        cost = sum(it.likely * it.cost_per_game for it in map(MatchupForecast.not_started, roles))
-        return self._with_uncertainty(cost * scale_to_board(game, GAUNTLET_GAME))
+        cost = sum(it.likely * it.cost_per_game for it in map(MatchupLengthForecast.not_started, roles))
+        return self._with_uncertainty(cost * scale_cost_to_board_size(game, GAUNTLET_GAME))
 
-    def compile_time(self, share: float) -> TimeEstimate:
+    def compile_time_left(self, share: float) -> TimeEstimate:
         """Until the kernels are compiled, of which this share is ready."""
         return self._with_uncertainty((1 - share) * COMPILE_S, by_net=False)
 
@@ -106,7 +106,7 @@ class DefaultTimeModel:
             training, most = self.settings.training, max((it.cores for it in self.state.members.values()), default=1)
             steps = training.bootstrap_steps or USUAL_STEPS
             cores = training.threads or (most if len(self.settings.active_games) == 1 else 1)
-        return float(steps * scale_to_board(game, STEP) / max(1, cores) ** THREADS_POWER)
+        return float(steps * scale_cost_to_board_size(game, STEP) / max(1, cores) ** THREADS_POWER)
 
     def _with_uncertainty(self, seconds: float, *, by_net: bool = True) -> TimeEstimate:
         on_gpu = by_net and any(it.gpus for it in self.state.members.values())
@@ -114,7 +114,7 @@ class DefaultTimeModel:
         return TimeEstimate(RUN_OVERHEAD_S + seconds, low_s, SLOWER * (RUN_OVERHEAD_S + seconds))
 
 
-def scale_to_board(game: str, cost: tuple[float, float]) -> float:
+def scale_cost_to_board_size(game: str, cost: tuple[float, float]) -> float:
     """A cost on a game's board, from that on square8 and the power of the number of cells with which it grows."""
     seconds, power = cost
     return float(seconds * (len(list_cells(SHAPES[ConfigKey.parse(game).board_type])) / CELLS) ** power)

@@ -56,7 +56,7 @@ class ExperimentPlan(StateRecord):
         return self
 
     @property
-    def slot_unit(self) -> Literal["GPU", "core"]:
+    def slot_unit_name(self) -> Literal["GPU", "core"]:
         """What its slots are."""
         return "GPU" if self.design.needs_gpu else "core"
 
@@ -70,7 +70,7 @@ class TrialResult(StateRecord):
     outcome: TrialOutcome
 
 
-class SlotUsage(StateRecord):
+class ExperimentSlotUsage(StateRecord):
     """The leader's latest reading of busy and available slots, and the sums of both over time."""
 
     at: Time = 0.0
@@ -105,7 +105,7 @@ class Experiment(StateRecord):
     ended_at: Time | None = None
     reason: Text = ""  # why it ended before its last trial
     results: dict[int, TrialResult] = Field(default_factory=dict)  # by the number of the trial
-    usage: SlotUsage = SlotUsage()
+    usage: ExperimentSlotUsage = ExperimentSlotUsage()
     adopted: AdoptedVariant | None = None  # the latest; it may have been undone
 
     @property
@@ -137,7 +137,7 @@ def require_running(experiments: Experiments, number: int) -> Experiment:
     return experiment
 
 
-def require_open_trial(experiments: Experiments, task: TrialTask) -> None:
+def require_unfinished_trial(experiments: Experiments, task: TrialTask) -> None:
     """Refuse a job for a trial that has a result."""
     if result := require_running(experiments, task.experiment).results.get(task.number):
         raise CommandRefused(RefusalCode.JOB_ENDED, job=result.job, status="succeeded")

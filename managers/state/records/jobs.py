@@ -17,7 +17,7 @@ from pydantic import Field
 from managers.state.records import tasks
 from managers.state.records.base import Count, Name, StateRecord, Text, Time, append_bounded
 from managers.state.refusal import CommandRefused, RefusalCode
-from managers.state.schema import added_in
+from managers.state.schema import field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 
 FINISHED_MAX = 10_000  # ended jobs that the state remembers
@@ -54,7 +54,7 @@ ReportedCause = Literal[JobEndCause.OUT_OF_MEMORY, JobEndCause.SLOW_GROUP]
 ASSIGNED = frozenset({JobStatus.LEASED, JobStatus.RUNNING})
 
 
-class TrainingPace(StateRecord):
+class SoloTrainingTime(StateRecord):
     """What a training run has measured in its first steps; it determines how many helpers the run gets."""
 
     SINCE = 2
@@ -82,11 +82,15 @@ class Job(StateRecord):
     started_at: Time | None = None
     ended_at: Time | None = None
     outcome: tasks.JobOutcome | None = None
-    reason: Text = ""  # the message of the command that requeued or ended it; show it with `reason_text.job_reason`
-    cause: JobEndCause | None = added_in(2, None)
-    exhausted_node: Name | None = added_in(2, None)  # while it is queued: where its latest attempt ran out of memory
-    pace: TrainingPace | None = added_in(2, None)  # of a training job, in its present assignment
-    pinned_node: Name | None = added_in(2, None)  # the only node that may run it, at a user's request
+    reason: Text = (
+        ""  # the message of the command that requeued or ended it; show it with `reason_text.describe_job_end_reason`
+    )
+    cause: JobEndCause | None = field_added_in_schema(2, None)
+    exhausted_node: Name | None = field_added_in_schema(
+        2, None
+    )  # while it is queued: where its latest attempt ran out of memory
+    pace: SoloTrainingTime | None = field_added_in_schema(2, None)  # of a training job, in its present assignment
+    pinned_node: Name | None = field_added_in_schema(2, None)  # the only node that may run it, at a user's request
 
     @property
     def kind(self) -> str:
@@ -114,7 +118,7 @@ class JobTable(StateRecord):
         """A job, ended or not."""
         return self.active.get(job) or self.finished.get(job)
 
-    def for_game(self, game: str, kind: str | None = None) -> tuple[Job, ...]:
+    def active_for_game(self, game: str, kind: str | None = None) -> tuple[Job, ...]:
         """The jobs of a configuration that have not ended."""
         return tuple(job for job in self.active.values() if job.game == game and kind in {None, job.kind})
 
@@ -128,7 +132,7 @@ class JobTable(StateRecord):
         ended = takewhile(lambda job: (job.ended_at or 0.0) >= start, reversed(self.finished.values()))
         return chain(self.active.values(), ended)
 
-    def find_gauntlet(self, candidate: str, result: str | None) -> Job | None:
+    def find_finished_gauntlet(self, candidate: str, result: str | None) -> Job | None:
         """The finished gauntlet in which a net got this stored result; None if the state has forgotten it."""
         for job in reversed(self.finished.values()):
             match job.task, job.outcome:
@@ -141,7 +145,7 @@ class JobTable(StateRecord):
         """The jobs that are assigned to a node."""
         return tuple(job for job in self.active.values() if job.node == node and job.status in ASSIGNED)
 
-    def by_node(self) -> dict[str, list[Job]]:
+    def assigned_by_node(self) -> dict[str, list[Job]]:
         """The assigned jobs of all nodes that have any, found in one pass."""
         found: dict[str, list[Job]] = {}
         for job in self.active.values():
@@ -154,7 +158,9 @@ def enqueue(jobs: JobTable, job: Job) -> JobTable:
     """Add a new job; CommandRefused when another job that has not ended does the same work."""
     if len(jobs.active) >= QUEUED_MAX:
         raise CommandRefused(RefusalCode.QUEUE_FULL, limit=QUEUED_MAX)
-    others = () if isinstance(job.task, tasks.SelfplayTask) else jobs.for_game(job.game, job.kind)  # thousands play
+    others = (
+        () if isinstance(job.task, tasks.SelfplayTask) else jobs.active_for_game(job.game, job.kind)
+    )  # thousands play
     twin = next((other for other in others if is_same_work(other.task, job.task)), None)
     if twin is not None:
         raise CommandRefused(RefusalCode.DUPLICATE_JOB, job=twin.id)
@@ -169,14 +175,14 @@ def is_same_work(one: tasks.Task, other: tasks.Task) -> bool:
         return one.candidate == other.candidate
     if isinstance(one, tasks.GauntletPartTask) and isinstance(other, tasks.GauntletPartTask):
         return (one.gauntlet, one.row, one.first) == (other.gauntlet, other.row, other.first)
-    if isinstance(one, tasks.HelperTask) and isinstance(other, tasks.HelperTask):
+    if isinstance(one, tasks.TrainingHelperTask) and isinstance(other, tasks.TrainingHelperTask):
         return one.rank == other.rank
     if isinstance(one, tasks.TrialTask) and isinstance(other, tasks.TrialTask):
         return (one.experiment, one.number) == (other.experiment, other.number)
     return True
 
 
-def validate_part(jobs: JobTable, task: tasks.GauntletPartTask) -> None:
+def validate_gauntlet_part(jobs: JobTable, task: tasks.GauntletPartTask) -> None:
     """Refuse a part unless its gauntlet is assigned to a node and still has the task that the part names."""
     whole = jobs.active.get(task.gauntlet)
     if whole is None or whole.status not in ASSIGNED or whole.task != task.of:
@@ -203,7 +209,7 @@ def start(jobs: JobTable, job: str, fence: int, now: float) -> JobTable:
     return _update_job(jobs, known, status=JobStatus.RUNNING, started_at=now)
 
 
-def record_pace(jobs: JobTable, job: str, fence: int, pace: TrainingPace) -> JobTable:
+def record_solo_time(jobs: JobTable, job: str, fence: int, pace: SoloTrainingTime) -> JobTable:
     """Store the pace of a training run: once, and in a contest again for the larger net."""
     run = require_assigned(jobs, job, fence)
     if not isinstance(run.task, tasks.TrainingTask):
@@ -242,14 +248,16 @@ def cancel(jobs: JobTable, job: str, reason: str, now: float) -> JobTable:
     return _finish_job(jobs, _require_active(jobs, job), JobStatus.CANCELLED, now, reason=reason)
 
 
-def end_leases(
+def revoke_node_leases(
     jobs: JobTable, node: str, session: int, cause: JobEndCause, now: float
 ) -> tuple[JobTable, tuple[str, ...]]:
     """Take from a node all jobs leased to its sessions before `session`; also return their names."""
     gone = [job for job in jobs.on(node) if job.session < session]
     for job in gone:
         losses = job.losses + 1
-        is_optional = isinstance(job.task, tasks.GauntletPartTask | tasks.ChildTask)  # its parent does without it
+        is_optional = isinstance(
+            job.task, tasks.GauntletPartTask | tasks.TrainingChildTask
+        )  # its parent does without it
         if losses > LOSSES_MAX or is_optional:
             jobs = _finish_job(jobs, job, JobStatus.LOST, now, losses=losses, cause=cause)
         else:
@@ -267,7 +275,7 @@ def require_assigned(jobs: JobTable, job: str, fence: int) -> Job:
     return known
 
 
-def require_parent(jobs: JobTable, task: tasks.ChildTask) -> None:
+def require_parent_run(jobs: JobTable, task: tasks.TrainingChildTask) -> None:
     """Refuse a new child job unless its run can use it."""
     if _orphan_reason(jobs, task, is_assigned=False):
         raise CommandRefused(RefusalCode.TRAINING_NOT_RUNNING, job=task.run)
@@ -283,7 +291,7 @@ def assigned_helpers(jobs: JobTable, run: Job) -> list[Job]:
     return [by_rank[rank] for rank in sorted(by_rank)]
 
 
-def find_orphans(jobs: JobTable) -> Iterator[tuple[Job, str]]:
+def find_orphaned_child_jobs(jobs: JobTable) -> Iterator[tuple[Job, str]]:
     """The child jobs that must end, each with the reason."""
     for job in jobs.active.values():
         task = job.task
@@ -318,15 +326,19 @@ def _finish_job(jobs: JobTable, job: Job, status: JobStatus, now: float, **chang
     return jobs.model_copy(update={"active": active, "finished": finished})
 
 
-def _orphan_reason(jobs: JobTable, task: tasks.ChildTask, *, is_assigned: bool) -> str:
-    run = next(iter(jobs.for_game(task.game, "training")), None)
-    if isinstance(task, tasks.RivalTask) and run is not None and tasks.is_size_contest(run.task):
+def _orphan_reason(jobs: JobTable, task: tasks.TrainingChildTask, *, is_assigned: bool) -> str:
+    run = next(iter(jobs.active_for_game(task.game, "training")), None)
+    if isinstance(task, tasks.RivalTrainingTask) and run is not None and tasks.is_size_contest(run.task):
         return "a contest needs the larger net"
     if run is None or run.id != task.run:
         # A rival takes longer than a short run, and would never finish if it had to stop when that run succeeds.
         is_aborted = task.run in jobs.finished and jobs.finished[task.run].status is not JobStatus.SUCCEEDED
-        return "" if isinstance(task, tasks.RivalTask) and is_assigned and not is_aborted else f"{task.run} has ended"
-    if not isinstance(task, tasks.HelperTask):
+        return (
+            ""
+            if isinstance(task, tasks.RivalTrainingTask) and is_assigned and not is_aborted
+            else f"{task.run} has ended"
+        )
+    if not isinstance(task, tasks.TrainingHelperTask):
         return ""
     if run.pace is None or run.fence != task.run_fence:
         return f"{run.id} was interrupted"

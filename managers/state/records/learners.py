@@ -11,7 +11,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from managers.state.bounds import bounded_sum
+from managers.state.bounds import sum_plausible_counts
 from managers.state.records import tasks
 from managers.state.records.base import (
     ELO_MAX,
@@ -29,7 +29,7 @@ from managers.state.records.base import (
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.run_history import RunHistory, apply_ratings
 from managers.state.refusal import CommandRefused, RefusalCode
-from managers.state.schema import added_in
+from managers.state.schema import field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.sections import SyncStrategyName
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
@@ -65,13 +65,13 @@ class AbortedGauntlet(StateRecord):
     cause: JobEndCause | None
 
 
-class UserBaseline(StateRecord):
+class UserEloBaseline(StateRecord):
     """The part of a user's `set_baseline` metrics that later ratings are compared with."""
 
     SINCE = 2
 
     elo: Elo | None  # None: the metrics have none
-    search: SearchVersion = added_in(2, 1)  # of the ratings when it was set
+    search: SearchVersion = field_added_in_schema(2, 1)  # of the ratings when it was set
 
 
 class NetRecord(StateRecord):
@@ -89,11 +89,13 @@ class NetRecord(StateRecord):
     gauntlet: Stem | None = None  # the stored result
     against: Digest | None = None  # the champion it met there
     reason: Text = ""  # the message of its gauntlet or rollback; show it with `reason_text.net_status_reason`
-    aborted: AbortedGauntlet | None = added_in(2, None)  # its latest gauntlet, until the next one or a rollback
-    arch: NetSize = added_in(2, "nano")  # as its checkpoint names it
-    user_baseline: UserBaseline | None = added_in(2, None)
-    name: str = added_in(2, "")  # given by a user, like the note (net_labels.py)
-    note: str = added_in(2, "")
+    aborted: AbortedGauntlet | None = field_added_in_schema(
+        2, None
+    )  # its latest gauntlet, until the next one or a rollback
+    arch: NetSize = field_added_in_schema(2, "nano")  # as its checkpoint names it
+    user_baseline: UserEloBaseline | None = field_added_in_schema(2, None)
+    name: str = field_added_in_schema(2, "")  # given by a user, like the note (net_labels.py)
+    note: str = field_added_in_schema(2, "")
 
 
 class Reign(StateRecord):
@@ -107,7 +109,9 @@ class Reign(StateRecord):
     evidence: Stem | None
     reason: Text
     elo: Elo | None = None  # its rating when the reign began
-    search: SearchVersion = added_in(2, 1)  # of `elo`, and of the baselines and all canary games of the reign
+    search: SearchVersion = field_added_in_schema(
+        2, 1
+    )  # of `elo`, and of the baselines and all canary games of the reign
 
 
 class RollbackRecord(StateRecord):
@@ -122,30 +126,30 @@ class RollbackRecord(StateRecord):
     metrics: dict[Name, float | None] = Field(default_factory=dict)
 
 
-class ReportedCanaryBlocks(tasks.CanaryBlocks):
+class TimestampedCanaryResults(tasks.CanaryBlocks):
     """Canary blocks and when they were reported."""
 
     at: Time
-    node: Name | None = added_in(2, None)  # that played them; None: schema 1 did not keep it
+    node: Name | None = field_added_in_schema(2, None)  # that played them; None: schema 1 did not keep it
 
 
-class CanaryJobGames(StateRecord):
+class CanaryJobGameCounts(StateRecord):
     """The games of one canary job, and how many of them failed."""
 
     at: Time
     games: Annotated[int, Field(ge=1)]
     failed: Count
-    node: Name | None = added_in(2, None)  # that played them; None: schema 1 did not keep it
+    node: Name | None = field_added_in_schema(2, None)  # that played them; None: schema 1 did not keep it
 
 
-class ChampionBaseline(StateRecord):
+class ChampionGauntletBaseline(StateRecord):
     """The champion's result against one opponent in the gauntlet that it was promoted by."""
 
     opponent: Digest
     blocks: tuple[Count, ...]  # in how many blocks it won 0, 1, .. P games
 
 
-class DataCount(StateRecord):
+class SelfplayCount(StateRecord):
     """How much selfplay data of a configuration a node has ever had, deleted shards included."""
 
     games: Count = 0
@@ -154,7 +158,7 @@ class DataCount(StateRecord):
     newest_at: Time = 0.0
 
 
-class SyncOverride(StateRecord):
+class NetSyncStrategyOverride(StateRecord):
     """A sync strategy that replaces `exchange.strategy` for one net."""
 
     sha256: Digest
@@ -170,29 +174,29 @@ class Learner(StateRecord):
     reigns: tuple[Reign, ...] = ()  # the last one is the current one
     judged: Count = 0  # candidates whose gauntlet was queued in this reign
     blocked: dict[str, str] = Field(default_factory=dict)
-    data: dict[str, DataCount] = Field(default_factory=dict)  # by node
+    data: dict[str, SelfplayCount] = Field(default_factory=dict)  # by node
     trained_rows: Count = 0  # samples that existed when the latest completed training was queued
     trained_games: Count = 0
     trained_at: Time | None = None
-    lost_rows: Count = added_in(2, 0)  # counted since then, but deleted or lost with their machines
-    lost_games: Count = added_in(2, 0)
-    baselines: tuple[ChampionBaseline, ...] = ()
-    seen: tuple[ReportedCanaryBlocks, ...] = ()  # canary blocks of this reign
-    job_games: tuple[CanaryJobGames, ...] = ()  # of this reign
+    lost_rows: Count = field_added_in_schema(2, 0)  # counted since then, but deleted or lost with their machines
+    lost_games: Count = field_added_in_schema(2, 0)
+    baselines: tuple[ChampionGauntletBaseline, ...] = ()
+    seen: tuple[TimestampedCanaryResults, ...] = ()  # canary blocks of this reign
+    job_games: tuple[CanaryJobGameCounts, ...] = ()  # of this reign
     canaries: Count = 0  # that were queued in this reign
     canary_at: Time | None = None  # when the latest was queued
     rollbacks: tuple[RollbackRecord, ...] = ()
     held: Text = ""  # why automatic rollbacks are suspended until a person reviews them; "": they are not
     ratings: tuple[tasks.AgentRating, ...] = ()
     rated_at: Time | None = None
-    rated_search: SearchVersion = added_in(2, 1)  # of all nets in `ratings`
-    search_gain: Elo = added_in(2, 0.0)  # what the champion gained when `rated_search` last changed
+    rated_search: SearchVersion = field_added_in_schema(2, 1)  # of all nets in `ratings`
+    search_gain: Elo = field_added_in_schema(2, 0.0)  # what the champion gained when `rated_search` last changed
     tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (reducers/lifetime_counts.py)
-    sync_override: SyncOverride | None = added_in(2, None)  # the latest
-    history: RunHistory = added_in(2, ())
+    sync_override: NetSyncStrategyOverride | None = field_added_in_schema(2, None)  # the latest
+    history: RunHistory = field_added_in_schema(2, ())
 
     @property
-    def reign(self) -> Reign | None:
+    def current_reign(self) -> Reign | None:
         """The present reign."""
         return self.reigns[-1] if self.reigns else None
 
@@ -210,7 +214,7 @@ class Learner(StateRecord):
         return self.current
 
     @property
-    def has_started(self) -> bool:
+    def has_learning_started(self) -> bool:
         """Whether a net was trained, tested or promoted; one that was only uploaded does not count."""
         return any(net.job or net.aborted or net.status is not NetStatus.UNJUDGED for net in self.nets.values())
 
@@ -221,22 +225,22 @@ class Learner(StateRecord):
         return next((it for it in earlier if it != self.champion and it not in self.blocked), None)
 
     @property
-    def total_data(self) -> DataCount:
+    def total_data(self) -> SelfplayCount:
         """The data of all nodes, without counts that are out of bounds: an older version may have accepted them."""
-        return self.total_data_without(())
+        return self.total_data_without_nodes(())
 
-    def total_data_without(self, nodes: Collection[str]) -> DataCount:
+    def total_data_without_nodes(self, nodes: Collection[str]) -> SelfplayCount:
         """The same as `total_data`, without the data of some nodes."""
         counts = [count for node, count in self.data.items() if node not in nodes]
-        return DataCount(
-            games=bounded_sum([it.games for it in counts], "games"),
-            rows=bounded_sum([it.rows for it in counts], "rows"),
-            evaluations=bounded_sum([it.evaluations for it in counts], "evaluations"),
+        return SelfplayCount(
+            games=sum_plausible_counts([it.games for it in counts], "games"),
+            rows=sum_plausible_counts([it.rows for it in counts], "rows"),
+            evaluations=sum_plausible_counts([it.evaluations for it in counts], "evaluations"),
             newest_at=max([it.newest_at for it in counts], default=0.0),
         )
 
     @property
-    def untrained_data(self) -> DataCount:
+    def untrained_data(self) -> SelfplayCount:
         """The games and samples that have arrived since the latest completed run was queued, and are not lost.
 
         All of them if there were more then than now: the run counted what `total_data` leaves out.
@@ -244,7 +248,7 @@ class Learner(StateRecord):
         total = self.total_data
         games, rows = total.games - self.trained_games, total.rows - self.trained_rows
         games, rows = total.games if games < 0 else games, total.rows if rows < 0 else rows
-        return DataCount(games=max(0, games - self.lost_games), rows=max(0, rows - self.lost_rows))
+        return SelfplayCount(games=max(0, games - self.lost_games), rows=max(0, rows - self.lost_rows))
 
     def net_version(self, sha256: str) -> int | None:
         """The version number by which people know a net; None if the state does not have it."""
@@ -269,12 +273,12 @@ class Learner(StateRecord):
         return tuple(found[:most])
 
 
-def update_data_count(learner: Learner, node: str, count: DataCount) -> Learner:
+def update_data_count(learner: Learner, node: str, count: SelfplayCount) -> Learner:
     """Update the counts of a node; they only grow, so an outdated report is refused."""
     if node not in learner.data and len(learner.data) >= COUNTED_MAX:
         raise CommandRefused(RefusalCode.TOO_MANY_DATA_NODES, limit=COUNTED_MAX)
-    known = learner.data.get(node, DataCount())
-    grown = DataCount(
+    known = learner.data.get(node, SelfplayCount())
+    grown = SelfplayCount(
         games=max(known.games, count.games),
         rows=max(known.rows, count.rows),
         evaluations=max(known.evaluations, count.evaluations),
@@ -285,7 +289,7 @@ def update_data_count(learner: Learner, node: str, count: DataCount) -> Learner:
     return learner.model_copy(update={"data": {**learner.data, node: grown}})
 
 
-def record_lost_games(learner: Learner, task: tasks.TrainingTask, available: DataCount) -> Learner:
+def write_off_lost_games(learner: Learner, task: tasks.TrainingTask, available: SelfplayCount) -> Learner:
     """Write off the new games that a run was queued for, except those that are `available`."""
     total = learner.total_data
     games = min(task.games_made, total.games) - learner.trained_games - available.games
@@ -312,7 +316,7 @@ def add_candidate(learner: Learner, made: tasks.TrainingOutcome, *, parent: str 
 
 
 def build_gauntlet_task(
-    learner: Learner, candidate: str, gate: tasks.GateOptions, seed: int, search: int
+    learner: Learner, candidate: str, gate: tasks.GauntletOptions, seed: int, search: int
 ) -> tuple[Learner, tasks.GauntletTask]:
     """Make the task of this reign's next gauntlet, for a known candidate, and count it."""
     net = require_net(learner, candidate)
@@ -334,7 +338,7 @@ def build_gauntlet_task(
     return with_net(learner, waiting).model_copy(update={"judged": learner.judged + 1}), task
 
 
-def qualify_candidate(learner: Learner, task: tasks.GauntletTask, *, games: int, wins: int) -> Learner:
+def make_candidate_current(learner: Learner, task: tasks.GauntletTask, *, games: int, wins: int) -> Learner:
     """Make a candidate the current net after the first games of its gauntlet.
 
     CommandRefused when they are a disaster (DISASTER_ELO), or when a newer net is the current one.
@@ -358,7 +362,9 @@ def qualify_candidate(learner: Learner, task: tasks.GauntletTask, *, games: int,
     return learner.model_copy(update={"current": candidate})
 
 
-def record_verdict(learner: Learner, task: tasks.GauntletTask, outcome: tasks.GauntletOutcome, at: float) -> Learner:
+def record_gauntlet_verdict(
+    learner: Learner, task: tasks.GauntletTask, outcome: tasks.GauntletOutcome, at: float
+) -> Learner:
     """Record a gauntlet's verdict on its candidate, and its ratings; of a dry run only the ratings."""
     if task.form.dry_run:
         return replace_ratings(learner, outcome.ratings, task.search, at)
@@ -378,7 +384,7 @@ def record_verdict(learner: Learner, task: tasks.GauntletTask, outcome: tasks.Ga
     return replace_ratings(with_net(learner, updated), outcome.ratings, task.search, at)
 
 
-def abort_gauntlet(learner: Learner, candidate: str, gauntlet: Job) -> Learner:
+def record_aborted_gauntlet(learner: Learner, candidate: str, gauntlet: Job) -> Learner:
     """Mark a candidate as UNJUDGED because its gauntlet ended without a verdict."""
     net = learner.nets.get(candidate)
     if net is None or net.status is not NetStatus.CANDIDATE:
@@ -389,7 +395,7 @@ def abort_gauntlet(learner: Learner, candidate: str, gauntlet: Job) -> Learner:
 
 
 def promote(
-    learner: Learner, reign: Reign, *, expected: str | None, baselines: tuple[ChampionBaseline, ...]
+    learner: Learner, reign: Reign, *, expected: str | None, baselines: tuple[ChampionGauntletBaseline, ...]
 ) -> Learner:
     """Make a net champion. CommandRefused unless it replaces `expected` and, for the gate, passed against it."""
     _require_champion(learner, expected)
@@ -402,7 +408,7 @@ def promote(
             raise CommandRefused(RefusalCode.NET_BLOCKED, net=name, reason=learner.blocked[reign.sha256])
         if net.status is not NetStatus.PASSED or net.gauntlet != reign.evidence or net.against != expected:
             raise CommandRefused(RefusalCode.GAUNTLET_NOT_PASSED, net=name, champion=_short_id(expected))
-    changes: dict[str, object] = {"blocked": _remove_blocked(learner.blocked, reign.sha256)}
+    changes: dict[str, object] = {"blocked": _remove_blocked_net(learner.blocked, reign.sha256)}
     if learner.current is None:
         changes["current"] = reign.sha256
     promoted = net.model_copy(update={"status": NetStatus.PROMOTED})
@@ -431,14 +437,16 @@ def roll_back(learner: Learner, rollback: RollbackRecord, search: int) -> Learne
         reason=rollback.reason,
         search=search,
     )
-    blocked = _add_blocked(_remove_blocked(learner.blocked, rollback.to_sha256), rollback.from_sha256, rollback.reason)
+    blocked = _add_blocked_net(
+        _remove_blocked_net(learner.blocked, rollback.to_sha256), rollback.from_sha256, rollback.reason
+    )
     current = rollback.to_sha256 if learner.current == rollback.from_sha256 else learner.current
     rollbacks = (*learner.rollbacks, rollback)[-ROLLBACKS_MAX:]
     learner = _start_reign(learner, reign, ())
     return learner.model_copy(update={"blocked": blocked, "current": current, "rollbacks": rollbacks})
 
 
-def add_canary_blocks(
+def add_canary_results(
     learner: Learner, task: tasks.CanaryTask, outcome: tasks.CanaryOutcome, node: str | None, at: float
 ) -> Learner:
     """Add canary games of the champion; of a former champion only the ratings are taken."""
@@ -448,11 +456,13 @@ def add_canary_blocks(
     learner = replace_ratings(learner, outcome.ratings, task.search, at)
     if task.model != learner.champion:
         return learner
-    seen = tuple(ReportedCanaryBlocks(at=at, node=node, **blocks.model_dump()) for blocks in outcome.blocks)
+    seen = tuple(TimestampedCanaryResults(at=at, node=node, **blocks.model_dump()) for blocks in outcome.blocks)
     return learner.model_copy(update={"seen": (*learner.seen, *seen)[-BLOCKS_MAX:]})
 
 
-def add_canary_games(learner: Learner, task: tasks.CanaryTask, node: str | None, *, failed: bool, at: float) -> Learner:
+def count_canary_job_games(
+    learner: Learner, task: tasks.CanaryTask, node: str | None, *, failed: bool, at: float
+) -> Learner:
     """Count the games of a canary job, all as failed if it failed.
 
     A champion that no node can load loses no game, so only failed games reveal it.
@@ -460,7 +470,7 @@ def add_canary_games(learner: Learner, task: tasks.CanaryTask, node: str | None,
     if task.model != learner.champion:
         return learner
     games = task.games * len(task.opponents)
-    job = CanaryJobGames(at=at, node=node, games=games, failed=games if failed else 0)
+    job = CanaryJobGameCounts(at=at, node=node, games=games, failed=games if failed else 0)
     return learner.model_copy(update={"job_games": (*learner.job_games, job)[-BLOCKS_MAX:]})
 
 
@@ -500,7 +510,7 @@ def _require_champion(learner: Learner, expected: str | None) -> None:
         raise CommandRefused(RefusalCode.WRONG_CHAMPION, current=_short_id(learner.champion), given=_short_id(expected))
 
 
-def _start_reign(learner: Learner, reign: Reign, baselines: tuple[ChampionBaseline, ...]) -> Learner:
+def _start_reign(learner: Learner, reign: Reign, baselines: tuple[ChampionGauntletBaseline, ...]) -> Learner:
     rating = learner.rating(reign.sha256) if reign.search == learner.rated_search else None
     begun = reign.model_copy(update={"elo": None if rating is None else rating.elo})
     return learner.model_copy(
@@ -517,14 +527,14 @@ def _start_reign(learner: Learner, reign: Reign, baselines: tuple[ChampionBaseli
     )
 
 
-def _add_blocked(blocked: dict[str, str], sha256: str, reason: str) -> dict[str, str]:
+def _add_blocked_net(blocked: dict[str, str], sha256: str, reason: str) -> dict[str, str]:
     grown = {**blocked, sha256: blocked.get(sha256, reason)}
     for name in list(grown)[: max(0, len(grown) - BLOCKED_MAX)]:
         del grown[name]
     return grown
 
 
-def _remove_blocked(blocked: dict[str, str], sha256: str) -> dict[str, str]:
+def _remove_blocked_net(blocked: dict[str, str], sha256: str) -> dict[str, str]:
     return {name: reason for name, reason in blocked.items() if name != sha256}
 
 

@@ -6,10 +6,10 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from managers.state.bounds import find_violation, within_bounds
+from managers.state.bounds import describe_out_of_bounds, within_bounds
 from managers.state.records.base import Address, Count, IpAddress, Name, PublicKey, StateRecord, Text, Time
 from managers.state.refusal import CommandRefused, RefusalCode
-from managers.state.schema import added_in
+from managers.state.schema import field_added_in_schema
 
 MEMBERS_MAX = 10_000
 ROLES_MAX = 100
@@ -21,7 +21,7 @@ DISTILLATION_LEADER = "DISTILLATION_LEADER"  # that of the node that trains smal
 EXTERNAL_SYNC_LEADER = "EXTERNAL_SYNC_LEADER"  # that of the node that writes a backup, maybe to a shared folder
 
 
-class NodeOrigin(StrEnum):
+class NodeTrustOrigin(StrEnum):
     """How a machine joined the cluster, which decides how far it is trusted; the most trusted first."""
 
     OWN = "own"  # with the cluster token
@@ -45,19 +45,21 @@ class Member(StateRecord):
     spot: bool = False  # a spot instance: may be taken away at any time
     protocol: Count = 0  # version of the protocol that it uses with other nodes
     rules: Name | Literal[""] = ""  # digest of the rules it plays by
-    origin: NodeOrigin = added_in(2, NodeOrigin.OWN)
-    trusted_address: IpAddress = added_in(2, "")  # in `training.trusted_network`, as last reported in this session
-    gpu_model: Name | Literal[""] = added_in(2, "")  # reported with that address
+    origin: NodeTrustOrigin = field_added_in_schema(2, NodeTrustOrigin.OWN)
+    trusted_address: IpAddress = field_added_in_schema(
+        2, ""
+    )  # in `training.trusted_network`, as last reported in this session
+    gpu_model: Name | Literal[""] = field_added_in_schema(2, "")  # reported with that address
 
     @property
     def is_guest(self) -> bool:
         """Whether it joined with a token of its own: it computes, and never votes."""
-        return self.origin is not NodeOrigin.OWN
+        return self.origin is not NodeTrustOrigin.OWN
 
     @property
     def is_rented(self) -> bool:
         """Whether the cluster pays for its time, traffic and disk."""
-        return self.origin is NodeOrigin.RENTED
+        return self.origin is NodeTrustOrigin.RENTED
 
     @property
     def is_real(self) -> bool:
@@ -84,12 +86,12 @@ class Halt(StateRecord):
     at: Time
 
 
-def describe_implausible(member: Member) -> str:
+def describe_implausible_member(member: Member) -> str:
     """What is wrong with the record of a member that is out of bounds, and what to do."""
-    return f"its record is not true, {find_violation(member)}: {removal_advice(member.node)}"
+    return f"its record is not true, {describe_out_of_bounds(member)}: {member_removal_advice(member.node)}"
 
 
-def removal_advice(node: str) -> str:
+def member_removal_advice(node: str) -> str:
     """What a person should do about a member that writes values that are out of bounds."""
     return f"remove it (ringrift-p2p nodes remove {node})"
 
@@ -154,7 +156,9 @@ def take_role(roles: dict[str, RoleLease], role: RoleLease, now: float) -> dict[
     return {**roles, role.name: role}
 
 
-def set_voters(members: dict[str, Member], before: tuple[str, ...], voters: tuple[str, ...]) -> tuple[str, ...]:
+def validate_and_sort_voters(
+    members: dict[str, Member], before: tuple[str, ...], voters: tuple[str, ...]
+) -> tuple[str, ...]:
     """Check the new voters and return them in alphabetical order."""
     for node in voters:
         if not require_member(members, node).raft_address:

@@ -11,7 +11,7 @@ def find_rating(ratings: Iterable[AgentRating], sha256: str) -> AgentRating | No
     return max((it for it in ratings if it.sha256 == sha256), key=lambda it: it.sims or 0, default=None)
 
 
-def promotion_elo(learner: Learner, sha256: str | None, seq: int | None = None) -> float | None:
+def elo_at_promotion(learner: Learner, sha256: str | None, seq: int | None = None) -> float | None:
     """A net's Elo when it last became champion, up to `seq` of the state; None if it never did or was not rated."""
     reigns = (it for it in reversed(learner.reigns) if it.sha256 == sha256 and (seq is None or it.seq <= seq))
     return next((it.elo for it in reigns if it.elo is not None), None)
@@ -19,7 +19,7 @@ def promotion_elo(learner: Learner, sha256: str | None, seq: int | None = None) 
 
 def search_adjusted_elo(learner: Learner) -> float | None:
     """The champion's Elo at its promotion, without what it owes to a change of the search version."""
-    reign = learner.reign
+    reign = learner.current_reign
     if reign is None or reign.elo is None:
         return None
     return reign.elo - (learner.search_gain if reign.search == learner.rated_search else 0.0)

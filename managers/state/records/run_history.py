@@ -75,7 +75,7 @@ def append_run(history: RunHistory, job: Job, curve: Sequence[LossSample]) -> Ru
     """Add a training job that has succeeded."""
     runs = [*history, _build_record(history[-1] if history else None, job, curve)]
     if len(runs) > RUNS_MAX:
-        del runs[min(range(1, len(runs) - RECENT_RUNS), key=lambda index: _removal_cost(runs, index))]
+        del runs[min(range(1, len(runs) - RECENT_RUNS), key=lambda index: _thinning_cost(runs, index))]
     while sum(len(run.curve) for run in runs) > SAMPLES_MAX:
         longest = max(range(len(runs) - 1), key=lambda index: len(runs[index].curve))
         runs[longest] = runs[longest].model_copy(update={"curve": runs[longest].curve[::-2][::-1]})
@@ -128,7 +128,7 @@ def _build_record(previous: RunRecord | None, job: Job, curve: Sequence[LossSamp
     )
 
 
-def _removal_cost(runs: Sequence[RunRecord], index: int) -> int:
+def _thinning_cost(runs: Sequence[RunRecord], index: int) -> int:
     before, run, after = runs[index - 1 : index + 2]
     is_landmark = run.elo is not None or (run.arch, run.hyperparameters) != (before.arch, before.hyperparameters)
     return (after.number - before.number) * (LANDMARK_WEIGHT if is_landmark else 1)

@@ -12,7 +12,7 @@ from pydantic import Field, StrictBool, StrictFloat, StrictInt, StrictStr
 
 from managers.state.records.base import Count, Name, StateRecord, Text, Time
 from managers.state.refusal import CommandRefused, RefusalCode
-from ringrift_core.config.catalog import format_yaml
+from ringrift_core.config.catalog import format_yaml_value
 
 KEYS_MAX = 512
 VALUES_BYTES_MAX = 16 << 10  # of all values as JSON: about three times what setting everything takes
@@ -24,7 +24,7 @@ SettingValue = Scalar | tuple[Scalar, ...] | None
 SettingValues = Annotated[dict[SettingKey, SettingValue], Field(max_length=KEYS_MAX)]
 
 
-class ChangeSource(StrEnum):
+class SettingsChangeSource(StrEnum):
     """How a revision came about."""
 
     SEED = "seed"  # the settings of the founder, or of the leader at finalization
@@ -35,21 +35,21 @@ class ChangeSource(StrEnum):
     @property
     def is_from_node(self) -> bool:
         """Whether the values come from the local settings of a node, not from an admin request."""
-        return self in {ChangeSource.SEED, ChangeSource.RESTART}
+        return self in {SettingsChangeSource.SEED, SettingsChangeSource.RESTART}
 
 
-class Provenance(StateRecord):
+class RevisionProvenance(StateRecord):
     """Who wrote a revision, and how."""
 
     revision: Count
     by: Name
-    source: ChangeSource
+    source: SettingsChangeSource
 
 
 class SettingsRevision(StateRecord):
     """One change. A key that only one of `before` and `after` has was unset on the other side."""
 
-    origin: Provenance
+    origin: RevisionProvenance
     at: Time
     reason: Text
     before: SettingValues
@@ -58,7 +58,7 @@ class SettingsRevision(StateRecord):
     @property
     def summary(self) -> str:
         """The changes, for people."""
-        assigned = (f"{key} = {format_yaml(value)}" for key, value in self.after.items())
+        assigned = (f"{key} = {format_yaml_value(value)}" for key, value in self.after.items())
         return ", ".join((*assigned, *(f"{key} unset" for key in self.before if key not in self.after))) or "none"
 
 
@@ -69,7 +69,9 @@ class ClusterSettings(StateRecord):
 
     revision: Count = 0
     values: dict[SettingKey, SettingValue] = Field(default_factory=dict)
-    origins: dict[SettingKey, Provenance] = Field(default_factory=dict)  # of each value; they outlast the history
+    origins: dict[SettingKey, RevisionProvenance] = Field(
+        default_factory=dict
+    )  # of each value; they outlast the history
     history: tuple[SettingsRevision, ...] = ()  # oldest first
 
     def find_revision(self, number: int) -> SettingsRevision | None:
@@ -83,7 +85,7 @@ class ClusterSettings(StateRecord):
 
 def add_revision(
     settings: ClusterSettings,
-    origin: Provenance,
+    origin: RevisionProvenance,
     values: Mapping[str, SettingValue],
     unset: Collection[str],
     *,

@@ -19,7 +19,7 @@ from managers.state.records.base import (
     Stem,
     Text,
 )
-from managers.state.schema import added_in
+from managers.state.schema import field_added_in_schema
 from ringrift_core.config.field_types import NetSize, NetVersion
 from ringrift_core.config.hyperparameters import Hyperparameters
 
@@ -55,11 +55,11 @@ class SelfplayTask(StateRecord):
     opening_max: Annotated[int, Field(ge=0, le=1000)] = 6
     drawn_decisions: Count = 20
     opponents: tuple[SelfplayOpponent, ...] = ()
-    search_version: SearchVersion = added_in(2, 1)
-    target_weight: Annotated[float, Field(gt=0, le=1000)] | None = added_in(2, None)
+    search_version: SearchVersion = field_added_in_schema(2, 1)
+    target_weight: Annotated[float, Field(gt=0, le=1000)] | None = field_added_in_schema(2, None)
 
 
-class GateOptions(StateRecord):
+class GauntletOptions(StateRecord):
     """How a candidate's gauntlet is played. The state itself queues it after a training run that has these options."""
 
     games: Annotated[int, Field(ge=1)] | None = None  # minimum per opponent
@@ -72,7 +72,9 @@ class GateOptions(StateRecord):
     priority: Annotated[int, Field(ge=0, le=1000)] = 80
     attempts_max: Annotated[int, Field(ge=1, le=100)] = ATTEMPTS_MAX
     asked: bool = False  # requested by a person: not cancelled for a newer candidate, never makes its net current
-    dry_run: bool = added_in(2, default=False)  # the verdict is not recorded with the net, so it leads to no promotion
+    dry_run: bool = field_added_in_schema(
+        2, default=False
+    )  # the verdict is not recorded with the net, so it leads to no promotion
 
 
 class TrainingTaskBase(StateRecord):
@@ -98,10 +100,12 @@ class TrainingTask(Hyperparameters, TrainingTaskBase):
     root_share: Share = 0.2  # released versions read a command without it this way
     save_every: Annotated[int, Field(ge=1)] = 200
     precision: Literal["auto", "fp32", "bf16"] = "auto"
-    gate: GateOptions | None = None
-    rival_size: Name | None = added_in(2, None)  # of a larger net that competes with `size` in this run
-    sized_for: Literal["gpu", "cpu"] | None = added_in(2, None)  # None: its steps do not depend on the device
-    net_version: NetVersion = added_in(2, 1)  # of a new net, or to which an older parent is converted
+    gate: GauntletOptions | None = None
+    rival_size: Name | None = field_added_in_schema(2, None)  # of a larger net that competes with `size` in this run
+    sized_for: Literal["gpu", "cpu"] | None = field_added_in_schema(
+        2, None
+    )  # None: its steps do not depend on the device
+    net_version: NetVersion = field_added_in_schema(2, 1)  # of a new net, or to which an older parent is converted
 
     @property
     def recent_window(self) -> bool:
@@ -109,7 +113,7 @@ class TrainingTask(Hyperparameters, TrainingTaskBase):
         return True
 
 
-class ChildTask(StateRecord):
+class TrainingChildTask(StateRecord):
     """Optional training on another machine that belongs to a training job (jobs.py)."""
 
     SINCE = 2
@@ -123,7 +127,7 @@ class ChildTask(StateRecord):
         return self.training.game
 
 
-class HelperTask(ChildTask):
+class TrainingHelperTask(TrainingChildTask):
     """Share the work of a run, as one machine of a group in which that of the run has rank 0."""
 
     kind: Literal["helper"] = "helper"
@@ -134,7 +138,7 @@ class HelperTask(ChildTask):
     devices: Annotated[int, Field(ge=0, le=256)] = 0  # with DDP, the GPUs on each machine; 0: all train on CPUs
 
 
-class RivalTask(ChildTask):
+class RivalTrainingTask(TrainingChildTask):
     """Train the larger net that lost the latest contest, so that the next contest starts from a better one."""
 
     kind: Literal["rival"] = "rival"
@@ -151,8 +155,8 @@ class GauntletTask(StateRecord):
     anchors: tuple[Digest, ...] = ()
     candidate_number: Annotated[int, Field(ge=1)]
     seed: Seed
-    form: GateOptions
-    search: SearchVersion = added_in(2, 1)
+    form: GauntletOptions
+    search: SearchVersion = field_added_in_schema(2, 1)
 
 
 class GauntletPartTask(StateRecord):
@@ -181,7 +185,7 @@ class CanaryTask(StateRecord):
     number: Count  # within the reign; each number has its own openings
     games: Annotated[int, Field(ge=2, le=10_000)]  # against each of them, in whole blocks
     seed: Seed
-    search: SearchVersion = added_in(2, 1)
+    search: SearchVersion = field_added_in_schema(2, 1)
 
 
 class TrialPlayer(StateRecord):
@@ -206,7 +210,7 @@ class TrialDesign(StateRecord):
     needs_gpu: bool = False
 
     @property
-    def nets(self) -> tuple[str, ...]:
+    def required_net_digests(self) -> tuple[str, ...]:
         """The digests of the existing nets that play, or from which the runs start."""
         named = (*(player.net for player in self.players), *(run.parent for run in self.runs))
         return tuple(dict.fromkeys(filter(None, named)))
@@ -221,7 +225,14 @@ class TrialTask(TrialDesign):
 
 
 Task = Annotated[
-    SelfplayTask | TrainingTask | GauntletTask | GauntletPartTask | CanaryTask | HelperTask | RivalTask | TrialTask,
+    SelfplayTask
+    | TrainingTask
+    | GauntletTask
+    | GauntletPartTask
+    | CanaryTask
+    | TrainingHelperTask
+    | RivalTrainingTask
+    | TrialTask,
     Field(discriminator="kind"),
 ]
 
@@ -241,8 +252,8 @@ def required_nets(task: Task) -> tuple[str, ...]:
         case CanaryTask():
             named = [task.model, *task.opponents]
         case TrialTask():
-            named = [*task.nets]
-        case ChildTask():
+            named = [*task.required_net_digests]
+        case TrainingChildTask():
             named = []  # a helper gets its weights from the run, and a rival's are on its node
     return tuple(dict.fromkeys(name for name in named if name is not None and name not in NET_FREE_EVALUATORS))
 
@@ -276,10 +287,10 @@ class TrainingOutcome(StateRecord):
     rows: Count  # of its window
     evaluations: Count  # positions that nets evaluated in the selfplay it was trained on
     losses: dict[Name, float] = Field(default_factory=dict)  # on validation games, which are never trained on
-    arch: NetSize = added_in(2, "nano")  # as its checkpoint names it
+    arch: NetSize = field_added_in_schema(2, "nano")  # as its checkpoint names it
 
 
-class RivalOutcome(StateRecord):
+class RivalTrainingOutcome(StateRecord):
     """A larger net that has been trained further and is stored on the job's node."""
 
     SINCE = 2
@@ -358,13 +369,13 @@ JobOutcome = Annotated[
     | GauntletOutcome
     | GauntletPartOutcome
     | CanaryOutcome
-    | RivalOutcome
+    | RivalTrainingOutcome
     | TrialOutcome,
     Field(discriminator="kind"),
 ]
 
 
-def is_dry_run(task: Task) -> TypeGuard[GauntletTask]:
+def is_dry_run_gauntlet(task: Task) -> TypeGuard[GauntletTask]:
     """Whether a task is a gauntlet that decides nothing."""
     return isinstance(task, GauntletTask) and task.form.dry_run
 
@@ -374,7 +385,7 @@ def is_size_contest(task: Task) -> TypeGuard[TrainingTask]:
     return isinstance(task, TrainingTask) and task.rival_size is not None
 
 
-def is_child_task(task: Task) -> TypeGuard[HelperTask | RivalTask]:
+def is_child_task(task: Task) -> TypeGuard[TrainingHelperTask | RivalTrainingTask]:
     """Whether a task belongs to a training job; faster than `isinstance`, for loops over all jobs."""
     return task.kind in CHILD_KINDS
 

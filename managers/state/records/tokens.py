@@ -6,18 +6,18 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from managers.state.records.base import Count, Name, PublicKey, StateRecord, Time
-from managers.state.records.members import Member, NodeOrigin
+from managers.state.records.members import Member, NodeTrustOrigin
 from managers.state.refusal import CommandRefused, RefusalCode
 
 GUEST_NAME = re.compile(r"guest\.[0-9a-f]{8}")  # the syntax that manifests and ledgers require; it grants nothing
 
 GuestName = Annotated[str, Field(pattern=f"^{GUEST_NAME.pattern}$")]
-GuestOrigin = Literal[NodeOrigin.RENTED, NodeOrigin.INVITED]
+GuestOrigin = Literal[NodeTrustOrigin.RENTED, NodeTrustOrigin.INVITED]
 Expiry = Annotated[int, Field(ge=1, lt=100_000_000_000)]  # unix seconds
 TokenDigest = Annotated[str, Field(max_length=200)]
 
 
-class PendingGuest(StateRecord):
+class GuestInvitation(StateRecord):
     """An invitation that has not been used: its key may sign calls, and its first `join` makes it a member."""
 
     node: GuestName
@@ -27,7 +27,7 @@ class PendingGuest(StateRecord):
     expires_at: Expiry
     draining: bool = False
 
-    def admit(self, member: Member) -> Member:
+    def to_admitted_member(self, member: Member) -> Member:
         """The record with which the guest joins; CommandRefused if it has another key."""
         if self.public_key not in {"", member.public_key}:
             raise CommandRefused(RefusalCode.WRONG_KEY, node=self.node, key=self.public_key)

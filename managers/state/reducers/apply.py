@@ -13,25 +13,25 @@ from typing import Any
 
 from managers.state import commands
 from managers.state.cluster_state import (
+    ClientLastResult,
     ClusterState,
     CommandResult,
-    LatestResponse,
     StateTransition,
     TransitionKind,
-    snapshot_format,
+    snapshot_format_name,
 )
 from managers.state.records import jobs as queue
 from managers.state.records import learners as learn
 from managers.state.records import members, tasks
 from managers.state.records.base import append_bounded
-from managers.state.records.experiments import require_open_trial
-from managers.state.records.jobs import Job, JobEndCause, JobStatus, find_orphans, require_parent
+from managers.state.records.experiments import require_unfinished_trial
+from managers.state.records.jobs import Job, JobEndCause, JobStatus, find_orphaned_child_jobs, require_parent_run
 from managers.state.records.learners import Learner
 from managers.state.records.net_labels import label_net
 from managers.state.records.run_history import LossCurve, RunRecord, append_run, rebuild_history
-from managers.state.records.settings import ClusterSettings, Provenance, add_revision
+from managers.state.records.settings import ClusterSettings, RevisionProvenance, add_revision
 from managers.state.reducers import experiment_commands, membership
-from managers.state.reducers.lifetime_counts import count_transitions
+from managers.state.reducers.lifetime_counts import increment_lifetime_counts
 from managers.state.refusal import CommandRefusal, CommandRefused, RefusalCode
 from ringrift_core.game.config_key import ConfigKey
 
@@ -60,9 +60,9 @@ class WorkingState:
         before = self.state.learner(learner.game)
         self.update(learners={**self.state.learners, learner.game: learner})
         if learner.current != before.current:
-            self.record(TransitionKind.CURRENT_CHANGED, game=learner.game)
+            self.add_transition(TransitionKind.CURRENT_CHANGED, game=learner.game)
 
-    def record(self, what: TransitionKind, **subjects: str | None) -> None:
+    def add_transition(self, what: TransitionKind, **subjects: str | None) -> None:
         """Add a transition."""
         self.transitions.append(StateTransition(what=what, **subjects))
 
@@ -82,10 +82,10 @@ class WorkingState:
         )
         self.update(jobs=queue.enqueue(self.state.jobs, job))
         self.job = name
-        self.record(TransitionKind.JOB_QUEUED, job=name, game=task.game)
+        self.add_transition(TransitionKind.JOB_QUEUED, job=name, game=task.game)
 
 
-def apply(state: ClusterState, command: commands.Command) -> tuple[ClusterState, CommandResult]:
+def apply(state: ClusterState, command: commands.CommandEnvelope) -> tuple[ClusterState, CommandResult]:
     """Apply a command; return the new state and the result."""
     if not 1 <= command.version <= state.schema_version and not _is_schema_upgrade(state, command):
         return state, refusal_result(state, RefusalCode.UNKNOWN_VERSION, version=command.version)
@@ -98,9 +98,9 @@ def apply(state: ClusterState, command: commands.Command) -> tuple[ClusterState,
     try:
         _check_epoch(state, command.epoch)
         _REDUCERS[type(command.body)](change, command.body)
-        if _has_changed_training(change):
-            _cancel_orphans(change)
-        change.state = count_transitions(change.state, tuple(change.transitions))
+        if _touches_training_job(change):
+            _cancel_orphaned_child_jobs(change)
+        change.state = increment_lifetime_counts(change.state, tuple(change.transitions))
         change.update(seq=change.seq, now=change.now)
         result = CommandResult(accepted=True, seq=change.seq, job=change.job, transitions=tuple(change.transitions))
     except CommandRefused as error:
@@ -109,12 +109,12 @@ def apply(state: ClusterState, command: commands.Command) -> tuple[ClusterState,
         # every replica fails on the same command, so an exception that escaped would stop all of them
         _log.exception("command %s of %s broke the reducer; it changes nothing", command.body.kind, command.client)
         change.state, result = state, refusal_result(state, RefusalCode.INTERNAL_ERROR)
-    latest = LatestResponse(sequence=command.sequence, result=result.model_copy(update={"transitions": ()}))
+    latest = ClientLastResult(sequence=command.sequence, result=result.model_copy(update={"transitions": ()}))
     answered = append_bounded(state.answered, command.client, latest, CLIENTS_MAX)
     return change.state.model_copy(update={"answered": answered}), result
 
 
-def _is_schema_upgrade(state: ClusterState, command: commands.Command) -> bool:
+def _is_schema_upgrade(state: ClusterState, command: commands.CommandEnvelope) -> bool:
     """Whether a command of a newer version finalizes it; a refusal may leave no trace, as on older nodes."""
     return (
         isinstance(command.body, commands.FinalizeUpgrade)
@@ -141,11 +141,11 @@ def _enqueue_job(change: WorkingState, payload: commands.Enqueue) -> None:
     if isinstance(payload.task, tasks.GauntletTask):
         raise CommandRefused(RefusalCode.GAUNTLET_NEEDS_JUDGE)
     if isinstance(payload.task, tasks.GauntletPartTask):
-        queue.validate_part(change.state.jobs, payload.task)
-    if isinstance(payload.task, tasks.ChildTask):
-        require_parent(change.state.jobs, payload.task)
+        queue.validate_gauntlet_part(change.state.jobs, payload.task)
+    if isinstance(payload.task, tasks.TrainingChildTask):
+        require_parent_run(change.state.jobs, payload.task)
     if isinstance(payload.task, tasks.TrialTask):
-        require_open_trial(change.state.experiments, payload.task)
+        require_unfinished_trial(change.state.experiments, payload.task)
     if isinstance(payload.task, tasks.CanaryTask):
         if payload.task.model != learner.champion:
             raise CommandRefused(RefusalCode.CANARY_NEEDS_CHAMPION)
@@ -163,49 +163,51 @@ def _assign_job(change: WorkingState, payload: commands.Assign) -> None:
     node, session = payload.node, payload.session
     jobs = queue.assign(state.jobs, payload.job, node=node, session=session, fence=change.seq, now=change.now)
     change.update(jobs=jobs)
-    _record_job(change, TransitionKind.JOB_LEASED, payload.job)
+    _add_job_transition(change, TransitionKind.JOB_LEASED, payload.job)
 
 
-def _start_job(change: WorkingState, payload: commands.Start) -> None:
+def _start_job(change: WorkingState, payload: commands.MarkJobStarted) -> None:
     change.update(jobs=queue.start(change.state.jobs, payload.job, payload.fence, change.now))
-    _record_job(change, TransitionKind.JOB_STARTED, payload.job)
+    _add_job_transition(change, TransitionKind.JOB_STARTED, payload.job)
 
 
-def _report_pace(change: WorkingState, payload: commands.ReportTrainingPace) -> None:
-    change.update(jobs=queue.record_pace(change.state.jobs, payload.job, payload.fence, payload.pace))
-    _record_job(change, TransitionKind.JOB_MEASURED, payload.job)
+def _record_solo_training_time(change: WorkingState, payload: commands.ReportSoloTrainingTime) -> None:
+    change.update(jobs=queue.record_solo_time(change.state.jobs, payload.job, payload.fence, payload.pace))
+    _add_job_transition(change, TransitionKind.JOB_MEASURED, payload.job)
 
 
-def _has_changed_training(change: WorkingState) -> bool:
+def _touches_training_job(change: WorkingState) -> bool:
     jobs = (change.state.jobs.get(transition.job or "") for transition in change.transitions)
     return any(job is not None and job.process_kind == "training" for job in jobs)
 
 
-def _cancel_orphans(change: WorkingState) -> None:
-    for job, reason in find_orphans(change.state.jobs):
+def _cancel_orphaned_child_jobs(change: WorkingState) -> None:
+    for job, reason in find_orphaned_child_jobs(change.state.jobs):
         _cancel_job(change, commands.Cancel(job=job.id, reason=reason))
 
 
 def _complete_job(change: WorkingState, payload: commands.Complete) -> None:
     change.update(jobs=queue.complete(change.state.jobs, payload.job, payload.fence, payload.outcome, change.now))
-    _record_job(change, TransitionKind.JOB_SUCCEEDED, payload.job)
+    _add_job_transition(change, TransitionKind.JOB_SUCCEEDED, payload.job)
     job = change.state.jobs.finished[payload.job]
     learner = change.state.learner(job.game)
     match job.task, payload.outcome:
         case tasks.TrainingTask() as task, tasks.TrainingOutcome() as outcome:
-            _accept_candidate(change, _record_run(change.state, job, payload.curve), job, task, outcome)
+            _add_candidate_and_gauntlet(
+                change, _append_run_history(change.state, job, payload.curve), job, task, outcome
+            )
         case tasks.GauntletTask() as task, tasks.GauntletOutcome() as outcome:
-            change.set_learner(learn.record_verdict(learner, task, outcome, change.now))
+            change.set_learner(learn.record_gauntlet_verdict(learner, task, outcome, change.now))
         case tasks.CanaryTask() as task, tasks.CanaryOutcome() as outcome:
-            learner = learn.add_canary_blocks(learner, task, outcome, job.node, change.now)
-            change.set_learner(learn.add_canary_games(learner, task, job.node, failed=False, at=change.now))
+            learner = learn.add_canary_results(learner, task, outcome, job.node, change.now)
+            change.set_learner(learn.count_canary_job_games(learner, task, job.node, failed=False, at=change.now))
         case tasks.TrialTask() as task, tasks.TrialOutcome() as outcome:
             change.state = experiment_commands.complete_trial(change.state, job, task, outcome, change.now)
         case _:
             pass  # selfplay: its games are counted by ReportDataCount; a part: they count in its gauntlet
 
 
-def _record_run(state: ClusterState, job: Job, curve: LossCurve) -> Learner:
+def _append_run_history(state: ClusterState, job: Job, curve: LossCurve) -> Learner:
     learner = state.learner(job.game)
     if state.schema_version < RunRecord.SINCE:
         return learner
@@ -214,7 +216,7 @@ def _record_run(state: ClusterState, job: Job, curve: LossCurve) -> Learner:
     return learner.model_copy(update={"history": append_run(history, job, curve)})
 
 
-def _accept_candidate(
+def _add_candidate_and_gauntlet(
     change: WorkingState, learner: Learner, job: Job, task: tasks.TrainingTask, outcome: tasks.TrainingOutcome
 ) -> None:
     """Add the trained candidate and queue its gauntlet, in the same step."""
@@ -226,14 +228,16 @@ def _accept_candidate(
     if task.gate is None:  # no gauntlet will make it the current net, from which the next training starts
         learner = learner.model_copy(update={"current": outcome.candidate})
     change.set_learner(learner)
-    change.record(TransitionKind.CANDIDATE_ADDED, game=job.game, job=job.id)
+    change.add_transition(TransitionKind.CANDIDATE_ADDED, game=job.game, job=job.id)
     if task.gate is not None:
         _queue_next_gauntlet(change, job.game, outcome.candidate, task.gate, derive_seed(job.id, change.seq))
 
 
-def _queue_next_gauntlet(change: WorkingState, game: str, candidate: str, gate: tasks.GateOptions, seed: int) -> None:
+def _queue_next_gauntlet(
+    change: WorkingState, game: str, candidate: str, gate: tasks.GauntletOptions, seed: int
+) -> None:
     state = change.state
-    learner, task = learn.build_gauntlet_task(state.learner(game), candidate, gate, seed, state.search_version)
+    learner, task = learn.build_gauntlet_task(state.learner(game), candidate, gate, seed, state.common_search_version)
     change.set_learner(learner)
     change.queue_job(task, gate.priority, 1, gate.attempts_max)
 
@@ -243,25 +247,25 @@ def _fail_job(change: WorkingState, payload: commands.Fail) -> None:
     job = queue.require_assigned(change.state.jobs, payload.job, payload.fence)
     if isinstance(job.task, tasks.CanaryTask):
         learner = change.state.learner(job.game)
-        change.set_learner(learn.add_canary_games(learner, job.task, job.node, failed=True, at=change.now))
+        change.set_learner(learn.count_canary_job_games(learner, job.task, job.node, failed=True, at=change.now))
     cause = JobEndCause.GAMES_LOST if payload.available is not None and job.kind == "training" else payload.cause
     jobs = queue.fail(change.state.jobs, job.id, job.fence, payload.reason, change.now, cause=cause, retry_at=retry_at)
     # Only after the last attempt: the nodes that hold the games may just be restarting.
     if payload.available is not None and isinstance(job.task, tasks.TrainingTask) and job.id not in jobs.active:
-        change.set_learner(learn.record_lost_games(change.state.learner(job.game), job.task, payload.available))
+        change.set_learner(learn.write_off_lost_games(change.state.learner(job.game), job.task, payload.available))
     change.update(jobs=jobs)
-    _record_job_end(change, payload.job, TransitionKind.JOB_RETRIED, job.node)
+    _add_job_end_transition(change, payload.job, TransitionKind.JOB_RETRIED, job.node)
 
 
-def _release_job(change: WorkingState, payload: commands.Release) -> None:
+def _release_job(change: WorkingState, payload: commands.RequeueJob) -> None:
     node = queue.require_assigned(change.state.jobs, payload.job, payload.fence).node
     change.update(jobs=queue.release(change.state.jobs, payload.job, payload.fence, payload.reason, payload.cause))
-    _record_job(change, TransitionKind.JOB_RELEASED, payload.job, node)
+    _add_job_transition(change, TransitionKind.JOB_RELEASED, payload.job, node)
 
 
 def _cancel_job(change: WorkingState, payload: commands.Cancel) -> None:
     change.update(jobs=queue.cancel(change.state.jobs, payload.job, payload.reason, change.now))
-    _record_job_end(change, payload.job, TransitionKind.JOB_CANCELLED)
+    _add_job_end_transition(change, payload.job, TransitionKind.JOB_CANCELLED)
 
 
 def _expire_leases(change: WorkingState, payload: commands.ExpireLeases) -> None:
@@ -270,36 +274,36 @@ def _expire_leases(change: WorkingState, payload: commands.ExpireLeases) -> None
 
 
 def _revoke_leases(change: WorkingState, node: str, session: int, cause: JobEndCause) -> None:
-    jobs, gone = queue.end_leases(change.state.jobs, node, session, cause, change.now)
+    jobs, gone = queue.revoke_node_leases(change.state.jobs, node, session, cause, change.now)
     change.update(jobs=jobs)
     for job in gone:
-        _record_job_end(change, job, TransitionKind.JOB_LOST, node)
+        _add_job_end_transition(change, job, TransitionKind.JOB_LOST, node)
 
 
-def _record_job_end(change: WorkingState, name: str, what: TransitionKind, node: str | None = None) -> None:
+def _add_job_end_transition(change: WorkingState, name: str, what: TransitionKind, node: str | None = None) -> None:
     """Record that a job, taken from `node`, was requeued (`what`) or ended without success, so without a verdict."""
     job = change.state.jobs.get(name)
     assert job is not None, "it was there a moment ago"
-    _record_job(change, TransitionKind.JOB_FAILED if job.status is JobStatus.FAILED else what, name, node)
+    _add_job_transition(change, TransitionKind.JOB_FAILED if job.status is JobStatus.FAILED else what, name, node)
     if job.status is not JobStatus.QUEUED and isinstance(job.task, tasks.GauntletTask):
         learner = change.state.learner(job.game)
-        change.set_learner(learn.abort_gauntlet(learner, job.task.candidate, job))
+        change.set_learner(learn.record_aborted_gauntlet(learner, job.task.candidate, job))
 
 
-def _record_job(change: WorkingState, what: TransitionKind, name: str, node: str | None = None) -> None:
+def _add_job_transition(change: WorkingState, what: TransitionKind, name: str, node: str | None = None) -> None:
     """Add a transition of a job; `node` is the one that it was taken from, if any."""
     job = change.state.jobs.get(name)
     assert job is not None, "it was there a moment ago"
-    change.record(what, job=name, game=job.game, node=node or job.node)
+    change.add_transition(what, job=name, game=job.game, node=node or job.node)
 
 
 # ---- learners ----
 
 
-def _count_data(change: WorkingState, payload: commands.ReportDataCount) -> None:
+def _update_selfplay_count(change: WorkingState, payload: commands.ReportSelfplayCount) -> None:
     members.require_member(change.state.members, payload.node)
     change.set_learner(learn.update_data_count(change.state.learner(payload.game), payload.node, payload.count))
-    change.record(TransitionKind.DATA_COUNTED, game=payload.game, node=payload.node)
+    change.add_transition(TransitionKind.DATA_COUNTED, game=payload.game, node=payload.node)
 
 
 def _qualify_candidate(change: WorkingState, payload: commands.QualifyCandidate) -> None:
@@ -307,7 +311,7 @@ def _qualify_candidate(change: WorkingState, payload: commands.QualifyCandidate)
     if not isinstance(job.task, tasks.GauntletTask) or job.task.champion is None:
         raise CommandRefused(RefusalCode.NO_CHAMPION_TO_PLAY, job=payload.job)
     learner = change.state.learner(job.game)
-    change.set_learner(learn.qualify_candidate(learner, job.task, games=payload.games, wins=payload.wins))
+    change.set_learner(learn.make_candidate_current(learner, job.task, games=payload.games, wins=payload.wins))
 
 
 def _queue_gauntlet(change: WorkingState, payload: commands.QueueGauntlet) -> None:
@@ -321,7 +325,7 @@ def _add_net(change: WorkingState, payload: commands.AddNet) -> None:
     fields = payload.model_dump(exclude={"kind", "game"})
     net = learn.NetRecord(**fields, at=change.now, job=None, status=learn.NetStatus.UNJUDGED)
     change.set_learner(learn.with_net(learner, net))
-    change.record(TransitionKind.CANDIDATE_ADDED, game=payload.game)
+    change.add_transition(TransitionKind.CANDIDATE_ADDED, game=payload.game)
 
 
 def _label_net(change: WorkingState, payload: commands.LabelNet) -> None:
@@ -330,7 +334,7 @@ def _label_net(change: WorkingState, payload: commands.LabelNet) -> None:
 
 def _promote(change: WorkingState, payload: commands.Promote) -> None:
     learner = change.state.learner(payload.game)
-    gauntlet = change.state.jobs.find_gauntlet(payload.candidate, payload.evidence)
+    gauntlet = change.state.jobs.find_finished_gauntlet(payload.candidate, payload.evidence)
     task = None if gauntlet is None else gauntlet.task
     reign = learn.Reign(
         sha256=payload.candidate,
@@ -340,16 +344,16 @@ def _promote(change: WorkingState, payload: commands.Promote) -> None:
         replaced=payload.expected,
         evidence=payload.evidence,
         reason=payload.reason,
-        search=task.search if isinstance(task, tasks.GauntletTask) else change.state.search_version,
+        search=task.search if isinstance(task, tasks.GauntletTask) else change.state.common_search_version,
     )
-    baselines = find_baselines(change.state, payload.game, payload.candidate, payload.evidence)
+    baselines = find_heuristic_baselines(change.state, payload.game, payload.candidate, payload.evidence)
     change.set_learner(learn.promote(learner, reign, expected=payload.expected, baselines=baselines))
-    change.record(TransitionKind.CHAMPION_PROMOTED, game=payload.game)
+    change.add_transition(TransitionKind.CHAMPION_PROMOTED, game=payload.game)
 
 
-def find_baselines(
+def find_heuristic_baselines(
     state: ClusterState, game: str, candidate: str, evidence: str | None
-) -> tuple[learn.ChampionBaseline, ...]:
+) -> tuple[learn.ChampionGauntletBaseline, ...]:
     """A net's results against the heuristic in the gauntlet that promotes it; canary games are compared with them."""
     players = ConfigKey.parse(game).players
     for job in reversed(state.jobs.finished.values()):
@@ -359,7 +363,7 @@ def find_baselines(
             and (job.game, job.task.candidate, job.outcome.result) == (game, candidate, evidence)
         ):
             return tuple(
-                learn.ChampionBaseline(opponent=matchup.sha256, blocks=matchup.blocks)
+                learn.ChampionGauntletBaseline(opponent=matchup.sha256, blocks=matchup.blocks)
                 for matchup in job.outcome.rows
                 if matchup.opponent == "heuristic" and any(matchup.blocks) and len(matchup.blocks) == players + 1
             )
@@ -376,33 +380,35 @@ def _roll_back(change: WorkingState, payload: commands.RollBack) -> None:
         reason=payload.reason,
         metrics=payload.metrics,
     )
-    change.set_learner(learn.roll_back(change.state.learner(payload.game), rollback, change.state.search_version))
-    change.record(TransitionKind.CHAMPION_ROLLED_BACK, game=payload.game)
+    change.set_learner(
+        learn.roll_back(change.state.learner(payload.game), rollback, change.state.common_search_version)
+    )
+    change.add_transition(TransitionKind.CHAMPION_ROLLED_BACK, game=payload.game)
 
 
 def _set_sync_strategy(change: WorkingState, payload: commands.SetSyncStrategy) -> None:
-    override = learn.SyncOverride(sha256=payload.sha256, strategy=payload.strategy)
+    override = learn.NetSyncStrategyOverride(sha256=payload.sha256, strategy=payload.strategy)
     change.set_learner(change.state.learner(payload.game).model_copy(update={"sync_override": override}))
 
 
-def _set_baseline(change: WorkingState, payload: commands.SetBaseline) -> None:
+def _set_user_baseline(change: WorkingState, payload: commands.SetBaseline) -> None:
     learner = change.state.learner(payload.game)
     net = learn.require_net(learner, payload.sha256).model_copy(update={"user_baseline": payload.baseline})
     change.set_learner(learn.with_net(learner, net))
 
 
-def _hold_rollbacks(change: WorkingState, payload: commands.HoldRollbacks) -> None:
+def _set_rollback_hold(change: WorkingState, payload: commands.SuspendAutoRollbacks) -> None:
     learner = change.state.learner(payload.game)
     if learner.held == payload.reason:
         raise CommandRefused(RefusalCode.NO_CHANGE)
     change.set_learner(learner.model_copy(update={"held": payload.reason}))
-    change.record(TransitionKind.ROLLBACKS_HELD, game=payload.game)
+    change.add_transition(TransitionKind.ROLLBACKS_HELD, game=payload.game)
 
 
 # ---- members, roles, halt ----
 
 
-def _found_cluster(change: WorkingState, payload: commands.FoundCluster) -> None:
+def _init_cluster_id(change: WorkingState, payload: commands.InitClusterId) -> None:
     if change.state.cluster_id:
         raise CommandRefused(RefusalCode.ALREADY_FOUNDED, cluster_id=change.state.cluster_id)
     change.update(cluster_id=payload.cluster_id)
@@ -411,41 +417,41 @@ def _found_cluster(change: WorkingState, payload: commands.FoundCluster) -> None
 def _finalize_upgrade(change: WorkingState, payload: commands.FinalizeUpgrade) -> None:
     if payload.schema_version <= change.state.schema_version:
         raise CommandRefused(RefusalCode.NO_CHANGE)
-    change.update(form=snapshot_format(payload.schema_version))
-    change.record(TransitionKind.UPGRADE_FINALIZED)
+    change.update(form=snapshot_format_name(payload.schema_version))
+    change.add_transition(TransitionKind.UPGRADE_FINALIZED)
 
 
 def _join_member(change: WorkingState, payload: commands.Join) -> None:
     member = members.Member(**payload.model_dump(exclude={"kind"}), joined_at=change.now)
     change.state = membership.join(change.state, member)
-    change.record(TransitionKind.MEMBER_JOINED, node=payload.node)
+    change.add_transition(TransitionKind.MEMBER_JOINED, node=payload.node)
     _revoke_leases(change, payload.node, payload.session, JobEndCause.NODE_RESTARTED)
 
 
-def _report_network(change: WorkingState, payload: commands.ReportNetwork) -> None:
+def _set_trusted_address(change: WorkingState, payload: commands.ReportTrustedAddress) -> None:
     member = members.require_member(change.state.members, payload.node, payload.session)
     member = member.model_copy(update={"trusted_address": payload.address, "gpu_model": payload.gpu_model})
     change.update(members={**change.state.members, payload.node: member})
-    change.record(TransitionKind.MEMBER_CHANGED, node=payload.node)
+    change.add_transition(TransitionKind.MEMBER_CHANGED, node=payload.node)
 
 
 def _drain_node(change: WorkingState, payload: commands.Drain) -> None:
     change.state = membership.drain(change.state, payload.node, draining=payload.draining)
-    change.record(TransitionKind.MEMBER_CHANGED, node=payload.node)
+    change.add_transition(TransitionKind.MEMBER_CHANGED, node=payload.node)
 
 
-def _remove_member(change: WorkingState, payload: commands.Leave) -> None:
+def _remove_member(change: WorkingState, payload: commands.RemoveMember) -> None:
     member = change.state.members.get(payload.node)
     change.state = membership.leave(change.state, payload.node)
     if member is None:
         return
     if payload.node in change.state.voters:
         raise CommandRefused(RefusalCode.VOTER_CANNOT_LEAVE, node=payload.node)
-    change.record(TransitionKind.MEMBER_LEFT, node=payload.node)
+    change.add_transition(TransitionKind.MEMBER_LEFT, node=payload.node)
     _revoke_leases(change, payload.node, member.session + 1, JobEndCause.NODE_LEFT)
 
 
-def _without_transitions(
+def _wrap_plain_reducer(
     reducer: Callable[[ClusterState, Any, float], ClusterState],
 ) -> Callable[[WorkingState, Any], None]:
     def reduce(change: WorkingState, payload: commands.CommandPayload) -> None:
@@ -467,39 +473,39 @@ def _take_role(change: WorkingState, payload: commands.TakeRole) -> None:
     )
     change.update(roles=members.take_role(change.state.roles, role, change.now))
     if before is None or change.state.roles[payload.role].seq != before.seq:
-        change.record(TransitionKind.ROLE_CHANGED, node=payload.node)
+        change.add_transition(TransitionKind.ROLE_CHANGED, node=payload.node)
 
 
 def _yield_role(change: WorkingState, payload: commands.YieldRole) -> None:
     change.update(roles=members.yield_role(change.state.roles, payload.role, payload.node, payload.session))
-    change.record(TransitionKind.ROLE_CHANGED, node=payload.node)
+    change.add_transition(TransitionKind.ROLE_CHANGED, node=payload.node)
 
 
 def _set_voters(change: WorkingState, payload: commands.SetVoters) -> None:
-    change.update(voters=members.set_voters(change.state.members, change.state.voters, payload.voters))
-    change.record(TransitionKind.VOTERS_CHANGED)
+    change.update(voters=members.validate_and_sort_voters(change.state.members, change.state.voters, payload.voters))
+    change.add_transition(TransitionKind.VOTERS_CHANGED)
 
 
 def _halt(change: WorkingState, payload: commands.HaltAll) -> None:
     if change.state.halt is not None:
         raise CommandRefused(RefusalCode.ALREADY_HALTED, by=change.state.halt.by)
     change.update(halt=members.Halt(by=payload.by, reason=payload.reason, at=change.now))
-    change.record(TransitionKind.HALTED)
+    change.add_transition(TransitionKind.HALTED)
 
 
 def _resume(change: WorkingState, _payload: commands.ResumeAll) -> None:
     if change.state.halt is None:
         raise CommandRefused(RefusalCode.NOT_HALTED)
     change.update(halt=None)
-    change.record(TransitionKind.RESUMED)
+    change.add_transition(TransitionKind.RESUMED)
 
 
 def _change_settings(change: WorkingState, payload: commands.ChangeSettings) -> None:
     settings = change.state.settings or ClusterSettings()
-    origin = Provenance(revision=payload.expected + 1, by=payload.by, source=payload.source)
+    origin = RevisionProvenance(revision=payload.expected + 1, by=payload.by, source=payload.source)
     settings = add_revision(settings, origin, payload.values, payload.unset, at=change.now, reason=payload.reason)
     change.update(settings=settings)
-    change.record(TransitionKind.SETTINGS_CHANGED)
+    change.add_transition(TransitionKind.SETTINGS_CHANGED)
 
 
 def _end_experiment(change: WorkingState, payload: commands.EndExperiment) -> None:
@@ -509,7 +515,7 @@ def _end_experiment(change: WorkingState, payload: commands.EndExperiment) -> No
 
 
 def _adopt_variant(change: WorkingState, payload: commands.AdoptVariant) -> None:
-    change.state = experiment_commands.record_adoption(change.state, payload)
+    change.state = experiment_commands.record_variant_adoption(change.state, payload)
     _change_settings(change, payload.change)
 
 
@@ -521,28 +527,28 @@ def derive_seed(name: str, seq: int) -> int:
 _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     commands.Enqueue: _enqueue_job,
     commands.Assign: _assign_job,
-    commands.Start: _start_job,
-    commands.ReportTrainingPace: _report_pace,
+    commands.MarkJobStarted: _start_job,
+    commands.ReportSoloTrainingTime: _record_solo_training_time,
     commands.Complete: _complete_job,
     commands.Fail: _fail_job,
-    commands.Release: _release_job,
+    commands.RequeueJob: _release_job,
     commands.Cancel: _cancel_job,
-    commands.FoundCluster: _found_cluster,
+    commands.InitClusterId: _init_cluster_id,
     commands.FinalizeUpgrade: _finalize_upgrade,
     commands.Join: _join_member,
-    commands.ReportNetwork: _report_network,
-    commands.Invite: _without_transitions(membership.add_invitation),
-    commands.ConfirmRentals: _without_transitions(membership.confirm_rentals),
-    commands.AddViewToken: _without_transitions(membership.add_view_token),
-    commands.SetAdminToken: _without_transitions(membership.set_admin_token),
-    commands.RevokeAdminToken: _without_transitions(membership.revoke_admin_token),
+    commands.ReportTrustedAddress: _set_trusted_address,
+    commands.Invite: _wrap_plain_reducer(membership.add_invitation),
+    commands.ConfirmRentals: _wrap_plain_reducer(membership.demote_unlisted_rentals),
+    commands.AddViewToken: _wrap_plain_reducer(membership.add_view_token),
+    commands.SetAdminToken: _wrap_plain_reducer(membership.set_admin_token),
+    commands.RevokeAdminToken: _wrap_plain_reducer(membership.revoke_admin_token),
     commands.ExpireLeases: _expire_leases,
     commands.Drain: _drain_node,
-    commands.Leave: _remove_member,
+    commands.RemoveMember: _remove_member,
     commands.TakeRole: _take_role,
     commands.YieldRole: _yield_role,
     commands.SetVoters: _set_voters,
-    commands.ReportDataCount: _count_data,
+    commands.ReportSelfplayCount: _update_selfplay_count,
     commands.QualifyCandidate: _qualify_candidate,
     commands.QueueGauntlet: _queue_gauntlet,
     commands.SetSyncStrategy: _set_sync_strategy,
@@ -550,14 +556,14 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     commands.LabelNet: _label_net,
     commands.Promote: _promote,
     commands.RollBack: _roll_back,
-    commands.SetBaseline: _set_baseline,
-    commands.HoldRollbacks: _hold_rollbacks,
+    commands.SetBaseline: _set_user_baseline,
+    commands.SuspendAutoRollbacks: _set_rollback_hold,
     commands.HaltAll: _halt,
     commands.ResumeAll: _resume,
     commands.ChangeSettings: _change_settings,
-    commands.StartExperiment: _without_transitions(experiment_commands.start_experiment),
-    commands.ReportExperimentUsage: _without_transitions(experiment_commands.record_usage),
-    commands.DiscardTrials: _without_transitions(experiment_commands.discard_trials),
+    commands.StartExperiment: _wrap_plain_reducer(experiment_commands.start_experiment),
+    commands.ReportExperimentSlots: _wrap_plain_reducer(experiment_commands.record_slot_usage),
+    commands.DiscardNodeTrials: _wrap_plain_reducer(experiment_commands.discard_node_trials),
     commands.EndExperiment: _end_experiment,
     commands.AdoptVariant: _adopt_variant,
 }

@@ -1,7 +1,13 @@
 """Applies the commands about experiments; apply.py ends their jobs."""
 
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import AdoptVariant, DiscardTrials, EndExperiment, ReportExperimentUsage, StartExperiment
+from managers.state.commands import (
+    AdoptVariant,
+    DiscardNodeTrials,
+    EndExperiment,
+    ReportExperimentSlots,
+    StartExperiment,
+)
 from managers.state.records import experiments
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import TrialOutcome, TrialTask
@@ -13,7 +19,7 @@ def start_experiment(state: ClusterState, payload: StartExperiment, now: float) 
     return state.model_copy(update={"experiments": experiments.add_experiment(state.experiments, payload.plan, now)})
 
 
-def record_usage(state: ClusterState, payload: ReportExperimentUsage, now: float) -> ClusterState:
+def record_slot_usage(state: ClusterState, payload: ReportExperimentSlots, now: float) -> ClusterState:
     """Charge the time since the previous reading, and store the new one."""
     experiment = experiments.require_running(state.experiments, payload.experiment)
     usage = experiment.usage.advance(now).model_copy(update={"busy": payload.busy, "slots": payload.slots})
@@ -26,7 +32,7 @@ def complete_trial(state: ClusterState, job: Job, task: TrialTask, outcome: Tria
     return _store_experiment(state, experiments.add_trial_result(experiment, job, task.number, outcome, now))
 
 
-def discard_trials(state: ClusterState, payload: DiscardTrials, _now: float) -> ClusterState:
+def discard_node_trials(state: ClusterState, payload: DiscardNodeTrials, _now: float) -> ClusterState:
     """Forget the results of one node."""
     experiment = experiments.require_running(state.experiments, payload.experiment)
     results = {number: result for number, result in experiment.results.items() if result.node != payload.node}
@@ -40,7 +46,7 @@ def end_experiment(state: ClusterState, payload: EndExperiment, now: float) -> C
     return _store_experiment(state, experiment, status=payload.status, reason=payload.reason, ended_at=now, usage=usage)
 
 
-def record_adoption(state: ClusterState, payload: AdoptVariant) -> ClusterState:
+def record_variant_adoption(state: ClusterState, payload: AdoptVariant) -> ClusterState:
     """Remember which revision of the settings applies a variant."""
     experiment = state.experiments.get(payload.experiment)
     if experiment is None or not 0 < payload.variant < len(experiment.plan.arms):

@@ -6,10 +6,10 @@ Names are `training.STATUS` (succeeded, failed, cancelled, lost), `verdict.VERDI
 
 from managers.state.cluster_state import ClusterState, StateTransition, TransitionKind
 from managers.state.records.learners import Learner
-from managers.state.records.tasks import GauntletOutcome, is_dry_run
+from managers.state.records.tasks import GauntletOutcome, is_dry_run_gauntlet
 
 
-def count_transitions(state: ClusterState, transitions: tuple[StateTransition, ...]) -> ClusterState:
+def increment_lifetime_counts(state: ClusterState, transitions: tuple[StateTransition, ...]) -> ClusterState:
     """Add a command's transitions to the counters of their configurations."""
     for transition in transitions:
         if transition.game is None:
@@ -28,12 +28,12 @@ def count_promotions(learner: Learner) -> int:
 
 
 def _counter_name(state: ClusterState, learner: Learner, transition: StateTransition) -> str | None:
-    if transition.what is TransitionKind.CHAMPION_PROMOTED and learner.reign is not None:
-        return f"promotion.{learner.reign.kind}"
+    if transition.what is TransitionKind.CHAMPION_PROMOTED and learner.current_reign is not None:
+        return f"promotion.{learner.current_reign.kind}"
     if transition.what is TransitionKind.CHAMPION_ROLLED_BACK and learner.rollbacks:
         return f"rollback.{learner.rollbacks[-1].trigger}"
     job = state.jobs.finished.get(transition.job or "")  # a transition of an ended job is its end
-    if job is None or not transition.what.startswith("job_") or is_dry_run(job.task):
+    if job is None or not transition.what.startswith("job_") or is_dry_run_gauntlet(job.task):
         return None
     if job.kind == "training":
         return f"training.{job.status}"

@@ -5,18 +5,18 @@ from typing import TypeVar
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AddViewToken, ConfirmRentals, Invite, RevokeAdminToken, SetAdminToken
 from managers.state.records import members
-from managers.state.records.members import Member, NodeOrigin
-from managers.state.records.tokens import AdminTokenRecord, PendingGuest, ViewToken
+from managers.state.records.members import Member, NodeTrustOrigin
+from managers.state.records.tokens import AdminTokenRecord, GuestInvitation, ViewToken
 from managers.state.refusal import CommandRefused, RefusalCode
 
 T = TypeVar("T")
-Node = TypeVar("Node", Member, PendingGuest)
+Node = TypeVar("Node", Member, GuestInvitation)
 
 
 def add_invitation(state: ClusterState, payload: Invite, now: float) -> ClusterState:
     """Add an invitation."""
     _require_free_name(state, payload.node)
-    invitation = PendingGuest(**payload.model_dump(exclude={"kind"}), created_at=now)
+    invitation = GuestInvitation(**payload.model_dump(exclude={"kind"}), created_at=now)
     return state.model_copy(update={"invitations": {**state.invitations, payload.node: invitation}})
 
 
@@ -31,7 +31,7 @@ def join(state: ClusterState, member: Member) -> ClusterState:
     """Add a member or begin its new session; the origin in its record or invitation overrides the one it claims."""
     node = member.node
     if node in state.invitations:
-        member = state.invitations[node].admit(member)
+        member = state.invitations[node].to_admitted_member(member)
     elif node in state.members:
         member = member.model_copy(update={"origin": state.members[node].origin})
     else:
@@ -64,13 +64,13 @@ def leave(state: ClusterState, name: str) -> ClusterState:
     return state.model_copy(update={"members": remaining, "former_members": former})
 
 
-def confirm_rentals(state: ClusterState, payload: ConfirmRentals, _now: float) -> ClusterState:
+def demote_unlisted_rentals(state: ClusterState, payload: ConfirmRentals, _now: float) -> ClusterState:
     """Turn the unconfirmed rentals that the renter does not list into invited guests."""
     unlisted = set(state.unconfirmed_rentals) - set(payload.nodes)
 
     def demote(table: dict[str, Node]) -> dict[str, Node]:
-        nodes = (node for node in unlisted if node in table and table[node].origin is NodeOrigin.RENTED)
-        return table | {node: table[node].model_copy(update={"origin": NodeOrigin.INVITED}) for node in nodes}
+        nodes = (node for node in unlisted if node in table and table[node].origin is NodeTrustOrigin.RENTED)
+        return table | {node: table[node].model_copy(update={"origin": NodeTrustOrigin.INVITED}) for node in nodes}
 
     tables = {"members": demote(state.members), "invitations": demote(state.invitations), "unconfirmed_rentals": ()}
     return state.model_copy(update=tables)
@@ -91,7 +91,7 @@ def revoke_admin_token(state: ClusterState, payload: RevokeAdminToken, _now: flo
 def _require_free_name(state: ClusterState, name: str) -> None:
     if name in state.members or name in state.invitations or name in state.view_tokens:
         raise CommandRefused(RefusalCode.NAME_IN_USE, name=name)
-    if state.used_name_count >= members.MEMBERS_MAX:
+    if state.member_and_token_count >= members.MEMBERS_MAX:
         raise CommandRefused(RefusalCode.TOO_MANY_MEMBERS, limit=members.MEMBERS_MAX)
 
 

@@ -14,15 +14,15 @@ def upgrade_state(state: ClusterState) -> ClusterState:
     """Name the player of all canary games. Of jobs that ended at the same time, the first one counts."""
     canaries = (job for job in reversed(state.jobs.finished.values()) if job.kind == "canary")
     players = {(job.game, job.ended_at): job.node for job in canaries if job.node is not None}
-    return map_learners(state, lambda learner: _set_players(learner, players))
+    return map_learners(state, lambda learner: _set_canary_nodes(learner, players))
 
 
 def downgrade_state(state: ClusterState) -> ClusterState:
     """Drop the player of all canary games."""
-    return map_learners(state, lambda learner: _set_players(learner, {}))
+    return map_learners(state, lambda learner: _set_canary_nodes(learner, {}))
 
 
-def _set_players(learner: Learner, players: Mapping[tuple[str, float | None], str]) -> Learner:
+def _set_canary_nodes(learner: Learner, players: Mapping[tuple[str, float | None], str]) -> Learner:
     seen, job_games = (
         tuple(games.model_copy(update={"node": players.get((learner.game, games.at))}) for games in records)
         for records in (learner.seen, learner.job_games)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import CommandPayload, Fail, Release
+from managers.state.commands import CommandPayload, Fail, RequeueJob
 from managers.state.records.base import truncate
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.learners import AbortedGauntlet, NetRecord
@@ -32,14 +32,14 @@ ABORTED_GAUNTLET = re.compile(r"(gauntlet-[a-z0-9_]{1,20}-[0-9]{1,20}) (failed|c
 
 def upgrade_command(payload: CommandPayload) -> CommandPayload:
     """Name the cause of a failure whose message says that memory ran out."""
-    if isinstance(payload, Fail | Release) and _is_out_of_memory(payload.reason):
+    if isinstance(payload, Fail | RequeueJob) and _is_out_of_memory(payload.reason):
         return payload.model_copy(update={"cause": JobEndCause.OUT_OF_MEMORY})
     return payload
 
 
 def downgrade_command(payload: CommandPayload) -> CommandPayload:
     """Move the cause of a failure into its message."""
-    if isinstance(payload, Fail | Release) and payload.cause is not None:
+    if isinstance(payload, Fail | RequeueJob) and payload.cause is not None:
         return payload.model_copy(update={"reason": _encode_reason(payload.reason, payload.cause), "cause": None})
     return payload
 

@@ -18,19 +18,19 @@ from typing import TypeVar
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import (
     AddViewToken,
-    Command,
+    CommandEnvelope,
     CommandPayload,
     Invite,
     Join,
-    Leave,
+    RemoveMember,
     RevokeAdminToken,
     SetAdminToken,
     SetVoters,
     TakeRole,
     YieldRole,
 )
-from managers.state.records.members import Member, NodeOrigin, RoleLease
-from managers.state.records.tokens import AdminTokenRecord, GuestOrigin, PendingGuest, ViewToken
+from managers.state.records.members import Member, NodeTrustOrigin, RoleLease
+from managers.state.records.tokens import AdminTokenRecord, GuestInvitation, GuestOrigin, ViewToken
 from managers.state.reducers.apply import apply
 
 GUEST_NAME = re.compile(r"guest\.[0-9a-f]{8}")
@@ -52,7 +52,7 @@ def is_guest_name(node: str) -> bool:
 
 def new_guest_name(origin: GuestOrigin) -> str:
     """A random name that encodes an origin."""
-    first_byte = 0 if origin is NodeOrigin.INVITED else 1 + secrets.randbelow(255)
+    first_byte = 0 if origin is NodeTrustOrigin.INVITED else 1 + secrets.randbelow(255)
     return f"guest.{first_byte:02x}{secrets.token_hex(3)}"
 
 
@@ -75,7 +75,7 @@ def upgrade_command(payload: CommandPayload) -> CommandPayload:
     if typed is not payload and downgrade_command(typed) == payload:
         return typed
     if isinstance(payload, Join) and is_guest_name(payload.node):
-        return payload.model_copy(update={"origin": NodeOrigin.INVITED})
+        return payload.model_copy(update={"origin": NodeTrustOrigin.INVITED})
     return payload
 
 
@@ -83,7 +83,7 @@ def downgrade_command(payload: CommandPayload) -> CommandPayload:
     """The old encoding of a command."""
     match payload:
         case Join() if is_guest_name(payload.node):
-            return payload.model_copy(update={"origin": NodeOrigin.OWN})
+            return payload.model_copy(update={"origin": NodeTrustOrigin.OWN})
         case Invite() if payload.origin is _decode_guest_origin(payload.node, is_renting=True):
             return Join(
                 node=payload.node, session=payload.expires_at, cores=0, public_key=payload.public_key, spot=True
@@ -99,19 +99,19 @@ def downgrade_command(payload: CommandPayload) -> CommandPayload:
             return payload
 
 
-def apply_command(state: ClusterState, command: Command) -> tuple[ClusterState, CommandResult]:
+def apply_command(state: ClusterState, command: CommandEnvelope) -> tuple[ClusterState, CommandResult]:
     """Apply a command to a state of schema 1."""
     payload = downgrade_command(command.body) if command.version == 1 else command.body
     names_token = getattr(payload, "node", None) in state.schema1_members
-    if names_token or isinstance(payload, Join | Leave | TakeRole | YieldRole | SetVoters):
-        merged, result = apply(_merge_token_tables(state), command.model_copy(update={"body": payload}))
+    if names_token or isinstance(payload, Join | RemoveMember | TakeRole | YieldRole | SetVoters):
+        merged, result = apply(_fold_tokens_into_tables(state), command.model_copy(update={"body": payload}))
         after = upgrade_state(merged)
         if after.members == state.members:  # readers cache by the identity of this table
             after = after.model_copy(update={"members": state.members})
         return after, result
     after, result = apply(state, command)
-    if after.schema_version == 1 and _is_renting(after) != _is_renting(state):
-        after = upgrade_state(_merge_token_tables(after))
+    if after.schema_version == 1 and _has_recent_renter(after) != _has_recent_renter(state):
+        after = upgrade_state(_fold_tokens_into_tables(after))
     return after, result
 
 
@@ -120,16 +120,16 @@ def apply_command(state: ClusterState, command: Command) -> tuple[ClusterState, 
 
 def upgrade_state(state: ClusterState) -> ClusterState:
     """Move the encoded facts to typed fields."""
-    is_renting = _is_renting(state)
-    members, invitations, view_tokens = dict[str, Member](), dict[str, PendingGuest](), dict[str, ViewToken]()
+    is_renting = _has_recent_renter(state)
+    members, invitations, view_tokens = dict[str, Member](), dict[str, GuestInvitation](), dict[str, ViewToken]()
     token_entries = dict[str, tuple[int, Member]]()
     for position, (name, member) in enumerate(state.members.items()):
         if not _is_token_entry(member):
             members[name] = _with_origin(member, _decode_origin(name, is_renting=is_renting))
             continue
-        token_entries[name] = position, _with_origin(member, NodeOrigin.OWN)
+        token_entries[name] = position, _with_origin(member, NodeTrustOrigin.OWN)
         if member.spot:
-            invitations[name] = PendingGuest(
+            invitations[name] = GuestInvitation(
                 node=name, origin=_decode_guest_origin(name, is_renting=is_renting), public_key=member.public_key,
                 created_at=member.joined_at, expires_at=member.session, draining=member.draining,
             )  # fmt: skip
@@ -140,7 +140,7 @@ def upgrade_state(state: ClusterState) -> ClusterState:
     roles = enumerate(state.roles.items())
     admin_entries = {name: (position, role) for position, (name, role) in roles if name.startswith(ADMIN_ROLE_PREFIX)}
     former = set[str]().union(*(learner.data for learner in state.learners.values())) - members.keys()
-    rented = (name for name, node in (members | invitations).items() if node.origin is NodeOrigin.RENTED)
+    rented = (name for name, node in (members | invitations).items() if node.origin is NodeTrustOrigin.RENTED)
     return state.model_copy(
         update={
             "members": members,
@@ -158,22 +158,22 @@ def upgrade_state(state: ClusterState) -> ClusterState:
 
 def downgrade_state(state: ClusterState) -> ClusterState:
     """Move the typed facts back into the tables of members and roles."""
-    merged = _merge_token_tables(state)
-    members = {name: _with_origin(member, NodeOrigin.OWN) for name, member in merged.members.items()}
+    merged = _fold_tokens_into_tables(state)
+    members = {name: _with_origin(member, NodeTrustOrigin.OWN) for name, member in merged.members.items()}
     return merged.model_copy(update={"members": members})
 
 
-def _merge_token_tables(state: ClusterState) -> ClusterState:
+def _fold_tokens_into_tables(state: ClusterState) -> ClusterState:
     """The typed fields decide which tokens exist, because a restore or a recovery removes tokens there."""
     tokens = {name: state.schema1_members[name] for name in (*state.invitations, *state.view_tokens)}
     return state.model_copy(
         update={
-            "members": _insert_entries(state.members, tokens),
+            "members": _insert_at_positions(state.members, tokens),
             "invitations": {},
             "view_tokens": {},
             "former_members": {},
             "unconfirmed_rentals": (),
-            "roles": _insert_entries(state.roles, {} if state.admin_token is None else state.schema1_roles),
+            "roles": _insert_at_positions(state.roles, {} if state.admin_token is None else state.schema1_roles),
             "admin_token": None,
             "schema1_members": {},
             "schema1_roles": {},
@@ -181,7 +181,7 @@ def _merge_token_tables(state: ClusterState) -> ClusterState:
     )
 
 
-def _insert_entries(table: dict[str, T], entries: dict[str, tuple[int, T]]) -> dict[str, T]:
+def _insert_at_positions(table: dict[str, T], entries: dict[str, tuple[int, T]]) -> dict[str, T]:
     items = list(table.items())
     for name, (position, record) in sorted(entries.items(), key=lambda item: item[1][0]):
         items.insert(position, (name, record))
@@ -193,18 +193,18 @@ def _is_token_entry(record: Member | Join) -> bool:
     return record.session < SESSION_MIN and not record.cores and is_guest_name(record.node)
 
 
-def _is_renting(state: ClusterState) -> bool:
+def _has_recent_renter(state: ClusterState) -> bool:
     role = state.roles.get(RENTER_ROLE)
     return role is not None and state.now < role.until + RENTER_ABSENCE_MAX_S
 
 
-def _decode_origin(node: str, *, is_renting: bool) -> NodeOrigin:
-    return _decode_guest_origin(node, is_renting=is_renting) if is_guest_name(node) else NodeOrigin.OWN
+def _decode_origin(node: str, *, is_renting: bool) -> NodeTrustOrigin:
+    return _decode_guest_origin(node, is_renting=is_renting) if is_guest_name(node) else NodeTrustOrigin.OWN
 
 
 def _decode_guest_origin(node: str, *, is_renting: bool) -> GuestOrigin:
     """Release 0.2.0 named invited guests like rented ones; in a cluster that does not rent, all are invited."""
-    return NodeOrigin.RENTED if is_renting and not node.startswith(INVITED_PREFIX) else NodeOrigin.INVITED
+    return NodeTrustOrigin.RENTED if is_renting and not node.startswith(INVITED_PREFIX) else NodeTrustOrigin.INVITED
 
 
 def _decode_admin_token(roles: Iterable[RoleLease]) -> AdminTokenRecord | None:
@@ -214,5 +214,5 @@ def _decode_admin_token(roles: Iterable[RoleLease]) -> AdminTokenRecord | None:
     return AdminTokenRecord(digest=role.name.removeprefix(ADMIN_ROLE_PREFIX), node=role.node, session=role.session)
 
 
-def _with_origin(member: Member, origin: NodeOrigin) -> Member:
+def _with_origin(member: Member, origin: NodeTrustOrigin) -> Member:
     return member if member.origin is origin else member.model_copy(update={"origin": origin})

@@ -6,19 +6,19 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.deciders.settings_changes import plan_undo
+from managers.deciders.settings_changes import settings_patch_for_undo
 from managers.experiments import records
 from managers.experiments.arms import TESTABLE
 from managers.experiments.planner import plan_experiment
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AdoptVariant, CommandPayload, EndExperiment, StartExperiment
 from managers.state.records.experiments import Experiment, ExperimentStatus
-from managers.state.records.settings import ChangeSource
+from managers.state.records.settings import SettingsChangeSource
 from managers.state.schema import require_schema
 from p2p.api.admin.settings import SettingsApi
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.requests import EmptyBody
-from p2p.api.schemas.settings import SettingsWriteRequest
+from p2p.api.schemas.settings import SettingsWriteBase
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.config.cluster_patch import SettingsPatch
@@ -37,21 +37,21 @@ class ExperimentsApi:
     def handlers(self) -> Handlers:
         """The handlers, by route."""
         return {
-            "GET /experiments": self._list,
-            "GET /experiments/{id}": self._show,
+            "GET /experiments": self._list_experiments,
+            "GET /experiments/{id}": self._show_experiment,
             "POST /admin/experiments": self._start,
             "POST /admin/experiments/{id}/cancel": self._cancel,
             "POST /admin/experiments/{id}/adopt": self._adopt_variant,
             "POST /admin/experiments/{id}/undo": self._undo_adoption,
         }
 
-    async def _list(self, _request: web.Request) -> web.Response:
+    async def _list_experiments(self, _request: web.Request) -> web.Response:
         state = self._node.state
         newest_first = list(reversed(state.experiments.values()))
         reports = await asyncio.to_thread(_build_reports, state, newest_first) if newest_first else ()
         return json_response(records.ExperimentList(experiments=reports, testable=TESTABLE))
 
-    async def _show(self, request: web.Request) -> web.Response:
+    async def _show_experiment(self, request: web.Request) -> web.Response:
         return json_response(await self._build_report(self._require_experiment(request)))
 
     async def _start(self, request: web.Request) -> web.Response:
@@ -65,22 +65,22 @@ class ExperimentsApi:
             # The first report is slow. If the client gives up meanwhile, nothing has started.
             report = await self._build_report(Experiment(id=0, plan=plan, created_at=node.clock()))
             if not body.dry_run:
-                await self._write_command(StartExperiment(plan=plan))
+                await self._commit_or_refuse(StartExperiment(plan=plan))
                 report = await self._build_report(node.state.experiments[max(node.state.experiments)])
         return json_response(report)
 
     async def _cancel(self, request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)
         experiment = self._require_experiment(request)
-        await self._write_command(EndExperiment(experiment=experiment.id, status=ExperimentStatus.CANCELLED))
-        return await self._show(request)
+        await self._commit_or_refuse(EndExperiment(experiment=experiment.id, status=ExperimentStatus.CANCELLED))
+        return await self._show_experiment(request)
 
     async def _adopt_variant(self, request: web.Request) -> web.Response:
         body, experiment = await parse_request_body(request, records.AdoptRequest), self._require_experiment(request)
-        variant = _choose_variant(await self._build_report(experiment), body)
+        variant = _choose_variant_to_adopt(await self._build_report(experiment), body)
         return await self._settings.apply_change(
             request,
-            SettingsWriteRequest(reason=f"adopted from experiment {experiment.id}"),
+            SettingsWriteBase(reason=f"adopted from experiment {experiment.id}"),
             lambda _: SettingsPatch(variant.settings),
             wrap=lambda change: AdoptVariant(experiment=experiment.id, variant=variant.number, change=change),
         )
@@ -90,9 +90,9 @@ class ExperimentsApi:
         experiment = self._require_experiment(request)
         if experiment.adopted is None or (await self._build_report(experiment)).adopted is None:
             raise RequestError(f"nothing to undo: no adopted settings of experiment {experiment.id} are in force", 409)
-        body = SettingsWriteRequest(reason=f"reverts the adoption of experiment {experiment.id}")
-        plan = partial(plan_undo, number=experiment.adopted.revision)
-        return await self._settings.apply_change(request, body, plan, ChangeSource.UNDO)
+        body = SettingsWriteBase(reason=f"reverts the adoption of experiment {experiment.id}")
+        plan = partial(settings_patch_for_undo, number=experiment.adopted.revision)
+        return await self._settings.apply_change(request, body, plan, SettingsChangeSource.UNDO)
 
     def _require_experiment(self, request: web.Request) -> Experiment:
         typed = request.match_info["id"]
@@ -103,7 +103,7 @@ class ExperimentsApi:
     async def _build_report(self, experiment: Experiment) -> records.ExperimentReport:
         return (await asyncio.to_thread(_build_reports, self._node.state, [experiment]))[0]
 
-    async def _write_command(self, command: CommandPayload) -> None:
+    async def _commit_or_refuse(self, command: CommandPayload) -> None:
         result = await self._node.local.write(command)
         if not result.accepted:
             raise RequestError(result.reason, 409)
@@ -115,7 +115,7 @@ def _build_reports(state: ClusterState, experiments: Iterable[Experiment]) -> tu
     return tuple(build_report(state, experiment) for experiment in experiments)
 
 
-def _choose_variant(report: records.ExperimentReport, request: records.AdoptRequest) -> records.VariantReport:
+def _choose_variant_to_adopt(report: records.ExperimentReport, request: records.AdoptRequest) -> records.VariantReport:
     if report.kind == "match":
         raise RequestError("a match has no settings to adopt; to use its winning net, run `ringrift promote`", 409)
     default = report.winner or (1 if len(report.variants) == 1 else None)

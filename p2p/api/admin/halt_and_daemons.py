@@ -27,14 +27,16 @@ def halt_and_daemon_handlers(node: NodeFacade) -> Handlers:
 
     async def halt(request: web.Request) -> web.Response:
         body = await parse_request_body(request, HaltRequest)
-        return command_response(await node.local.write(HaltAll(by=ADMIN, reason=body.reason.strip() or NO_REASON)))
+        return command_result_response(
+            await node.local.write(HaltAll(by=ADMIN, reason=body.reason.strip() or NO_REASON))
+        )
 
     async def resume(request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)
-        return command_response(await node.local.write(ResumeAll(by=ADMIN)))
+        return command_result_response(await node.local.write(ResumeAll(by=ADMIN)))
 
     async def list_daemons(_request: web.Request) -> web.Response:
-        daemons = {name: build_daemon_row(service) for name, service in node.local.services.items()}
+        daemons = {name: build_daemon_row(service) for name, service in node.local.service_statuses.items()}
         return json_response(DaemonsResponse(daemons=daemons))
 
     async def control_daemon(request: web.Request) -> web.Response:
@@ -42,13 +44,13 @@ def halt_and_daemon_handlers(node: NodeFacade) -> Handlers:
         name, action = request.match_info["name"], request.match_info["action"]
         if action not in ACTIONS:
             raise RequestError(f"unknown order {action}; use {', '.join(ACTIONS)}", 404)
-        if name not in node.local.services:
-            raise RequestError(f"unknown daemon {name}; choose one of {', '.join(node.local.services)}", 404)
+        if name not in node.local.service_statuses:
+            raise RequestError(f"unknown daemon {name}; choose one of {', '.join(node.local.service_statuses)}", 404)
         if action != "start":
             await node.stop_service(name)
         if action != "stop":
             await node.start_service(name)
-        return json_response(DaemonResponse(name=name, **dict(build_daemon_row(node.local.services[name]))))
+        return json_response(DaemonResponse(name=name, **dict(build_daemon_row(node.local.service_statuses[name]))))
 
     return {
         "POST /admin/halt": halt,
@@ -58,7 +60,7 @@ def halt_and_daemon_handlers(node: NodeFacade) -> Handlers:
     }
 
 
-def command_response(result: CommandResult) -> web.Response:
+def command_result_response(result: CommandResult) -> web.Response:
     """The response with the result of a command."""
     code = "" if result.refusal is None else result.refusal.code
     response = CommandResponse(changed=result.accepted, seq=result.seq, reason=result.reason, reason_code=code)

@@ -23,7 +23,7 @@ from managers.state.commands import Enqueue
 from managers.state.records.jobs import Job
 from managers.state.schema import require_schema
 from p2p.api.node_facade import NodeFacade
-from p2p.api.public.elo_and_config import parse_choice, parse_game_param
+from p2p.api.public.elo_and_config import parse_choice_param, parse_game_param
 from p2p.api.schemas import manual_steps
 from p2p.api.schemas.requests import EmptyBody, SyncRequest, TrainRequest
 from p2p.api.schemas.responses import QueuedJobResponse, SyncPlanResponse, SyncResponse
@@ -85,7 +85,7 @@ def _replace_exported_shards(folder: NodeFolder, game: str, window: Sequence[Fil
     return list(exported.values())
 
 
-def scheduling_handlers(node: NodeFacade) -> Handlers:
+def manual_job_handlers(node: NodeFacade) -> Handlers:
     """The handlers, by route."""
 
     async def selfplay(request: web.Request) -> web.Response:
@@ -98,9 +98,9 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
 
     async def scheduling(request: web.Request) -> web.Response:
         game = parse_game_param(request) or node.settings.games[0]
-        is_training = parse_choice(request, "kind", ("selfplay", "training")) == "training"
+        is_training = parse_choice_param(request, "kind", ("selfplay", "training")) == "training"
         command = node.build_training_job(game) if is_training else _build_selfplay_job(node, game, 0)
-        return json_response(_describe_schedule(node, command))
+        return json_response(_preview_node_schedules(node, command))
 
     async def cleanup(request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)
@@ -116,7 +116,7 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
 def pin_job_to_node(node: NodeFacade, command: Enqueue, target: str | None) -> Enqueue:
     """Pin a job to a node, by default the best one; RequestError if that is unknown or cannot run it."""
     require_schema(node.state.schema_version, 2, "running a job on a chosen node")
-    chosen = next((ranked for ranked in _rank_nodes(node, command) if target in {None, ranked.node}), None)
+    chosen = next((ranked for ranked in _rank_nodes_for_job(node, command) if target in {None, ranked.node}), None)
     if chosen is None:
         raise RequestError(f"unknown node {target}; `ringrift-p2p nodes` lists them", 404)
     if chosen.unfit:
@@ -137,7 +137,7 @@ def _build_selfplay_job(node: NodeFacade, game: str, games: int) -> Enqueue:
     return Enqueue(task=task, priority=REQUESTED_PRIORITY, attempts_max=node.settings.jobs.attempts_max)
 
 
-def _rank_nodes(node: NodeFacade, command: Enqueue) -> tuple[RankedNode, ...]:
+def _rank_nodes_for_job(node: NodeFacade, command: Enqueue) -> tuple[RankedNode, ...]:
     job = Job(id="requested", task=command.task, priority=0, cores=command.cores, attempts_max=1, queued_at=0)
     trust = TrustPolicy.from_settings(node.settings, node.local.membership.reliability.quarantined)
     jobs = node.state.jobs.active.values()
@@ -145,16 +145,16 @@ def _rank_nodes(node: NodeFacade, command: Enqueue) -> tuple[RankedNode, ...]:
     return NodeSelector(node.state, node.local.unfit_nodes, trust).rank_nodes(job, pinned)
 
 
-def _describe_schedule(node: NodeFacade, command: Enqueue) -> manual_steps.SchedulingResponse:
+def _preview_node_schedules(node: NodeFacade, command: Enqueue) -> manual_steps.NodeRankingResponse:
     scheduler, machines, rows = SelfplayScheduler(node.settings), node.local.machines, []
     unfit = node.local.unfit_nodes
-    configs = scheduler.pick_configs(node.state, node.clock(), unfit) if node.settings.active_games else {}
-    for ranked in _rank_nodes(node, command):
+    configs = scheduler.pick_config_per_node(node.state, node.clock(), unfit) if node.settings.active_games else {}
+    for ranked in _rank_nodes_for_job(node, command):
         member = node.state.members[ranked.node]
         usable = {"gpus": usable_gpus(member, machines.get(member.node)), "cores": member.cores if ranked.parts else 0}
         targets = scheduler.get_hybrid_job_targets(member.model_copy(update=usable))
         rows.append(
-            manual_steps.NodeSchedule(
+            manual_steps.NodeScoreAndPlan(
                 node_id=ranked.node,
                 score=ranked.score,
                 parts=dict(ranked.parts),
@@ -164,10 +164,10 @@ def _describe_schedule(node: NodeFacade, command: Enqueue) -> manual_steps.Sched
                 cpu_jobs=targets.cpu,
             )
         )
-    return manual_steps.SchedulingResponse(nodes=tuple(rows))
+    return manual_steps.NodeRankingResponse(nodes=tuple(rows))
 
 
-def sync_handlers(exchange: PeerFileExchange) -> Handlers:
+def file_sync_handlers(exchange: PeerFileExchange) -> Handlers:
     """The handlers, by route."""
 
     async def plan(_request: web.Request) -> web.Response:
@@ -180,7 +180,7 @@ def sync_handlers(exchange: PeerFileExchange) -> Handlers:
         passes = [it.passes for it in exchange.replicators if what in {"all", it.what}]
         before, done = sum(it.fetched for it in passes), True
         for it in passes:
-            done &= await it.request_pass(SYNC_WAIT_S / len(passes))
+            done &= await it.trigger_and_await_pass(SYNC_WAIT_S / len(passes))
         return json_response(
             SyncResponse(
                 done=done,
@@ -193,7 +193,7 @@ def sync_handlers(exchange: PeerFileExchange) -> Handlers:
     return {"GET /admin/sync": plan, "POST /admin/sync": sync}
 
 
-def training_handlers(node: NodeFacade) -> Handlers:
+def start_training_handlers(node: NodeFacade) -> Handlers:
     """The handler, by route."""
 
     async def train(request: web.Request) -> web.Response:

@@ -22,7 +22,13 @@ from p2p.api.schemas.requests import EmptyBody
 from p2p.auth.cluster_tokens import make_view_token
 from p2p.membership.join import guest_tokens
 from p2p.membership.join.bootstrap import list_voter_contacts
-from p2p.membership.member_admin import MemberAdmin, MemberResponse, PauseRequest, RemoveMemberRequest, SetPausedRequest
+from p2p.membership.member_admin import (
+    MemberActionProgress,
+    MemberAdmin,
+    PauseDurationRequest,
+    RemoveMemberRequest,
+    SetPausedRequest,
+)
 from p2p.transport.server.error_responses import Handler, RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
 
@@ -38,14 +44,14 @@ class PausableNode(Protocol):
         """Its name."""
 
     @property
-    def draining(self) -> bool:
+    def is_draining(self) -> bool:
         """Whether it is draining."""
 
-    async def apply_pause_request(self, request: SetPausedRequest) -> MemberResponse:
+    async def apply_pause_request(self, request: SetPausedRequest) -> MemberActionProgress:
         """Pause it, or end its pause."""
 
 
-def member_handlers(admin: MemberAdmin, own: PausableNode) -> Handlers:
+def member_admin_handlers(admin: MemberAdmin, own: PausableNode) -> Handlers:
     """The handlers, by route."""
 
     async def drain(request: web.Request) -> web.Response:
@@ -53,7 +59,7 @@ def member_handlers(admin: MemberAdmin, own: PausableNode) -> Handlers:
         return json_response(await admin.drain(request.match_info["node"]))
 
     async def pause(request: web.Request) -> web.Response:
-        body = await parse_request_body(request, PauseRequest)
+        body = await parse_request_body(request, PauseDurationRequest)
         return json_response(await admin.pause(request.match_info["node"], body.for_s))
 
     async def resume(request: web.Request) -> web.Response:
@@ -76,13 +82,13 @@ def member_handlers(admin: MemberAdmin, own: PausableNode) -> Handlers:
     }
 
 
-def handle_own_pause_locally(handlers: Handlers, own: PausableNode) -> Handlers:
+def with_local_self_pause(handlers: Handlers, own: PausableNode) -> Handlers:
     """The handlers, where this node pauses and resumes itself locally; only ending a drain needs the leader."""
 
     async def pause(request: web.Request) -> web.StreamResponse:
         if request.match_info["node"] != own.node:
             return await handlers[PAUSE](request)
-        body = await parse_request_body(request, PauseRequest)
+        body = await parse_request_body(request, PauseDurationRequest)
         return json_response(await own.apply_pause_request(SetPausedRequest(paused=True, for_s=body.for_s)))
 
     async def resume(request: web.Request) -> web.StreamResponse:
@@ -90,13 +96,13 @@ def handle_own_pause_locally(handlers: Handlers, own: PausableNode) -> Handlers:
             return await handlers[RESUME](request)
         await parse_request_body(request, EmptyBody)
         response = await own.apply_pause_request(SetPausedRequest(paused=False))
-        return await handlers[RESUME](request) if own.draining else json_response(response)
+        return await handlers[RESUME](request) if own.is_draining else json_response(response)
 
     replaced: dict[str, Handler] = {PAUSE: pause, RESUME: resume}
     return {**handlers, **replaced}
 
 
-def token_handlers(leader: NodeFacade) -> Handlers:
+def access_token_handlers(leader: NodeFacade) -> Handlers:
     """The handlers, by route."""
 
     async def create(request: web.Request) -> web.Response:

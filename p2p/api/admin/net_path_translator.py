@@ -15,11 +15,16 @@ from typing import TypeVar
 from pydantic import BaseModel, ValidationError
 
 from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.net_importer import VERSION, version_path
+from managers.promotion.net_importer import VERSION, model_path_for_digest
 from managers.promotion.tickets import PromotionTicket, ticket_number
-from managers.promotion.version_numbers import VersionNumbers
-from p2p.api.admin.promotions import find_learner_for_net, find_net_file, require_net_exists, require_strategy_support
-from p2p.api.leader_forwarder import BodyTranslation
+from managers.promotion.version_numbers import NetVersionResolver
+from p2p.api.admin.promotions import (
+    find_game_learner_for_net,
+    find_net_file,
+    require_net_exists,
+    require_sync_strategy_schema,
+)
+from p2p.api.leader_forwarder import ForwardedBodyRewriters
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.net_transfer import AddNetRequest
 from p2p.api.schemas.requests import DistributeRequest, PromoteRequest, RollbackRequest
@@ -47,65 +52,71 @@ class NetPathTranslator:
         self._installer = node.local.installer
 
     @property
-    def by_route(self) -> Mapping[str, BodyTranslation]:
+    def translations_by_route(self) -> Mapping[str, ForwardedBodyRewriters]:
         """The translations, by route."""
-        localize = self._localize_response
+        localize = self._localize_response_paths
         return {
-            "POST /admin/promote": BodyTranslation(self._translate_promote, localize, explain_old_leader),
-            "GET /admin/promote": BodyTranslation(response=self._localize_ticket_list),
-            "GET /admin/promote/{number}": BodyTranslation(response=localize),
-            "POST /admin/distribute-model": BodyTranslation(self._translate_distribute, localize, explain_old_leader),
-            "POST /admin/models": BodyTranslation(self._translate_add_net),
-            "POST /admin/rollback": BodyTranslation(self._translate_rollback, localize, explain_old_leader),
+            "POST /admin/promote": ForwardedBodyRewriters(
+                self._rewrite_promote_body, localize, rewrite_old_leader_error
+            ),
+            "GET /admin/promote": ForwardedBodyRewriters(response=self._localize_ticket_list),
+            "GET /admin/promote/{number}": ForwardedBodyRewriters(response=localize),
+            "POST /admin/distribute-model": ForwardedBodyRewriters(
+                self._rewrite_distribute_body, localize, rewrite_old_leader_error
+            ),
+            "POST /admin/models": ForwardedBodyRewriters(self._rewrite_add_net_body),
+            "POST /admin/rollback": ForwardedBodyRewriters(
+                self._rewrite_rollback_body, localize, rewrite_old_leader_error
+            ),
         }
 
     # ---- requests ----
 
-    async def _translate_promote(self, content: bytes) -> bytes:
+    async def _rewrite_promote_body(self, content: bytes) -> bytes:
         body = parse_json_body(content, PromoteRequest, lenient=True)
         if body.dry_run:
             await require_net_exists(self._node, body)
             return content
         path, sha256 = await find_net_file(self._node, body.model_path, body.config_key)
         self._node.promotion.log.remember_path(ticket_number(sha256), body.model_path)
-        return patch_json(content, {"model_path": self._offer_by_digest(path, sha256)})
+        return patch_json(content, {"model_path": self._share_as_digest_path(path, sha256)})
 
-    async def _translate_add_net(self, content: bytes) -> bytes:
+    async def _rewrite_add_net_body(self, content: bytes) -> bytes:
         body = parse_json_body(content, AddNetRequest, lenient=True)
         path, sha256 = await find_net_file(self._node, body.model_path, ConfigKey.parse_typed(body.game))
-        return patch_json(content, {"model_path": self._offer_by_digest(path, sha256)})
+        return patch_json(content, {"model_path": self._share_as_digest_path(path, sha256)})
 
-    async def _translate_distribute(self, content: bytes) -> bytes:
+    async def _rewrite_distribute_body(self, content: bytes) -> bytes:
         body = parse_json_body(content, DistributeRequest, lenient=True)
-        require_strategy_support(self._node, body)  # an older leader would only report an unknown field
+        require_sync_strategy_schema(self._node, body)  # an older leader would only report an unknown field
         path, sha256 = await find_net_file(self._node, body.model_path)
-        key = ConfigKey.parse(find_learner_for_net(self._node, body, path, sha256).game)
+        key = ConfigKey.parse(find_game_learner_for_net(self._node, body, path, sha256).game)
         if body.force:
             self._node.promotion.log.remember_path(ticket_number(sha256), body.model_path)
         game = {"board_type": key.board_type, "num_players": key.players}
-        return patch_json(content, {"model_path": self._offer_by_digest(path, sha256), **game})
+        return patch_json(content, {"model_path": self._share_as_digest_path(path, sha256), **game})
 
-    def _offer_by_digest(self, path: Path, sha256: str) -> str:
+    def _share_as_digest_path(self, path: Path, sha256: str) -> str:
         """A path that names a net by its digest; it also lets other nodes fetch the file from now on."""
-        self._catalogue.serve_unlisted(sha256, path)
-        return version_path(sha256)
+        self._catalogue.add_unlisted_file(sha256, path)
+        return model_path_for_digest(sha256)
 
-    async def _translate_rollback(self, content: bytes) -> bytes:
+    async def _rewrite_rollback_body(self, content: bytes) -> bytes:
         body = parse_json_body(content, RollbackRequest, lenient=True)
         numbers = await self._load_version_numbers(str(ConfigKey.parse(body.game)))
         sha256 = numbers.resolve_digest(body.to_version, body.to_sha256)
         return patch_json(content, {"to_version": None, "to_sha256": sha256})
 
-    async def _load_version_numbers(self, game: str) -> VersionNumbers:
-        return await asyncio.to_thread(VersionNumbers, self._node.state.learner(game), self._installer.registry)
+    async def _load_version_numbers(self, game: str) -> NetVersionResolver:
+        return await asyncio.to_thread(NetVersionResolver, self._node.state.learner(game), self._installer.registry)
 
     # ---- responses ----
 
-    async def _localize_response(self, content: bytes) -> bytes:
+    async def _localize_response_paths(self, content: bytes) -> bytes:
         """A ticket or the result of a rollback, with the files and versions of this node."""
-        if (ticket := try_parse(content, PromotionTicket)) is not None:
-            return (await self._localize_ticket(ticket, INSTALL_S)).model_dump_json().encode()
-        if (result := try_parse(content, RollbackResult)) is None:
+        if (ticket := try_parse_response(content, PromotionTicket)) is not None:
+            return (await self._localize_ticket_paths(ticket, INSTALL_S)).model_dump_json().encode()
+        if (result := try_parse_response(content, RollbackResult)) is None:
             return content
         numbers = await self._load_version_numbers(result.model_id)
         here = {
@@ -116,15 +127,15 @@ class NetPathTranslator:
         return result.model_copy(update=here).model_dump_json().encode()
 
     async def _localize_ticket_list(self, content: bytes) -> bytes:
-        if (response := try_parse(content, PromotionsResponse)) is None:
+        if (response := try_parse_response(content, PromotionsResponse)) is None:
             return content
-        tickets = tuple([await self._localize_ticket(ticket, 0.0) for ticket in response.requests])
+        tickets = tuple([await self._localize_ticket_paths(ticket, 0.0) for ticket in response.requests])
         return response.model_copy(update={"requests": tickets}).model_dump_json().encode()
 
-    async def _localize_ticket(self, ticket: PromotionTicket, install_s: float) -> PromotionTicket:
+    async def _localize_ticket_paths(self, ticket: PromotionTicket, install_s: float) -> PromotionTicket:
         named = VERSION.search(ticket.request.model_path)
         number = ticket.number if named is None else ticket_number(named[1])
-        ticket = self._node.promotion.log.restore_path(ticket, number)
+        ticket = self._node.promotion.log.with_original_model_path(ticket, number)
         path = None if named is None else self._catalogue.unlisted.get(named[1])
         if named is not None and path is not None:
             error = re.sub(rf"\S*{named[1]}[.]pth", lambda _: str(path), ticket.error)
@@ -137,7 +148,7 @@ class NetPathTranslator:
         return ticket.model_copy(update={"result": result.model_copy(update=here)})
 
 
-async def explain_old_leader(content: bytes) -> bytes:
+async def rewrite_old_leader_error(content: bytes) -> bytes:
     """The leader's refusal, replaced by one that says what to do if the leader runs an earlier version."""
     if not any(sign in content for sign in OLD_LEADER_SIGNS):
         return content
@@ -150,7 +161,7 @@ def patch_json(content: bytes, changes: Mapping[str, object]) -> bytes:
     return json.dumps({name: value for name, value in fields.items() if value is not None}).encode()
 
 
-def try_parse(content: bytes, schema: type[ResponseT]) -> ResponseT | None:
+def try_parse_response(content: bytes, schema: type[ResponseT]) -> ResponseT | None:
     """Parse a response; None if it does not match the schema, as may happen with a node of another version."""
     try:
         return schema.model_validate_json(content)

@@ -32,15 +32,21 @@ from pydantic import TypeAdapter, ValidationError
 
 from managers.promotion.result import last_evaluation, plan_gauntlet
 from managers.promotion.tickets import PromotionRequest, list_tickets
-from managers.report.status_sections import champion_distribution
+from managers.report.status_sections import champion_install_status
 from managers.state.commands import SetSyncStrategy
 from managers.state.ports import BusyError
-from managers.state.records.learners import Learner, SyncOverride
+from managers.state.records.learners import Learner, NetSyncStrategyOverride
 from managers.state.schema import require_schema
 from p2p.api.leader_forwarder import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas import responses
-from p2p.api.schemas.requests import DEFAULT_REASON, BaselineRequest, DistributeRequest, PromoteRequest, RollbackRequest
+from p2p.api.schemas.requests import (
+    DEFAULT_REASON,
+    DistributeRequest,
+    PromoteRequest,
+    RollbackBaselineRequest,
+    RollbackRequest,
+)
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, get_query_param, json_response
 from ringrift_core.errors import RulesError, StorageError
@@ -53,7 +59,7 @@ HISTORY_MAX = 100  # rollbacks in a response
 CHAMPION_PREFIXES = ("canonical_", "ringrift_best_")  # of the names of production files; the configuration follows
 
 
-def promotion_handlers(node: NodeFacade) -> Handlers:
+def promote_rollback_handlers(node: NodeFacade) -> Handlers:
     """The handlers, by route."""
     return {**_promote_handlers(node), **_rollback_handlers(node)}
 
@@ -65,8 +71,8 @@ def _promote_handlers(node: NodeFacade) -> Handlers:
             if FORWARDED_BY not in request.headers:  # the file is on the node that the user has called
                 await require_net_exists(node, body)
             learner = node.state.learner(str(body.config_key))
-            plan = plan_gauntlet(learner, node.settings, body.gauntlet_games, node.state.search_version)
-            return json_response(responses.GatePlanResponse(dry_run=True, plan=plan))
+            plan = plan_gauntlet(learner, node.settings, body.gauntlet_games, node.state.common_search_version)
+            return json_response(responses.GauntletPlanResponse(dry_run=True, plan=plan))
         promotion = PromotionRequest.model_validate(body.model_dump(exclude={"dry_run"}))
         return await submit_promotion(node, promotion, request)
 
@@ -101,7 +107,7 @@ async def submit_promotion(node: NodeFacade, promotion: PromotionRequest, sender
     """Submit a request to promote a net, and respond with its ticket."""
     if promotion.force and not promotion.reason.strip():
         promotion = promotion.model_copy(update={"reason": DEFAULT_REASON})
-    node.intake.remember_holder(promotion.model_path, sender.headers.get(FORWARDED_BY))
+    node.intake.remember_source_node(promotion.model_path, sender.headers.get(FORWARDED_BY))
     try:
         return json_response(await node.promotion.submit(promotion), 202)
     except StorageError as error:
@@ -110,7 +116,7 @@ async def submit_promotion(node: NodeFacade, promotion: PromotionRequest, sender
         raise RequestError(str(error), 409) from error
 
 
-def _parse_thresholds(request: web.Request, defaults: RollbackThresholds) -> RollbackThresholds:
+def _parse_rollback_thresholds(request: web.Request, defaults: RollbackThresholds) -> RollbackThresholds:
     values = {name: get_query_param(request, name) or default for name, default in asdict(defaults).items()}
     try:
         return TypeAdapter(RollbackThresholds).validate_python(values)
@@ -134,7 +140,7 @@ def _rollback_handlers(node: NodeFacade) -> Handlers:
 
     async def should_rollback(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
-        thresholds = _parse_thresholds(request, node.rollback.thresholds)
+        thresholds = _parse_rollback_thresholds(request, node.rollback.thresholds)
         is_due, reason = await asyncio.to_thread(node.rollback.should_rollback, game, thresholds)
         applied = asdict(thresholds) if request.query else None
         response = responses.ShouldRollbackResponse(should_rollback=is_due, reason=reason, thresholds=applied)
@@ -142,9 +148,9 @@ def _rollback_handlers(node: NodeFacade) -> Handlers:
 
     async def baseline(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
-        body = await parse_request_body(request, BaselineRequest)
+        body = await parse_request_body(request, RollbackBaselineRequest)
         await node.rollback.set_baseline(game, body.metrics)
-        return json_response(responses.BaselineResponse(model_id=game, metrics=body.metrics))
+        return json_response(responses.RollbackBaselineResponse(model_id=game, metrics=body.metrics))
 
     return {
         "POST /admin/rollback": rollback,
@@ -154,13 +160,13 @@ def _rollback_handlers(node: NodeFacade) -> Handlers:
     }
 
 
-def distribution_handlers(node: NodeFacade) -> Handlers:
+def distribute_champion_handlers(node: NodeFacade) -> Handlers:
     """The handler that distributes a champion's file, by its route."""
 
     async def distribute(request: web.Request) -> web.Response:
         body = await parse_request_body(request, DistributeRequest)
         path, sha256 = await find_net_file(node, body.model_path)
-        learner = find_learner_for_net(node, body, path, sha256)
+        learner = find_game_learner_for_net(node, body, path, sha256)
         if sha256 != learner.champion and not body.force:
             raise RequestError(_not_champion_message(learner, path, sha256), 409)
         await _store_sync_strategy(node, body, learner, sha256)
@@ -169,7 +175,7 @@ def distribution_handlers(node: NodeFacade) -> Handlers:
         reason = body.reason.strip() or DEFAULT_REASON
         key = ConfigKey.parse(learner.game)
         if any(reign.sha256 == sha256 for reign in learner.reigns):
-            node.intake.remember_holder(body.model_path, request.headers.get(FORWARDED_BY))
+            node.intake.remember_source_node(body.model_path, request.headers.get(FORWARDED_BY))
             await node.intake.register(body.model_path, key)  # its file may have been deleted here
             result = await node.rollback.rollback_model(learner.game, None, reason, sha256)
             if not result.success:
@@ -181,7 +187,7 @@ def distribution_handlers(node: NodeFacade) -> Handlers:
     return {"POST /admin/distribute-model": distribute}
 
 
-def require_strategy_support(node: NodeFacade, body: DistributeRequest) -> None:
+def require_sync_strategy_schema(node: NodeFacade, body: DistributeRequest) -> None:
     """NotFinalizedError if the request names a strategy while older nodes may still be members."""
     if body.strategy is not None:
         require_schema(node.state.schema_version, SetSyncStrategy.SINCE, "selecting a sync strategy for one net")
@@ -189,8 +195,8 @@ def require_strategy_support(node: NodeFacade, body: DistributeRequest) -> None:
 
 async def _store_sync_strategy(node: NodeFacade, body: DistributeRequest, learner: Learner, sha256: str) -> None:
     """Store the requested strategy; a client that polls with the same request writes nothing."""
-    require_strategy_support(node, body)
-    if body.strategy is None or learner.sync_override == SyncOverride(sha256=sha256, strategy=body.strategy):
+    require_sync_strategy_schema(node, body)
+    if body.strategy is None or learner.sync_override == NetSyncStrategyOverride(sha256=sha256, strategy=body.strategy):
         return
     result = await node.local.write(SetSyncStrategy(game=learner.game, sha256=sha256, strategy=body.strategy))
     if not result.accepted:
@@ -205,7 +211,7 @@ async def find_net_file(node: NodeFacade, model_path: str, key: ConfigKey | None
         raise RequestError(str(error), 404) from error
 
 
-def find_learner_for_net(node: NodeFacade, body: DistributeRequest, path: Path, sha256: str) -> Learner:
+def find_game_learner_for_net(node: NodeFacade, body: DistributeRequest, path: Path, sha256: str) -> Learner:
     """The state of the configuration that a net is for; RequestError if that cannot be determined."""
     state = node.state
     if body.board_type is not None and body.num_players is not None:
@@ -242,5 +248,5 @@ def _not_champion_message(learner: Learner, path: Path, sha256: str) -> str:
 def _distribution_response(node: NodeFacade, learner: Learner) -> web.Response:
     champion = learner.champion
     assert champion is not None, "it was compared with the file"
-    found = champion_distribution(node.state, learner, champion, node.net_reports, node.settings)
-    return json_response(responses.DistributionResponse(game=learner.game, sha256=champion, **dict(found)))
+    found = champion_install_status(node.state, learner, champion, node.champion_install_reports, node.settings)
+    return json_response(responses.ChampionInstallsResponse(game=learner.game, sha256=champion, **dict(found)))

@@ -3,7 +3,7 @@
 from managers.experiments.records import AdoptRequest, ExperimentReport, ExperimentRequest
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.tickets import PromotionTicket
-from managers.rental.cost_report import BudgetRequest, CostReport
+from managers.rental.cost_report import BudgetChangeRequest, CostReport
 from managers.report.learning.model_rows import ModelRow
 from p2p.api.route import GAME, QueryParam, Route, get, post
 from p2p.api.schemas import manual_steps, requests, responses, settings
@@ -11,9 +11,9 @@ from p2p.api.schemas import net_transfer as nets
 from p2p.api.schemas.requests import PromoteRequest, RollbackRequest
 from p2p.auth.principals import ADMINS, WATCHERS
 from p2p.membership.join.guest_tokens import CreateTokensRequest, TokensResponse
-from p2p.membership.member_admin import MemberResponse, PauseRequest
+from p2p.membership.member_admin import MemberActionProgress, PauseDurationRequest
 from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse
-from p2p.notify.schemas import DeliveryReport
+from p2p.notify.schemas import NotificationTestReport
 from ringrift_core.config.sections import RollbackSettings
 
 THRESHOLDS = tuple(
@@ -32,7 +32,7 @@ ADMIN_ROUTES = (
     post(
         "/admin/uploads",
         "start to upload a net of at most 1 GiB to this node",
-        nets.UploadRequest,
+        nets.StartUploadRequest,
         nets.UploadStatus,
         status=201,
         forwarded=False,
@@ -65,7 +65,7 @@ ADMIN_ROUTES = (
     post(
         "/admin/models/{sha256}/dry-run",
         "queue a gauntlet that promotes nothing",
-        nets.DryRunRequest,
+        nets.DryRunGauntletRequest,
         responses.QueuedJobResponse,
         status=202,
     ),
@@ -83,14 +83,14 @@ ADMIN_ROUTES = (
         PromoteRequest,
         PromotionTicket,
         status=202,
-        others=((200, responses.GatePlanResponse),),
+        others=((200, responses.GauntletPlanResponse),),
     ),
     post(
         "/admin/distribute-model",
         "which nodes have the champion's net; with `force`, make another net the champion "
         "(a rollback for a former champion, otherwise a promotion)",
         requests.DistributeRequest,
-        responses.DistributionResponse,
+        responses.ChampionInstallsResponse,
         others=((200, RollbackResult), (202, PromotionTicket)),
     ),
     get("/admin/rollback", "rollbacks, newest first", responses.RollbacksResponse, WATCHERS),
@@ -105,8 +105,8 @@ ADMIN_ROUTES = (
     post(
         "/admin/rollback/{game}/baseline",
         "record the production net's metrics as its baseline",
-        requests.BaselineRequest,
-        responses.BaselineResponse,
+        requests.RollbackBaselineRequest,
+        responses.RollbackBaselineResponse,
         forwarded=False,
     ),
     post(
@@ -126,7 +126,7 @@ ADMIN_ROUTES = (
     get(
         "/admin/scheduling",
         "the nodes ranked for a job, with their selfplay targets and next configuration",
-        manual_steps.SchedulingResponse,
+        manual_steps.NodeRankingResponse,
         WATCHERS,
         (*GAME, QueryParam("kind", "selfplay (default) or training")),
         forwarded=True,
@@ -165,13 +165,13 @@ ADMIN_ROUTES = (
     post(
         "/admin/config/undo",
         "revert one revision of the cluster-wide settings",
-        settings.UndoRequest,
+        settings.UndoRevisionRequest,
         settings.ConfigChangeResult,
     ),
     post(
         "/admin/config/games",
         "add, pause, resume or remove a game",
-        settings.GameActionRequest,
+        settings.GameListChangeRequest,
         settings.ConfigChangeResult,
     ),
     post("/admin/experiments", "start an experiment, or only plan it", ExperimentRequest, ExperimentReport),
@@ -184,7 +184,7 @@ ADMIN_ROUTES = (
         "/admin/notify/test",
         "post a test message to this node's notification URLs",
         requests.EmptyBody,
-        DeliveryReport,
+        NotificationTestReport,
         forwarded=False,
     ),
     post(
@@ -198,20 +198,20 @@ ADMIN_ROUTES = (
         "drain a node: assign it no new jobs, let its jobs finish, and copy the files that exist nowhere else to other "
         "nodes; repeat until `done`, then the machine can be switched off",
         requests.EmptyBody,
-        MemberResponse,
+        MemberActionProgress,
     ),
     post(
         "/admin/nodes/{node}/pause",
         "pause a node so that its owner can use its GPUs and cores; a node can pause itself without a leader",
-        PauseRequest,
-        MemberResponse,
+        PauseDurationRequest,
+        MemberActionProgress,
     ),
-    post("/admin/nodes/{node}/resume", "resume a drained or paused node", requests.EmptyBody, MemberResponse),
+    post("/admin/nodes/{node}/resume", "resume a drained or paused node", requests.EmptyBody, MemberActionProgress),
     post(
         "/admin/nodes/{node}/remove",
         "remove a node and its key; a voter first hands its vote to another node; repeat until `done`",
         requests.EmptyBody,
-        MemberResponse,
+        MemberActionProgress,
     ),
     get(
         "/admin/tokens",
@@ -230,7 +230,7 @@ ADMIN_ROUTES = (
     post(
         "/admin/budget",
         "set the budget for rented machines, and which ones to rent; `end_all` destroys them all",
-        BudgetRequest,
+        BudgetChangeRequest,
         CostReport,
         forwarded=False,
     ),

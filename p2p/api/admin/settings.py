@@ -13,14 +13,14 @@ from typing import Protocol
 
 from aiohttp import web
 
-from managers.deciders.settings_changes import drop_redundant, plan_game_change, plan_undo
+from managers.deciders.settings_changes import drop_redundant, settings_patch_for_game, settings_patch_for_undo
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import ChangeSettings, CommandPayload
-from managers.state.records.settings import ChangeSource, ClusterSettings
+from managers.state.records.settings import ClusterSettings, SettingsChangeSource
 from managers.state.schema import NotFinalizedError, require_schema
 from p2p.api.admin.halt_and_daemons import ADMIN
 from p2p.api.auth_middleware import PRINCIPAL
-from p2p.api.leader_forwarder import FORWARDED_BY, BodyTranslation
+from p2p.api.leader_forwarder import FORWARDED_BY, ForwardedBodyRewriters
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas import settings as records
 from p2p.auth.principals import Principal
@@ -33,7 +33,7 @@ from ringrift_core.config.cluster_patch import (
     Values,
     cluster_values,
     effective_values,
-    explicit_values,
+    explicitly_set_values,
     parse_patch,
     validate_patch,
 )
@@ -69,17 +69,17 @@ class SettingsApi:
             "GET /config/history": self._get_history,
             "POST /admin/config": self._change_settings,
             "POST /admin/config/undo": self._undo_revision,
-            "POST /admin/config/games": self._change_games,
+            "POST /admin/config/games": self._apply_game_action,
         }
 
     async def _get_settings(self, request: web.Request) -> web.Response:
         try:
-            revision, reason = _require_settings(self._node.state).revision, ""
+            revision, reason = _require_stored_settings(self._node.state).revision, ""
         except (NotFinalizedError, RequestError) as error:
             revision, reason = 0, str(error)
         ignored, sources = self._local_values.ignored, self._node.setting_sources
         if request[PRINCIPAL] is Principal.VIEWER:  # sources name files on this machine
-            sources = dict.fromkeys(explicit_values(self._node.settings), "set")
+            sources = dict.fromkeys(explicitly_set_values(self._node.settings), "set")
         return json_response(
             records.ClusterConfig(
                 revision=revision,
@@ -110,28 +110,32 @@ class SettingsApi:
         )
 
     async def _undo_revision(self, request: web.Request) -> web.Response:
-        body = await parse_request_body(request, records.UndoRequest)
-        number = _require_settings(self._node.state).revision if body.undo is None else body.undo
+        body = await parse_request_body(request, records.UndoRevisionRequest)
+        number = _require_stored_settings(self._node.state).revision if body.undo is None else body.undo
         body = body.model_copy(update={"reason": body.reason or f"reverts revision {number}"})
-        return await self.apply_change(request, body, lambda settings: plan_undo(settings, number), ChangeSource.UNDO)
+        return await self.apply_change(
+            request, body, lambda settings: settings_patch_for_undo(settings, number), SettingsChangeSource.UNDO
+        )
 
-    async def _change_games(self, request: web.Request) -> web.Response:
-        body = await parse_request_body(request, records.GameActionRequest)
+    async def _apply_game_action(self, request: web.Request) -> web.Response:
+        body = await parse_request_body(request, records.GameListChangeRequest)
         game = str(ConfigKey.parse_typed(body.game))
         node = self._node
-        return await self.apply_change(request, body, lambda _: plan_game_change(node.settings, body.action, game))
+        return await self.apply_change(
+            request, body, lambda _: settings_patch_for_game(node.settings, body.action, game)
+        )
 
     async def apply_change(
         self,
         request: web.Request,
-        body: records.SettingsWriteRequest,
+        body: records.SettingsWriteBase,
         plan: PatchPlanner,
-        source: ChangeSource = ChangeSource.SET,
+        source: SettingsChangeSource = SettingsChangeSource.SET,
         wrap: Callable[[ChangeSettings], CommandPayload] = lambda change: change,
     ) -> web.Response:
         """Validate and make the change that `plan` returns; `wrap` makes it a part of another command."""
         async with self._write_lock:
-            settings = _require_settings(self._node.state)
+            settings = _require_stored_settings(self._node.state)
             if body.revision not in {None, settings.revision}:
                 text = f"the settings are at revision {settings.revision}, not {body.revision}; review them and retry"
                 raise RequestError(text, 409, code=CONFLICT)
@@ -163,19 +167,19 @@ class SettingsApi:
         return f"{ADMIN} at {node if node in self._node.state.members else self._node.local.name}"
 
 
-def settings_error_translations(node: NodeFacade) -> Mapping[str, BodyTranslation]:
+def settings_old_leader_errors(node: NodeFacade) -> Mapping[str, ForwardedBodyRewriters]:
     """Before finalization the leader may lack these routes; replace its "not found" with what to do."""
 
     async def explain(content: bytes) -> bytes:
         if (fault := parse_error_body(content)) is not None and fault.code == "not_found":
-            _require_settings(node.state)
+            _require_stored_settings(node.state)
         return content
 
     paths = ("config", "config/undo", "config/games", "experiments")
-    return {f"POST /admin/{path}": BodyTranslation(error=explain) for path in paths}
+    return {f"POST /admin/{path}": ForwardedBodyRewriters(error=explain) for path in paths}
 
 
-def _require_settings(state: ClusterState) -> ClusterSettings:
+def _require_stored_settings(state: ClusterState) -> ClusterSettings:
     require_schema(state.schema_version, ClusterSettings.SINCE, "changing the settings of a running cluster")
     if state.settings is None:
         raise RequestError("the leader has not stored the cluster's initial settings yet; try again", 503)
@@ -183,7 +187,7 @@ def _require_settings(state: ClusterState) -> ClusterSettings:
 
 
 def _describe_settings(settings: Settings, provenance: Mapping[str, str]) -> tuple[records.ClusterSetting, ...]:
-    values, explicit, defaults = cluster_values(settings), explicit_values(settings), effective_values({})
+    values, explicit, defaults = cluster_values(settings), explicitly_set_values(settings), effective_values({})
     return tuple(
         records.ClusterSetting(
             key=key,

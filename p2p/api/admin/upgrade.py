@@ -12,8 +12,8 @@ from contextlib import suppress
 from aiohttp import web
 
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.api.leader_forwarder import BodyTranslation
-from p2p.membership.upgrade import PROBE_S, SCHEMA_ROUTE, ClusterUpgrade
+from p2p.api.leader_forwarder import ForwardedBodyRewriters
+from p2p.membership.upgrade import PROBE_S, SCHEMA_ROUTE, SchemaUpgrade
 from p2p.membership.upgrade_status import FinalizeRequest, SupportedSchema
 from p2p.transport.client.errors import parse_error_body
 from p2p.transport.server.error_responses import Handler, RequestError, parse_request_body
@@ -23,8 +23,8 @@ FINALIZE = "POST /admin/upgrade/finalize"
 LEADER_S = PROBE_S + 1.0
 
 
-def upgrade_handlers(
-    upgrade: ClusterUpgrade, via_leader: Callable[[Handler], Handler], seed_settings: Callable[[], Awaitable[None]]
+def schema_upgrade_handlers(
+    upgrade: SchemaUpgrade, via_leader: Callable[[Handler], Handler], seed_settings: Callable[[], Awaitable[None]]
 ) -> Handlers:
     """The handlers for users, by route; `via_leader` makes a handler forward its requests to the leader."""
 
@@ -49,15 +49,15 @@ def upgrade_handlers(
     return {"GET /upgrade": status, FINALIZE: finalize}
 
 
-def upgrade_error_translations(upgrade: ClusterUpgrade) -> Mapping[str, BodyTranslation]:
+def upgrade_old_leader_errors(upgrade: SchemaUpgrade) -> Mapping[str, ForwardedBodyRewriters]:
     """Replace the "not found" of a leader that is too old to finalize with the names of all such members."""
 
     async def explain(content: bytes) -> bytes:
         if (fault := parse_error_body(content)) is not None and fault.code == "not_found":
-            await upgrade.require_ready(ignore_offline=False)
+            await upgrade.require_members_ready(ignore_offline=False)
         return content
 
-    return {FINALIZE: BodyTranslation(error=explain)}
+    return {FINALIZE: ForwardedBodyRewriters(error=explain)}
 
 
 def schema_version_handlers() -> Handlers:

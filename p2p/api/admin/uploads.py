@@ -10,14 +10,14 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.promotion.net_importer import version_path
+from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.uploads import IDLE_S, Upload, UploadStore
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.ports import BusyError
 from managers.state.printable_line import one_line
 from p2p.api.node_facade import NodeFacade
-from p2p.api.schemas.net_transfer import UploadRequest, UploadStatus
+from p2p.api.schemas.net_transfer import StartUploadRequest, UploadStatus
 from p2p.exchange.retention.shard_retention import GB
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response, parse_int_param
@@ -33,14 +33,14 @@ Work = Callable[[], Awaitable[object]]
 OperationFuture = asyncio.Future[RingriftError | None]
 
 
-class BackgroundOperations:
+class PolledOperations:
     """Runs work that may outlast a request, while its client polls; requests with the same key share one run."""
 
     def __init__(self) -> None:
         self._outcomes: dict[str, OperationFuture] = {}
         self._group: asyncio.TaskGroup | None = None
 
-    async def run(self, background: Work) -> None:
+    async def accept_work_during(self, background: Work) -> None:
         """Accept work for as long as `background` runs."""
         try:
             async with asyncio.TaskGroup() as self._group:
@@ -56,7 +56,7 @@ class BackgroundOperations:
                 raise BusyError("the service NET_TRANSFERS is not running on this node; try again")
             if len(self._outcomes) >= OPERATIONS_MAX:
                 raise BusyError(f"{OPERATIONS_MAX} nets are already being transferred; try again")
-            self._outcomes[key] = self._group.create_task(self._execute(key, work))
+            self._outcomes[key] = self._group.create_task(self._run_capturing_error(key, work))
         outcome = self._outcomes[key]
         await asyncio.wait({outcome}, timeout=wait_s)
         if not outcome.done() or outcome.cancelled():
@@ -66,7 +66,7 @@ class BackgroundOperations:
             raise error
         return True
 
-    async def _execute(self, key: str, work: Work) -> RingriftError | None:
+    async def _run_capturing_error(self, key: str, work: Work) -> RingriftError | None:
         try:
             await work()
         except RingriftError as error:
@@ -86,21 +86,21 @@ class UploadsApi:
     def __init__(self, node: NodeFacade, monotonic: Callable[[], float]) -> None:
         self._node = node
         self._store = UploadStore(node.folder, node.intake, monotonic)
-        self.operations = BackgroundOperations()
+        self.operations = PolledOperations()
         self.service = Service(name="NET_TRANSFERS", run=self._run_cleanup_service, progress_s=2 * CLEANUP_S)
         self.handlers: Handlers = {
             "POST /admin/uploads": self._start_upload,
             "POST /admin/uploads/{id}": self._write_chunk,
-            "POST /admin/uploads/{id}/complete": self._complete,
+            "POST /admin/uploads/{id}/complete": self._finish_and_validate,
             "DELETE /admin/uploads/{id}": self._cancel,
         }
 
     async def _run_cleanup_service(self, beat: Beat) -> None:
         cleanup = partial(every, CLEANUP_S, self._store.delete_abandoned, timeout_s=CLEANUP_S, beat=beat)
-        await self.operations.run(cleanup)
+        await self.operations.accept_work_during(cleanup)
 
     async def _start_upload(self, request: web.Request) -> web.Response:
-        body = await parse_request_body(request, UploadRequest)
+        body = await parse_request_body(request, StartUploadRequest)
         filename, key = one_line(body.filename), None if body.game is None else ConfigKey.parse_typed(body.game)
         if body.size_bytes > SIZE_MAX:
             raise RequestError(f"{filename} is larger than {SIZE_MAX >> 30} GiB, the limit for a net", 413)
@@ -118,13 +118,13 @@ class UploadsApi:
         await self._store.write_chunk(upload, parse_int_param(request, "offset", 0, SIZE_MAX), await request.read())
         return await self._respond_with_status(upload)
 
-    async def _complete(self, request: web.Request) -> web.Response:
+    async def _finish_and_validate(self, request: web.Request) -> web.Response:
         upload = self._require_upload(request)
         if upload.received_bytes < upload.size_bytes:
             raise RequestError(f"only {upload.received_bytes} of {upload.size_bytes} bytes have arrived", 409)
         if upload.net is None:
             try:
-                await self.operations.start_or_poll(upload.id, partial(self._store.validate, upload))
+                await self.operations.start_or_poll(upload.id, partial(self._store.register_completed, upload))
             except RulesError:
                 await self._store.discard(upload)
                 raise
@@ -136,7 +136,7 @@ class UploadsApi:
         return await self._respond_with_status(upload)
 
     def _require_upload(self, request: web.Request) -> Upload:
-        upload = self._store.touch(request.match_info["id"])
+        upload = self._store.get_and_extend_expiry(request.match_info["id"])
         if upload is None:
             causes = f"it was idle for {IDLE_S / 60:g} minutes, was sent to another node, or the node has restarted"
             raise RequestError(f"unknown upload: {causes}; upload the file again", 404)
@@ -153,4 +153,6 @@ class UploadsApi:
         if upload.net is None:
             return json_response(build(), status)
         version = await asyncio.to_thread(self._node.registry.find, upload.net)
-        return json_response(build(done=True, game=str(version.key), model_path=version_path(upload.net)), status)
+        return json_response(
+            build(done=True, game=str(version.key), model_path=model_path_for_digest(upload.net)), status
+        )

@@ -16,7 +16,7 @@ from aiohttp import web
 
 from managers.state.cluster_state import ClusterState
 from managers.state.codec import InvalidCommandError, decode_command, encode_result
-from managers.state.commands import Command, encode
+from managers.state.commands import CommandEnvelope, encode
 from p2p.api.auth_middleware import SENDER, RequestRefusedError
 from p2p.api.node_facade import NodeFacade
 from p2p.auth.command_rights import authorize_command
@@ -43,7 +43,7 @@ def voter_status_handlers(view: VoterMonitor, check: DivergenceChecker) -> Handl
         return json_response(await view.collect_status())
 
     async def own_report(_request: web.Request) -> web.Response:
-        return json_response(view.own_report())
+        return json_response(view.own_voter_report())
 
     async def digests(_request: web.Request) -> web.Response:
         return json_response(check.own_digests)
@@ -51,7 +51,7 @@ def voter_status_handlers(view: VoterMonitor, check: DivergenceChecker) -> Handl
     return {"GET /cluster/voters": voters, "GET /cluster/standing": own_report, "GET /cluster/digests": digests}
 
 
-def non_voter_handlers(
+def watch_and_propose_handlers(
     node: NodeFacade,
     voters: VoterMonitor,
     feed: WatchFeed[ClusterState],
@@ -82,7 +82,7 @@ def non_voter_handlers(
 
     async def propose(request: web.Request) -> web.Response:
         _require_voter(voters)
-        content, consensus = encode(await parse_request_body(request, Command)), node.local.consensus
+        content, consensus = encode(await parse_request_body(request, CommandEnvelope)), node.local.consensus
         made_at = _parse_uint_param(request, "version")
         if await consensus.changed(made_at - 1, CATCH_UP_S) < made_at:
             text = f"this voter is behind: its copy of the cluster state has not reached version {made_at} yet"
@@ -111,7 +111,7 @@ def _parse_uint_param(request: web.Request, name: str, default: int = 0) -> int:
     return int(text)
 
 
-def _decode_proposed_command(content: bytes, state: ClusterState) -> Command:
+def _decode_proposed_command(content: bytes, state: ClusterState) -> CommandEnvelope:
     try:
         return decode_command(content, state)
     except InvalidCommandError as error:

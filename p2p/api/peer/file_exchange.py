@@ -56,7 +56,7 @@ def shard_copy_handlers(shards: ShardReplicator) -> Handlers:
     return {"POST /cluster/shards": copy}
 
 
-def download_parent_handlers(plans: RelayChainPlanner) -> Handlers:
+def chain_parent_handlers(plans: RelayChainPlanner) -> Handlers:
     """The handler, by route."""
 
     async def parent(request: web.Request) -> web.Response:
@@ -66,7 +66,7 @@ def download_parent_handlers(plans: RelayChainPlanner) -> Handlers:
     return {"POST /blobs/{sha256}/parent": parent}
 
 
-def unfinished_games_handlers(games: UnfinishedGameTransfer) -> Handlers:
+def game_handover_handlers(games: UnfinishedGameTransfer) -> Handlers:
     """The handler, by route."""
 
     async def adopt_games(request: web.Request) -> web.Response:

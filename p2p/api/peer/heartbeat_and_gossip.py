@@ -10,7 +10,7 @@ from aiohttp import web
 from managers.cluster.heartbeats import NodeReport
 from managers.cluster.leader_summary import trim_summary
 from managers.cluster.membership import is_current_session
-from managers.state.bounds import OUT_OF_BOUNDS, find_violation
+from managers.state.bounds import OUT_OF_BOUNDS, describe_out_of_bounds
 from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.auth.node_key import decode_base64url
@@ -59,7 +59,7 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
 
     async def heartbeat(request: web.Request) -> web.Response:
         report, node = await parse_request_body(request, NodeReport), request[SENDER]
-        if excess := find_violation(report):
+        if excess := describe_out_of_bounds(report):
             raise RequestError(f"the heartbeat of {node} is implausible: {excess}", code=OUT_OF_BOUNDS)
         if not leader.local.is_leader:
             raise RequestError("this node is not the leader", 409, code="not_leader")

@@ -24,7 +24,7 @@ def relay_handlers(relay: RelayServer) -> Handlers:
 
     async def park(request: web.Request) -> web.Response:
         _require_tcp_upgrade(request)
-        relay.check_capacity()
+        relay.require_parking_capacity()
         relay.park_connection(request[SENDER], _hijack_connection(request))
         return web.Response(status=101)
 

@@ -7,26 +7,26 @@ from managers.jobs.log_tail_store import UPLOAD_BYTES_MAX, LogTailUpload
 from managers.rental.ledger import Ledger
 from managers.rental.spending_history import SpendingHistory
 from managers.rental.traffic_costs import TrafficCounters
-from managers.state.commands import Command
-from p2p.api.route import QueryParam, Route, get, without_guests
+from managers.state.commands import CommandEnvelope
+from p2p.api.route import QueryParam, Route, deny_guests, get
 from p2p.auth.principals import EVERYBODY, FETCHERS, NODES, READERS, WATCHERS, Principal
 from p2p.consensus.nonvoter.replica import ProposeResponse
 from p2p.exchange.audits.guest_shards import ShardListing
 from p2p.exchange.audits.policy import AuditPolicy
-from p2p.exchange.messages import ChunkList, ManifestPage, RunCopyRef
+from p2p.exchange.messages import ChunkDigestList, ManifestPage, RunCopyRef
 from p2p.exchange.transfer.chain_planner import ChainParentRequest, ChainParentResponse
 from p2p.membership.addresses.reachability import DialBackRequest, DialBackResponse, KeyProof, KeyProofRequest
 from p2p.membership.join.admission import JoinRequest, JoinResponse
 from p2p.membership.join.bootstrap import AdoptedClusterId, NodeInfo
 from p2p.membership.liveness.event_signing import BroadcastEvent
 from p2p.membership.liveness.heartbeat import HeartbeatResponse
-from p2p.membership.member_admin import MemberResponse, SetPausedRequest
+from p2p.membership.member_admin import MemberActionProgress, SetPausedRequest
 from p2p.membership.upgrade_status import SupportedSchema
 from p2p.membership.voters.divergence_check import StateDigests
 from p2p.membership.voters.reports import VoterReport, VotersResponse
-from p2p.notify.schemas import LOGS_BYTES_MAX, NotificationLogs
-from p2p.training.ddp_invitation import GroupInvitation
-from p2p.training.weight_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
+from p2p.notify.schemas import LOGS_BYTES_MAX, SentNotificationLogs
+from p2p.training.ddp_invitation import DdpInvitation
+from p2p.training.weight_transfer import HelperAssignment, HelperRecruitRequest, RunHelpersRequest, WeightsRef
 
 EVENT_BYTES_MAX = 16 << 10
 COMMAND_BYTES_MAX = 1 << 20  # as much as a record of the log may have (managers/log/log_format.py)
@@ -81,7 +81,7 @@ PEER_ROUTES = (
         None,
         FETCHERS,
     ),
-    get("/blobs/{sha256}/chunks", "the digests of a file's chunks", ChunkList, FETCHERS, CHUNKS),
+    get("/blobs/{sha256}/chunks", "the digests of a file's chunks", ChunkDigestList, FETCHERS, CHUNKS),
     Route(
         "POST",
         "/blobs/{sha256}/parent",
@@ -142,14 +142,14 @@ PEER_ROUTES = (
         BroadcastEvent,
         body_bytes_max=EVENT_BYTES_MAX,
     ),
-    without_guests(
+    deny_guests(
         Route(
             "POST",
             "/cluster/notifications",
             NODES,
             "exchange the logs of sent notifications",
-            NotificationLogs,
-            NotificationLogs,
+            SentNotificationLogs,
+            SentNotificationLogs,
             body_bytes_max=LOGS_BYTES_MAX,
         )
     ),
@@ -170,7 +170,7 @@ PEER_ROUTES = (
         NODES,
         SHARD_PARAMS,
     ),
-    without_guests(
+    deny_guests(
         Route(
             "POST",
             "/cluster/handover",
@@ -190,7 +190,7 @@ PEER_ROUTES = (
         body_bytes_max=UPLOAD_BYTES_MAX,
     ),
     get("/cluster/audit-policy", "which guests are audited, and whose games are withdrawn", AuditPolicy, NODES),
-    without_guests(
+    deny_guests(
         Route("POST", "/cluster/audits", NODES, "check a sample of a guest's games", AuditResult, AuditRequest)
     ),
     Route(
@@ -210,7 +210,7 @@ PEER_ROUTES = (
     get(
         "/cluster/runs/{job}/group",
         "the torch.distributed endpoint and the window of a training run, for its helpers",
-        GroupInvitation,
+        DdpInvitation,
         NODES,
     ),
     Route(
@@ -219,7 +219,7 @@ PEER_ROUTES = (
         NODES,
         "sent by nodes of 0.3.0 to recruit a helper; always declined with 409",
         None,
-        HelpRequest,
+        HelperRecruitRequest,
         status=204,
     ),
     Route(
@@ -235,15 +235,15 @@ PEER_ROUTES = (
         "/cluster/runs/{job}/team",
         NODES,
         "sent by nodes of 0.3.0 to plan a shared run; the plan is always one machine",
-        TeamPlan,
-        RunPace,
+        HelperAssignment,
+        RunHelpersRequest,
     ),
     Route(
         "POST",
         "/cluster/pause",
         frozenset({Principal.VOTER}),
         "pause or resume this node, on the leader's order",
-        MemberResponse,
+        MemberActionProgress,
         SetPausedRequest,
     ),
     get(
@@ -261,7 +261,7 @@ PEER_ROUTES = (
         StateDigests,
         NODES,
     ),
-    without_guests(
+    deny_guests(
         get(
             "/cluster/rental",
             "the ledger of rented machines, for other nodes that have provider API keys",
@@ -269,8 +269,8 @@ PEER_ROUTES = (
             NODES,
         )
     ),
-    without_guests(get("/cluster/spending", "the total cost of rented machines over time", SpendingHistory, NODES)),
-    without_guests(get("/cluster/traffic", "this machine's network counters, for the renter", TrafficCounters, NODES)),
+    deny_guests(get("/cluster/spending", "the total cost of rented machines over time", SpendingHistory, NODES)),
+    deny_guests(get("/cluster/traffic", "this machine's network counters, for the renter", TrafficCounters, NODES)),
     get("/cluster/watch", "changes to the replicated state, for non-voting nodes; msgpack", None, NODES, WATCH),
     Route(
         "GET",
@@ -295,7 +295,7 @@ PEER_ROUTES = (
         NODES,
         "append a command from a non-voting node to the log",
         ProposeResponse,
-        Command,
+        CommandEnvelope,
         queries=PROPOSE_PARAMS,
         body_bytes_max=COMMAND_BYTES_MAX,
     ),

@@ -8,28 +8,28 @@ from aiohttp import web
 from p2p.api.auth_middleware import SENDER
 from p2p.exchange.messages import RunCopyRef
 from p2p.exchange.transfer.parallel_download import FetchError
-from p2p.training.diloco_helper import DilocoHelper
+from p2p.training.diloco_helper import DilocoHelperRelay
 from p2p.training.run_replicator import RunReplicator
-from p2p.training.shared_runs import SharedRunCoordinator
-from p2p.training.weight_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
+from p2p.training.shared_runs import MultiNodeRunCoordinator
+from p2p.training.weight_transfer import HelperAssignment, HelperRecruitRequest, RunHelpersRequest, WeightsRef
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, raw_json_response
 from ringrift_core.errors import RingriftError, StorageError
 
 
-def run_replica_handlers(runs: RunReplicator) -> Handlers:
+def checkpoint_copy_handlers(runs: RunReplicator) -> Handlers:
     """The handlers, by route."""
 
     async def store_copy(request: web.Request) -> web.Response:
         ref = await parse_request_body(request, RunCopyRef)
         try:
-            await runs.accept_copy(request[SENDER], request.match_info["job"], ref)
+            await runs.download_offered_copy(request[SENDER], request.match_info["job"], ref)
         except (FetchError, StorageError) as error:
             raise RequestError(f"the training run was not copied: {error}", 409, code="not_copied") from error
         return web.Response(status=204)
 
     async def get_newest_copy(request: web.Request) -> web.Response:
-        ref = await runs.serve_newest_copy(request.match_info["job"])
+        ref = await runs.prepare_newest_copy(request.match_info["job"])
         if ref is None:
             raise RequestError("this node has no copy of that training run", 404)
         return raw_json_response(ref.model_dump_json())
@@ -37,11 +37,11 @@ def run_replica_handlers(runs: RunReplicator) -> Handlers:
     return {"POST /cluster/runs/{job}": store_copy, "GET /cluster/runs/{job}": get_newest_copy}
 
 
-def run_helper_handlers(helper: DilocoHelper) -> Handlers:
+def diloco_helper_handlers(helper: DilocoHelperRelay) -> Handlers:
     """The handlers, by route."""
 
     async def join(request: web.Request) -> web.Response:
-        await parse_request_body(request, HelpRequest)
+        await parse_request_body(request, HelperRecruitRequest)
         raise _cannot_help_error("its release only runs helper jobs that the leader assigns")
 
     async def train(request: web.Request) -> web.Response:
@@ -53,8 +53,8 @@ def run_helper_handlers(helper: DilocoHelper) -> Handlers:
         return raw_json_response(change.model_dump_json())
 
     async def plan(request: web.Request) -> web.Response:
-        await parse_request_body(request, RunPace)
-        return raw_json_response(TeamPlan().model_dump_json())
+        await parse_request_body(request, RunHelpersRequest)
+        return raw_json_response(HelperAssignment().model_dump_json())
 
     return {
         "POST /cluster/runs/{job}/helpers": join,
@@ -63,12 +63,12 @@ def run_helper_handlers(helper: DilocoHelper) -> Handlers:
     }
 
 
-def ddp_group_handlers(runs: SharedRunCoordinator) -> Handlers:
+def ddp_rendezvous_handlers(runs: MultiNodeRunCoordinator) -> Handlers:
     """The handler through which DDP helpers find their run."""
 
     async def invite(request: web.Request) -> web.Response:
         try:
-            invitation = await runs.invite_ddp_helper(request[SENDER], request.match_info["job"])
+            invitation = await runs.admit_ddp_helper(request[SENDER], request.match_info["job"])
         except RingriftError as error:
             raise RequestError(str(error), 409, code="not_helping") from error
         return raw_json_response(invitation.model_dump_json())

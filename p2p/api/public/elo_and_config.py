@@ -35,12 +35,14 @@ def elo_and_config_handlers(source: NodeFacade, monotonic: Callable[[], float]) 
         state, wanted = source.state, parse_game_param(request)
         trained = list_cluster_games(state, source.settings)
         games = (wanted,) if wanted is not None else tuple(dict.fromkeys((*trained, *state.learners)))
-        found = await cache.get(f"elo {wanted}", lambda: {game: list_elo_rows(state, game) for game in games})
-        return await respond_in_thread(lambda: EloResponse(games=found))
+        found = await cache.get_or_compute(
+            f"elo {wanted}", lambda: {game: list_elo_rows(state, game) for game in games}
+        )
+        return await build_response_in_thread(lambda: EloResponse(games=found))
 
     async def config(_request: web.Request) -> web.Response:
         settings, provenance = source.settings.model_dump(mode="json"), dict(source.setting_sources)
-        return await respond_in_thread(lambda: ConfigResponse(settings=settings, provenance=provenance))
+        return await build_response_in_thread(lambda: ConfigResponse(settings=settings, provenance=provenance))
 
     return {"GET /elo": elo, "GET /config": config}
 
@@ -53,7 +55,7 @@ class ResultCache:
         self._entries: dict[str, tuple[float, object]] = {}
         self._locks: dict[str, asyncio.Lock] = {}
 
-    async def get(self, name: str, make: Callable[[], T]) -> T:
+    async def get_or_compute(self, name: str, make: Callable[[], T]) -> T:
         """The cached result, or a new one made in a thread. Nothing is evicted, so there must be few names."""
         async with self._locks.setdefault(name, asyncio.Lock()):
             at, found = self._entries.get(name, (-CACHE_TTL_S, None))
@@ -63,7 +65,7 @@ class ResultCache:
             return found  # type: ignore[return-value]
 
 
-async def respond_in_thread(make: Callable[[], BaseModel]) -> web.Response:
+async def build_response_in_thread(make: Callable[[], BaseModel]) -> web.Response:
     """A response with a record that is built and serialized in a thread."""
     return raw_json_response(await run_in_thread(lambda: make().model_dump_json()))
 
@@ -80,7 +82,7 @@ def parse_game_param(request: web.Request) -> str | None:
     return None if text is None else str(ConfigKey.parse_typed(text))
 
 
-def parse_choice(request: web.Request, name: str, choices: tuple[str, ...]) -> str | None:
+def parse_choice_param(request: web.Request, name: str, choices: tuple[str, ...]) -> str | None:
     """A query parameter, None if it is absent; RequestError if it is not one of `choices`."""
     if (text := get_query_param(request, name)) is None:
         return None

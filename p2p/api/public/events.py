@@ -66,13 +66,13 @@ def parse_event_filter(request: web.Request) -> EventFilter:
     """The filter in a query; RulesError or RequestError for one that can match no event."""
     return EventFilter(
         parse_event_types(request),
-        parse_weights_param(request),
+        parse_importance_param(request),
         parse_game_param(request),
         json_io.get_query_param(request, "node"),
     )
 
 
-def parse_weights_param(request: web.Request) -> frozenset[Importance]:
+def parse_importance_param(request: web.Request) -> frozenset[Importance]:
     """The weights in a query; an empty set means all. RequestError for an unknown one."""
     values = [value.lower() for value in parse_list_param(request, "weight")]
     if unknown := sorted(set(values) - set(get_args(Importance))):

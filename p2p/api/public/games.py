@@ -18,11 +18,11 @@ from urllib.parse import urlencode
 from aiohttp import web
 from pydantic import ValidationError
 
-from managers.serving.play_process import PlayProcessClient, PlayResponse
+from managers.serving.play_process import PlayProcessClient, WorkerHttpResponse
 from managers.state.records.tasks import GauntletTask
 from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
-from p2p.api.public.elo_and_config import parse_choice, parse_digest_prefix, parse_game_param
+from p2p.api.public.elo_and_config import parse_choice_param, parse_digest_prefix, parse_game_param
 from p2p.api.single_flight import SingleFlightCache
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.client.signed_calls import CallError
@@ -51,7 +51,7 @@ LIVE_FRESH_S = 1.0  # pages poll a live game this often
 GameListT = TypeVar("GameListT", GamesResponse, LiveGamesResponse)
 
 
-class GamesApi:
+class GameLookupApi:
     """Finds games in the cluster."""
 
     def __init__(self, play: PlayProcessClient, exchange: PeerFileExchange, node: NodeFacade) -> None:
@@ -73,10 +73,10 @@ class GamesApi:
 
     async def _list_recorded_games(self, request: web.Request) -> web.Response:
         query = parse_games_query(request)
-        own = unwrap_response(await self._play.request("games", **query._asdict()))
+        own = json_or_raise(await self._play.request("games", **query._asdict()))
         if SENDER in request:
             return json_io.raw_json_response(own)
-        others = self._rank_game_holders()
+        others = self._peers_by_latest_match()
         pages = [GamesResponse.model_validate_json(own), *await self._query_nodes(others, request, GamesResponse)]
         ends = (response.next for response in pages if response.next is not None)
         end = max(ends, key=lambda it: parse_cursor(it)[0], default="")  # older games of that node are still missing
@@ -86,10 +86,10 @@ class GamesApi:
 
     async def _list_live_games(self, request: web.Request) -> web.Response:
         make = self._list_local_live_games if SENDER in request else partial(self._list_cluster_live_games, request)
-        return json_io.raw_json_response(await self._live_cache.get(("list", SENDER in request), make))
+        return json_io.raw_json_response(await self._live_cache.get_or_compute(("list", SENDER in request), make))
 
     async def _list_local_live_games(self) -> bytes:
-        return unwrap_response(await self._play.request("live"))
+        return json_or_raise(await self._play.request("live"))
 
     async def _list_cluster_live_games(self, request: web.Request) -> bytes:
         own = await self._list_local_live_games()
@@ -101,41 +101,45 @@ class GamesApi:
         return LiveGamesResponse(games=tuple(rows)).model_dump_json().encode()
 
     async def _get_live_game(self, request: web.Request) -> web.Response:
-        key = request.match_info["id"], parse_first_ply(request), SENDER in request
+        key = request.match_info["id"], parse_from_ply_param(request), SENDER in request
         make = partial(self.fetch_recording, key[0], key[1], own_only=key[2])
-        return json_io.raw_json_response(await self._live_cache.get(key, make))
+        return json_io.raw_json_response(await self._live_cache.get_or_compute(key, make))
 
     async def _get_game(self, request: web.Request) -> web.Response:
-        own_only, first = SENDER in request, parse_first_ply(request)
+        own_only, first = SENDER in request, parse_from_ply_param(request)
         return json_io.raw_json_response(await self.fetch_recording(request.match_info["id"], first, own_only=own_only))
 
     async def fetch_recording(self, game_id: str, first: int = 0, *, own_only: bool = False) -> bytes:
         """A game as JSON (`GameRecording`), with its plies from `first` on; RequestError if no node has it."""
         response = await self._play.request("game", game=game_id, first=first)
-        return await self._fall_back_to_holders(response, f"/games/{game_id}?from={first}", (), own_only=own_only)
+        return await self._unwrap_or_query_holders(response, f"/games/{game_id}?from={first}", (), own_only=own_only)
 
     async def _get_decisive_positions(self, request: web.Request) -> web.Response:
         new, old = (parse_digest_prefix(request.match_info[name]) for name in ("sha256", "other"))
         response = await self._play.request("against", new=new, old=old)
         gauntlet_nodes = self._find_gauntlet_nodes(new)
         path = f"/models/{new}/against/{old}"
-        content = await self._fall_back_to_holders(response, path, gauntlet_nodes, own_only=SENDER in request)
+        content = await self._unwrap_or_query_holders(response, path, gauntlet_nodes, own_only=SENDER in request)
         return json_io.raw_json_response(content)
 
-    async def _fall_back_to_holders(
-        self, response: PlayResponse, path: str, holders: Iterable[str], *, own_only: bool
+    async def _unwrap_or_query_holders(
+        self, response: WorkerHttpResponse, path: str, holders: Iterable[str], *, own_only: bool
     ) -> bytes:
         """The response of this node or, if the game is not here, of one that has it."""
         if response.status != 404 or own_only:
-            return unwrap_response(response)
+            return json_or_raise(response)
         missing = json.loads(response.content)
-        named = (missing["node"], *self._exchange.peers.holders_by_stem(missing["stem"])) if missing["stem"] else ()
+        named = (
+            (missing["node"], *self._exchange.peers.holders_of_digest_prefix(missing["stem"]))
+            if missing["stem"]
+            else ()
+        )
         others, calls = self._exchange.live_peers(), self._exchange.calls
         for node in dict.fromkeys((missing["node"], *named, *holders)):
             if node in others:
                 with suppress(CallError):
                     return await calls.request(node, "GET", path, timeout_s=4 * QUERY_S, bytes_max=GAME_BYTES_MAX)
-        return unwrap_response(response)
+        return json_or_raise(response)
 
     async def _query_nodes(self, nodes: Iterable[str], request: web.Request, kind: type[GameListT]) -> list[GameListT]:
         """The responses of other nodes to the same query; nodes that do not respond are left out."""
@@ -152,7 +156,7 @@ class GamesApi:
         found = await asyncio.gather(*(query_node(node) for node in list(nodes)[:QUERIED_NODES_MAX]))
         return [response for response in found if response is not None]
 
-    def _rank_game_holders(self) -> list[str]:
+    def _peers_by_latest_match(self) -> list[str]:
         """The other nodes, those with the latest matches first."""
         latest = dict.fromkeys(sorted(self._exchange.live_peers()), 0)
         for holders in self._exchange.peers.holders_by_digest("match").values():
@@ -175,12 +179,12 @@ def parse_games_query(request: web.Request) -> GamesQuery:
         after = None if cursor is None else parse_cursor(cursor)
     except ValueError:
         raise RequestError(f"invalid cursor {str(cursor)[:20]!r}; use `next` from an earlier response") from None
-    result = parse_choice(request, "result", get_args(ResultFilter))
+    result = parse_choice_param(request, "result", get_args(ResultFilter))
     if result in {"won", "lost"} and model is None:
         raise RequestError(f"the filter result={result} needs a net; add model=DIGEST")
     return GamesQuery(
         game=parse_game_param(request),
-        kind=cast("GameKind | None", parse_choice(request, "kind", KINDS)),
+        kind=cast("GameKind | None", parse_choice_param(request, "kind", KINDS)),
         model=None if model is None else parse_digest_prefix(model),
         after=after,
         limit=json_io.parse_limit_param(request),
@@ -191,14 +195,14 @@ def parse_games_query(request: web.Request) -> GamesQuery:
     )
 
 
-def unwrap_response(response: PlayResponse) -> bytes:
+def json_or_raise(response: WorkerHttpResponse) -> bytes:
     """The JSON of a response; RequestError if it is an error."""
     if response.status != 200:
         raise RequestError(json.loads(response.content)["message"], response.status)
     return response.content
 
 
-def parse_first_ply(request: web.Request) -> int:
+def parse_from_ply_param(request: web.Request) -> int:
     """The query parameter `from`: the number of the first ply to return."""
     return json_io.parse_int_param(request, "from", 0, 999_999)
 

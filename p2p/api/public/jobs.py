@@ -18,12 +18,12 @@ from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.run_history import LOSSES
 from managers.state.records.tasks import TrainingOutcome, TrainingTask
 from p2p.api.node_facade import NodeFacade
-from p2p.api.peer_queries import PeerQueries
+from p2p.api.peer_queries import PeerQueryForwarder
 from p2p.api.public.elo_and_config import (
-    parse_choice,
+    build_response_in_thread,
+    parse_choice_param,
     parse_digest_prefix,
     parse_game_param,
-    respond_in_thread,
     run_in_thread,
 )
 from p2p.api.schemas.requests import NO_REASON, CancelJobRequest
@@ -38,7 +38,7 @@ KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival"
 POINTS_MAX = 500  # of a curve
 
 
-def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
+def job_handlers(source: NodeFacade, peers: PeerQueryForwarder) -> Handlers:
     """The handlers, by route."""
 
     async def jobs(request: web.Request) -> web.Response:
@@ -49,10 +49,10 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
             found, total = job_details.list_job_rows(eta, work, wanted, limit)
             return JobsResponse(jobs=found, total=total)
 
-        return await respond_in_thread(make)
+        return await build_response_in_thread(make)
 
     async def job(request: web.Request) -> web.Response:
-        return await respond_in_thread(_job_detail_builder(source, require_job(source, request)))
+        return await build_response_in_thread(_defer_job_response(source, require_job(source, request)))
 
     async def curve(request: web.Request) -> web.Response:
         found = require_job(source, request)
@@ -60,10 +60,10 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
             raise RequestError(f"{found.id} is not a training job, so it has no loss curve", 404)
         node = require_job_node(source, found)
         try:
-            if peers.should_query(request, node):
+            if peers.should_forward_to(request, node):
                 return json_response(await peers.fetch_record(node, f"/jobs/{found.id}/curve", LossCurveResponse))
             activity = source.job_activity.get(found.id)
-            return await respond_in_thread(partial(_read_loss_curve, source.folder, found, activity))
+            return await build_response_in_thread(partial(_read_loss_curve, source.folder, found, activity))
         except RequestError:
             if (replicated := _read_curve_from_state(source, found)) is None:
                 raise
@@ -75,7 +75,7 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
         if not result.accepted:
             raise RequestError(result.reason, 409)
         ended = source.state.jobs.get(found.id) or found
-        response = await run_in_thread(_job_detail_builder(source, ended))
+        response = await run_in_thread(_defer_job_response(source, ended))
         reason = f"{response.why}; {job_details.describe_cancel_effect(ended)}"
         return json_response(response.model_copy(update={"why": reason}))
 
@@ -88,7 +88,7 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
 
 
 def _parse_job_filter(request: web.Request) -> job_details.JobFilter:
-    status, kind = parse_choice(request, "status", STATUSES), parse_choice(request, "kind", KINDS)
+    status, kind = parse_choice_param(request, "status", STATUSES), parse_choice_param(request, "kind", KINDS)
     net, game, node = get_query_param(request, "model"), parse_game_param(request), get_query_param(request, "node")
     return job_details.JobFilter(status, game, kind, node, None if net is None else parse_digest_prefix(net))
 
@@ -110,7 +110,7 @@ def require_job_node(source: NodeFacade, job: Job) -> str:
     return node
 
 
-def _job_detail_builder(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
+def _defer_job_response(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
     """Capture the current state in a function that builds the response in a thread."""
     local, quarantined = source.local, source.local.membership.reliability.quarantined
     context = job_details.DispatchContext(
@@ -130,7 +130,7 @@ def _read_loss_curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> 
             raise RequestError(text, 404) from None
         points = ()
     rows = (LossCurvePoint(step=it.step, at=it.at, loss=dict(it.loss), rows_per_s=it.rows_per_s) for it in points)
-    return LossCurveResponse(points=tuple(rows), steps=next(_total_step_estimates(job, work)))
+    return LossCurveResponse(points=tuple(rows), steps=next(_total_step_candidates(job, work)))
 
 
 def _read_curve_from_state(source: NodeFacade, job: Job) -> LossCurveResponse | None:
@@ -143,7 +143,7 @@ def _read_curve_from_state(source: NodeFacade, job: Job) -> LossCurveResponse | 
     return LossCurveResponse(points=tuple(rows), steps=run.steps)
 
 
-def _total_step_estimates(job: Job, work: JobActivity | None) -> Iterator[int]:
+def _total_step_candidates(job: Job, work: JobActivity | None) -> Iterator[int]:
     """A run's total steps, the most reliable figure first: it may take fewer than its task allows."""
     if isinstance(job.outcome, TrainingOutcome):
         yield job.outcome.steps

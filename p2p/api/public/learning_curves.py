@@ -5,13 +5,13 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.deciders.learning.training_coordinator import gate_options
+from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.rental.spending_history import read_spending
 from managers.report.learning import learning_curves
 from managers.report.learning.live_curves import build_live_curves
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.node_facade import NodeFacade
-from p2p.api.public.elo_and_config import parse_game_param, respond_in_thread
+from p2p.api.public.elo_and_config import build_response_in_thread, parse_game_param
 from p2p.transport.server.json_io import Handlers
 from ringrift_core.game.config_key import ConfigKey
 
@@ -22,15 +22,15 @@ def curves_handlers(source: NodeFacade) -> Handlers:
     async def curves(request: web.Request) -> web.Response:
         game = parse_game_param(request) or list_cluster_games(source.state, source.settings)[0]
         samples = source.board.curve_samples(game)
-        gate = gate_options(source.settings)
-        return await respond_in_thread(partial(build_live_curves, source.state, game, samples, gate))
+        gate = gauntlet_options(source.settings)
+        return await build_response_in_thread(partial(build_live_curves, source.state, game, samples, gate))
 
     def load(request: web.Request) -> learning_curves.LearningCurves:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
         return learning_curves.build_learning_curves(source.state, game, read_spending(source.folder))
 
     async def as_json(request: web.Request) -> web.Response:
-        return await respond_in_thread(partial(load, request))
+        return await build_response_in_thread(partial(load, request))
 
     async def as_csv(request: web.Request) -> web.Response:
         history = await asyncio.to_thread(load, request)

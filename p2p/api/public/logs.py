@@ -15,9 +15,9 @@ from managers.report.job_details import ENDED, find_job_node
 from managers.runtime.redaction import redact_lines
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
 from p2p.api.auth_middleware import SENDER
-from p2p.api.event_streams import EventStreams, write_chunk
+from p2p.api.event_streams import EventStreams, write_with_timeout
 from p2p.api.node_facade import NodeFacade
-from p2p.api.peer_queries import PeerQueries
+from p2p.api.peer_queries import PeerQueryForwarder
 from p2p.api.public.elo_and_config import run_in_thread
 from p2p.api.public.events import LAST_ID, SSE_CONTENT_TYPE
 from p2p.api.public.jobs import require_job, require_job_node
@@ -44,7 +44,7 @@ class LogsApi:
     def __init__(
         self,
         source: NodeFacade,
-        peers: PeerQueries,
+        peers: PeerQueryForwarder,
         streams: EventStreams,
         store: LogTailStore,
         secrets: Callable[[], Iterable[str]],
@@ -62,7 +62,7 @@ class LogsApi:
         return {
             "GET /jobs/{id}/log": self._get_job_log,
             "GET /jobs/{id}/log-tails": self._get_tails,
-            "POST /cluster/log-tails/{id}": self._save_tail,
+            "POST /cluster/log-tails/{id}": self._store_uploaded_tail,
             "GET /nodes/{node}/log": self._get_node_log,
         }
 
@@ -71,14 +71,14 @@ class LogsApi:
     async def _get_job_log(self, request: web.Request) -> web.StreamResponse:
         first = parse_int_param(request, "from", 0, BYTE_MAX)
         if SSE_CONTENT_TYPE not in request.headers.get("Accept", ""):
-            return json_response(await self._read_page(request, first))
+            return json_response(await self._read_job_log_page(request, first))
         if (last := request.headers.get(LAST_ID, "")).isdecimal():
             first = int(last)
         # The first page is read here, because a stream that has started cannot report a missing log
-        page = await self._read_page(request, first)
-        return await self._streams.serve_stream(request, partial(self._stream_job_log, request, page))
+        page = await self._read_job_log_page(request, first)
+        return await self._streams.serve_sse_response(request, partial(self._stream_job_log, request, page))
 
-    async def _read_page(self, request: web.Request, first: int) -> JobLogResponse:
+    async def _read_job_log_page(self, request: web.Request, first: int) -> JobLogResponse:
         """The lines of a job from a byte offset, from its node or else a saved tail; RequestError without either."""
         job = require_job(self._source, request)
         # A call to a machine that has vanished takes seconds to fail
@@ -93,7 +93,7 @@ class LogsApi:
 
     async def _read_live_page(self, request: web.Request, job: Job, first: int) -> JobLogResponse:
         source, node = self._source, require_job_node(self._source, job)
-        if self._peers.should_query(request, node):
+        if self._peers.should_forward_to(request, node):
             remote = await self._peers.fetch_record(node, f"/jobs/{job.id}/log?from={first}", JobLogResponse)
             return remote.model_copy(update={"node": node, "note": ""})
         is_over = job.status in ENDED and job.id not in source.local.jobs.running
@@ -126,21 +126,21 @@ class LogsApi:
         quiet = 0
         while True:
             if page.lines:
-                await write_chunk(response, f"id: {page.next}\ndata: {page.model_dump_json()}\n\n")
+                await write_with_timeout(response, f"id: {page.next}\ndata: {page.model_dump_json()}\n\n")
                 quiet = 0
             if page.ended:
-                await write_chunk(response, "event: end\ndata: {}\n\n")
+                await write_with_timeout(response, "event: end\ndata: {}\n\n")
                 return
             if not page.lines:
                 quiet += 1
                 if quiet % QUIET_POLLS == 0:
-                    await write_chunk(response, ": heartbeat\n\n")
+                    await write_with_timeout(response, ": heartbeat\n\n")
                 await asyncio.sleep(FOLLOW_S)
             before = page
             with suppress(RequestError, StorageError):  # its node may come back, or lose the job
-                page = await self._read_page(request, before.next)
+                page = await self._read_job_log_page(request, before.next)
                 if page.node != before.node:
-                    page = await self._read_page(request, 0)
+                    page = await self._read_job_log_page(request, 0)
             if page is before:
                 page = before.model_copy(update={"lines": ()})
 
@@ -166,12 +166,12 @@ class LogsApi:
                 unavailable.append(holder)
 
         holders = rank_log_holders(self._source.state, self._source.local.silent_nodes)[:HOLDERS_QUERIED]
-        await asyncio.gather(*(query(holder) for holder in holders if self._peers.should_query(request, holder)))
+        await asyncio.gather(*(query(holder) for holder in holders if self._peers.should_forward_to(request, holder)))
         tails.sort(key=lambda tail: (tail.fence, tail.failure is not None, tail.end))
         by_attempt = {tail.fence: tail for tail in tails}
         return LogTailsResponse(tails=tuple(by_attempt.values())[-ATTEMPTS_MAX:], unavailable=tuple(unavailable))
 
-    async def _save_tail(self, request: web.Request) -> web.Response:
+    async def _store_uploaded_tail(self, request: web.Request) -> web.Response:
         upload, sender = await parse_request_body(request, LogTailUpload), request[SENDER]
         state = self._source.state
         if upload.fence > state.seq:
@@ -199,7 +199,7 @@ class LogsApi:
     async def _get_node_log(self, request: web.Request) -> web.Response:
         node = require_member(self._source, request)
         count = parse_int_param(request, "lines", 1, NODE_LINES_MAX, NODE_LINES)
-        if self._peers.should_query(request, node):
+        if self._peers.should_forward_to(request, node):
             lines = (await self._peers.fetch_record(node, f"/nodes/{node}/log?lines={count}", NodeLogResponse)).lines
         else:
             path = self._source.folder.node_log

@@ -17,15 +17,15 @@ from managers.runtime.live_settings import list_cluster_games
 from managers.state.records.learners import NetStatus
 from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
-from p2p.api.peer_queries import PeerQueries
+from p2p.api.peer_queries import PeerQueryForwarder
 from p2p.api.public.elo_and_config import (
     ResultCache,
+    build_response_in_thread,
     parse_digest_prefix,
     parse_game_param,
-    respond_in_thread,
     run_in_thread,
 )
-from p2p.api.schemas.responses import GateResponse, LineageResponse, ModelsResponse
+from p2p.api.schemas.responses import GauntletReportResponse, LineageResponse, ModelsResponse
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.errors import StorageError
@@ -40,27 +40,27 @@ class FileHolders(Protocol):
     def holders(self, sha256: str) -> tuple[str, ...]:
         """The nodes that hold a file."""
 
-    def find_by_stem(self, kind: FileKind, game: str, stem: str) -> tuple[FileRef, tuple[str, ...]] | None:
+    def find_by_digest_prefix(self, kind: FileKind, game: str, stem: str) -> tuple[FileRef, tuple[str, ...]] | None:
         """A file by the first digits of its digest, and the nodes that hold it."""
 
 
 def model_handlers(
-    source: NodeFacade, peers: PeerQueries, files: FileHolders, monotonic: Callable[[], float]
+    source: NodeFacade, peers: PeerQueryForwarder, files: FileHolders, monotonic: Callable[[], float]
 ) -> Handlers:
     """The handlers, by route."""
-    cache, history = ResultCache(monotonic), ModelHistory(source, peers, files)
+    cache, history = ResultCache(monotonic), NetProvenanceLookup(source, peers, files)
 
     async def models(request: web.Request) -> web.Response:
         wanted, found = parse_game_param(request), await all_models()
         rows = (row for row in found if wanted in {None, row.game})
-        return await respond_in_thread(lambda: ModelsResponse(models=tuple(rows)))
+        return await build_response_in_thread(lambda: ModelsResponse(models=tuple(rows)))
 
     async def model(request: web.Request) -> web.Response:
         return json_response(await find_model(request))
 
     async def gate(request: web.Request) -> web.Response:
         found = await history.fetch_gate_report(await find_model(request), may_query=SENDER not in request)
-        return json_response(GateResponse(**dict(found)))
+        return json_response(GauntletReportResponse(**dict(found)))
 
     async def parents(request: web.Request) -> web.Response:
         found = await history.fetch_lineage(await find_model(request), may_query=SENDER not in request)
@@ -70,7 +70,7 @@ def model_handlers(
         return find_model_by_prefix(await all_models(), request.match_info["sha256"].lower())
 
     async def all_models() -> tuple[ModelRow, ...]:
-        return await cache.get("models", partial(list_models, source))
+        return await cache.get_or_compute("models", partial(list_models, source))
 
     return {
         "GET /models": models,
@@ -87,10 +87,10 @@ def list_models(node: NodeFacade) -> tuple[ModelRow, ...]:
     return list_model_rows(state, node.registry, games)
 
 
-class ModelHistory:
+class NetProvenanceLookup:
     """Why nets became champions, and what they come from; `may_query`: whether other nodes may be queried."""
 
-    def __init__(self, source: NodeFacade, peers: PeerQueries, files: FileHolders) -> None:
+    def __init__(self, source: NodeFacade, peers: PeerQueryForwarder, files: FileHolders) -> None:
         self._source = source
         self._peers = peers
         self._files = files
@@ -107,10 +107,10 @@ class ModelHistory:
             raise RequestError(explain_missing_gauntlet(row), 404)
         with suppress(StorageError):
             return await run_in_thread(lambda: model_history.gate_report_from_file(self._source.folder, game, stem))
-        found_file = self._files.find_by_stem("gauntlet", game, stem) if may_query else None
+        found_file = self._files.find_by_digest_prefix("gauntlet", game, stem) if may_query else None
         for node in () if found_file is None else found_file[1][:HOLDERS_MAX]:
             with suppress(RequestError):
-                return await self._peers.fetch_record(node, f"/models/{row.sha256}/gate", GateResponse)
+                return await self._peers.fetch_record(node, f"/models/{row.sha256}/gate", GauntletReportResponse)
         text = f"the gauntlet result {stem} is stored only on nodes that are not responding"
         raise RequestError(f"{text}; its summary: {row.reason or 'nothing'}", 404)
 

@@ -17,14 +17,14 @@ from aiohttp import web
 from pydantic import BaseModel
 from pydantic_core import PydanticSerializationError
 
-from managers.serving.move_workers import ChampionFile, MoveWorkerPool
-from managers.serving.play_process import PlayResponse
+from managers.serving.move_workers import ChampionCheckpoint, MoveWorkerPool
+from managers.serving.play_process import WorkerHttpResponse
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response, raw_json_response
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.serving import schemas
-from ringrift_core.serving.move_spec import WorkerTask, list_game_players, may_use_champion, resolve_move_spec
+from ringrift_core.serving.move_spec import WorkerTask, list_champion_and_levels, may_use_champion, resolve_move_spec
 
 DISCONNECT_POLL_S = 0.1
 OPENING_PLIES = 8  # by which games are told apart
@@ -34,7 +34,7 @@ class LoadedChampion(NamedTuple):
     """A champion as responses describe it, and its net."""
 
     player: schemas.ServedPlayer
-    file: ChampionFile
+    file: ChampionCheckpoint
 
 
 class ChampionProvider(Protocol):
@@ -48,22 +48,22 @@ class ChampionProvider(Protocol):
     def is_stale(self) -> bool:
         """Whether this is a node that is cut off from its cluster."""
 
-    def describe_champion(self, game: str) -> schemas.ServedPlayer | None:
+    def get_champion_info(self, game: str) -> schemas.ServedPlayer | None:
         """The champion of a game; None if it has none."""
 
-    async def load_champion(self, game: str) -> LoadedChampion | None:
+    async def get_loaded_champion(self, game: str) -> LoadedChampion | None:
         """The same with its net; StorageError if that is not available."""
 
 
-def move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handlers:
+def ai_move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handlers:
     """The handlers, by route."""
 
     async def move(task: WorkerTask, request: web.Request) -> web.Response:
         now, body = time.monotonic(), await parse_request_body(request, schemas.MoveRequest)
-        champion = await champions.load_champion(str(body.key)) if may_use_champion(body) else None
+        champion = await champions.get_loaded_champion(str(body.key)) if may_use_champion(body) else None
         try:
             search = resolve_move_spec(body, task, champion and champion.player, now)
-        except schemas.UnplayableError as error:
+        except schemas.UnservableRequestError as error:
             raise RequestError(str(error), 409, code=error.code) from None
         async with cancel_on_disconnect(request):
             file = champion and champion.file
@@ -77,7 +77,7 @@ def move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handl
         return raw_json_response(unwrap_worker_response(response))
 
     async def players(_request: web.Request) -> web.Response:
-        games = {str(key): list_game_players(key, champions.describe_champion(str(key))) for key in CONFIG_KEYS}
+        games = {str(key): list_champion_and_levels(key, champions.get_champion_info(str(key))) for key in CONFIG_KEYS}
         return json_response(
             schemas.ServedPlayersResponse(
                 rules=RULES_DIGEST, games=games, cluster_id=champions.cluster_id, stale=champions.is_stale
@@ -134,7 +134,7 @@ def encode_worker_request(record: BaseModel) -> bytes:
         raise RequestError("the request body has invalid characters or is nested too deeply") from None
 
 
-def unwrap_worker_response(response: PlayResponse) -> bytes:
+def unwrap_worker_response(response: WorkerHttpResponse) -> bytes:
     """The JSON of a worker's response; RequestError if it is an error."""
     if response.status != 200:
         error = json.loads(response.content)

@@ -37,11 +37,11 @@ from managers.report.status_sections import build_node_rows
 from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.state.cluster_state import ClusterState
-from managers.state.records.members import LEADER, Member, NodeOrigin
+from managers.state.records.members import LEADER, Member, NodeTrustOrigin
 from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
-from p2p.api.peer_queries import PeerQueries
-from p2p.api.public.elo_and_config import parse_choice, respond_in_thread, run_in_thread
+from p2p.api.peer_queries import PeerQueryForwarder
+from p2p.api.public.elo_and_config import build_response_in_thread, parse_choice_param, run_in_thread
 from p2p.api.schemas.responses import ClusterUsageResponse, NodesResponse, NodeUsageResponse, NodeUsageRow
 from p2p.api.single_flight import SingleFlightCache
 from p2p.transport.server.error_responses import RequestError
@@ -60,7 +60,7 @@ USAGE_TTL_S = 1.0
 RECENT_MINUTES_MIN, RECENT_MINUTES_MAX = 5, 60
 RECENT_SAMPLES_MAX = 10_000  # of all machines in one response
 DEFAULT_HOURS = 24
-NON_VOTER_ROLES = {NodeOrigin.OWN: "worker", NodeOrigin.RENTED: "rented", NodeOrigin.INVITED: "guest"}
+NON_VOTER_ROLES = {NodeTrustOrigin.OWN: "worker", NodeTrustOrigin.RENTED: "rented", NodeTrustOrigin.INVITED: "guest"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,12 +104,12 @@ class NodeRowCache:
         return lambda: add_slowdown_causes(build_node_rows(state, own, silent, OWN_VERSIONS, inputs.seen), inputs)
 
 
-def nodes_handlers(source: NodeFacade, peers: PeerQueries, table: NodeRowCache) -> Handlers:
+def node_list_handlers(source: NodeFacade, peers: PeerQueryForwarder, table: NodeRowCache) -> Handlers:
     """The handler, by route."""
 
     async def nodes(request: web.Request) -> web.Response:
         query, leader = parse_nodes_query(request), source.state.roles.get(LEADER)
-        if leader is not None and peers.should_query(request, leader.node):
+        if leader is not None and peers.should_forward_to(request, leader.node):
             with suppress(RequestError):
                 content = await peers.fetch_bytes(leader.node, request.raw_path, LEADER_S)
                 if TOTALS_MARKER in content[-TOTALS_BYTES_MAX:]:
@@ -117,7 +117,7 @@ def nodes_handlers(source: NodeFacade, peers: PeerQueries, table: NodeRowCache) 
         rows, caller = await table.get_rows(), request.get(SENDER, source.settings.node.node_id)
 
         def encode() -> str:
-            return encode_nodes_response(build_nodes_page(mark_self_row(rows, caller), query), query.fields)
+            return encode_nodes_response(build_nodes_page(mark_caller_row(rows, caller), query), query.fields)
 
         return raw_json_response(await run_in_thread(encode))
 
@@ -132,7 +132,7 @@ def require_member(source: NodeFacade, request: web.Request) -> str:
     return node
 
 
-def mark_self_row(rows: Sequence[NodeRow], node: str) -> Sequence[NodeRow]:
+def mark_caller_row(rows: Sequence[NodeRow], node: str) -> Sequence[NodeRow]:
     """The rows with `self` set for the calling node, which passes them on."""
     return [row if row.self is (row.node_id == node) else row.model_copy(update={"self": not row.self}) for row in rows]
 
@@ -176,7 +176,7 @@ def parse_nodes_query(request: web.Request) -> NodesQuery:
     limit = parse_int_param(request, "limit", 1) if get_query_param(request, "limit") else None
     if cursor and limit is None:
         raise RequestError("cursor requires limit; use the same limit as for the previous page")
-    return NodesQuery(parse_choice(request, "cause", CAUSES), cursor, limit, fields)
+    return NodesQuery(parse_choice_param(request, "cause", CAUSES), cursor, limit, fields)
 
 
 class ResourceUsageApi:
@@ -185,7 +185,7 @@ class ResourceUsageApi:
     def __init__(
         self,
         source: NodeFacade,
-        peers: PeerQueries,
+        peers: PeerQueryForwarder,
         read_samples: Callable[[float], Awaitable[Sequence[ResourceSample]]],
     ) -> None:
         """`read_samples` returns this node's stored samples since a time."""
@@ -201,7 +201,7 @@ class ResourceUsageApi:
         return {"GET /usage": self._get_cluster_usage, "GET /nodes/{node}/usage": self._get_node_usage}
 
     @property
-    def history_service(self) -> Service:
+    def usage_recorder_service(self) -> Service:
         """The service that records heartbeats while this node leads."""
         return periodic_service("USAGE_HISTORY", SAMPLE_S, self._record_samples, timeout_s=6 * SAMPLE_S)
 
@@ -223,11 +223,13 @@ class ResourceUsageApi:
 
     def _find_remote_leader(self, request: web.Request) -> str | None:
         lease = self._local.state.roles.get(LEADER)
-        return lease.node if lease is not None and self._peers.should_query(request, lease.node) else None
+        return lease.node if lease is not None and self._peers.should_forward_to(request, lease.node) else None
 
     async def _get_cluster_usage(self, request: web.Request) -> web.Response:
         leader = self._find_remote_leader(request)
-        return raw_json_response(await self._responses.get(leader, partial(self._fetch_cluster_usage, leader)))
+        return raw_json_response(
+            await self._responses.get_or_compute(leader, partial(self._fetch_cluster_usage, leader))
+        )
 
     async def _fetch_cluster_usage(self, leader: str | None) -> str | bytes:
         samples, note = self._collect_current_samples(), ""
@@ -253,24 +255,24 @@ class ResourceUsageApi:
         path, since = f"/nodes/{node}/usage?hours={hours}", local.clock() - hours * HOUR_S
         if node == local.name:
             stored, totals = await self._read_samples(since), local.report.resources
-            return await respond_in_thread(
+            return await build_response_in_thread(
                 lambda: NodeUsageResponse(**dict(downsample(pack_stored_samples(stored, totals) if totals else ())))
             )
-        if self._peers.should_query(request, node) and node not in local.silent_nodes:
+        if self._peers.should_forward_to(request, node) and node not in local.silent_nodes:
             with suppress(RequestError):
                 return json_response(await self._peers.fetch_record(node, path, NodeUsageResponse))
         if (leader := self._find_remote_leader(request)) is not None:
             return json_response(await self._peers.fetch_record(leader, path, NodeUsageResponse))
         timeline = self._history.timeline(node, since)
         note = f"Recorded by {local.name} while it was the leader: {node} is down or running an older version."
-        return await respond_in_thread(lambda: NodeUsageResponse(**dict(downsample(timeline)), note=note))
+        return await build_response_in_thread(lambda: NodeUsageResponse(**dict(downsample(timeline)), note=note))
 
 
 def build_cluster_usage(
     state: ClusterState, samples: Mapping[str, bytes], history: UsageHistory, note: str = ""
 ) -> ClusterUsageResponse:
     """A row for each member; the larger the cluster, the fewer recent minutes each row has."""
-    jobs = state.jobs.by_node()
+    jobs = state.jobs.assigned_by_node()
     minutes = min(RECENT_MINUTES_MAX, max(RECENT_MINUTES_MIN, RECENT_SAMPLES_MAX // max(1, len(state.members))))
     nodes = {
         node: NodeUsageRow(

@@ -15,11 +15,11 @@ from managers.report.learning.model_rows import ModelRow, list_model_rows
 from managers.serving.play_process import PlayProcessClient
 from p2p.api.node_facade import NodeFacade
 from p2p.api.public.elo_and_config import parse_game_param, run_in_thread
-from p2p.api.public.games import GamesApi, parse_first_ply, unwrap_response
+from p2p.api.public.games import GameLookupApi, json_or_raise, parse_from_ply_param
 from p2p.api.public.models import find_model_by_prefix
 from p2p.api.schemas.requests import (
     EmptyBody,
-    LessonRequest,
+    LessonPliesRequest,
     NewGameRequest,
     PlyRequest,
     RecordedPositionRef,
@@ -45,10 +45,10 @@ PLAYERS_MAX = 50  # nets in the list of players
 SEARCHING = "heuristic"  # the built-in player that can search; for the others `sims` has no meaning
 
 
-class LessonsApi:
+class LessonsReviewsApi:
     """The handlers of lessons, reviews and puzzles."""
 
-    def __init__(self, play: PlayProcessClient, games: GamesApi) -> None:
+    def __init__(self, play: PlayProcessClient, games: GameLookupApi) -> None:
         self._play = play
         self._games = games
 
@@ -66,9 +66,9 @@ class LessonsApi:
         return json_response(COURSE)
 
     async def _play_lesson(self, request: web.Request) -> web.Response:
-        body = await parse_request_body(request, LessonRequest)
+        body = await parse_request_body(request, LessonPliesRequest)
         response = await self._play.request("lesson", lesson=request.match_info["id"], plies=body.plies)
-        return raw_json_response(unwrap_response(response))
+        return raw_json_response(json_or_raise(response))
 
     async def _get_review_or_puzzles(self, kind: str, request: web.Request) -> web.Response:
         """Only the first request for a game fetches it, perhaps from another node."""
@@ -81,13 +81,13 @@ class LessonsApi:
                 raise RequestError("this game is still being played; try again when it is over", 409)
             plies = [ply["text"] for ply in recording["plies"]]
             response = await self._play.request("study", kind=kind, game=game, key=recording["game"], plies=plies)
-        return raw_json_response(unwrap_response(response))
+        return raw_json_response(json_or_raise(response))
 
 
-class PlayApi:
+class HumanPlayApi:
     """The handlers of games between people and computer players."""
 
-    def __init__(self, node: NodeFacade, play: PlayProcessClient, games: GamesApi) -> None:
+    def __init__(self, node: NodeFacade, play: PlayProcessClient, games: GameLookupApi) -> None:
         self._node = node
         self._play = play
         self._games = games
@@ -98,11 +98,11 @@ class PlayApi:
         actions = ("undo", "takeback", "resign", "hint", "save")
         return {
             "POST /play": self._start_game,
-            "GET /play/players": self._list_players,
+            "GET /play/players": self._list_opponents,
             "GET /play/{id}": self._get_game_state,
             "POST /play/{id}/ply": self._play_ply,
             **{f"POST /play/{{id}}/{action}": self._run_game_action for action in actions},
-            "DELETE /play/{id}": self._end_game,
+            "DELETE /play/{id}": self._close_play_session,
         }
 
     async def _start_game(self, request: web.Request) -> web.Response:
@@ -118,12 +118,12 @@ class PlayApi:
             "begin",
             game=str(key),
             agents=agents,
-            plies=[] if body.from_ is None else await self._fetch_opening_plies(body.from_, key),
+            plies=[] if body.from_ is None else await self._fetch_recorded_prefix(body.from_, key),
             hints_by=str(path) if has_champion else EXPERT,
         )
-        return raw_json_response(unwrap_response(response))
+        return raw_json_response(json_or_raise(response))
 
-    async def _fetch_opening_plies(self, start: RecordedPositionRef, key: ConfigKey) -> list[str]:
+    async def _fetch_recorded_prefix(self, start: RecordedPositionRef, key: ConfigKey) -> list[str]:
         """The plies of a recorded game before the position from which to play."""
         recording = await asyncio.to_thread(orjson.loads, await self._games.fetch_recording(start.id))
         if recording["game"] != str(key):
@@ -174,7 +174,7 @@ class PlayApi:
         state, registry = self._node.state, self._node.registry
         return await run_in_thread(lambda: list_model_rows(state, registry, (str(key),)))
 
-    async def _list_players(self, request: web.Request) -> web.Response:
+    async def _list_opponents(self, request: web.Request) -> web.Response:
         game = parse_game_param(request)
         if game is None:
             raise RequestError("choose a game, for example ?game=hex8_2p")
@@ -206,21 +206,23 @@ class PlayApi:
         return json_response(PlayersResponse(players=tuple(rows), games=tuple(map(str, CONFIG_KEYS))))
 
     async def _get_game_state(self, request: web.Request) -> web.Response:
-        response = await self._play.request("state", table=request.match_info["id"], first=parse_first_ply(request))
-        return raw_json_response(unwrap_response(response))
+        response = await self._play.request(
+            "state", table=request.match_info["id"], first=parse_from_ply_param(request)
+        )
+        return raw_json_response(json_or_raise(response))
 
     async def _play_ply(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, PlyRequest)
         response = await self._play.request("ply", table=request.match_info["id"], text=body.text)
-        return raw_json_response(unwrap_response(response))
+        return raw_json_response(json_or_raise(response))
 
     async def _run_game_action(self, request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)
         action = request.path.rpartition("/")[2]
-        return raw_json_response(unwrap_response(await self._play.request(action, table=request.match_info["id"])))
+        return raw_json_response(json_or_raise(await self._play.request(action, table=request.match_info["id"])))
 
-    async def _end_game(self, request: web.Request) -> web.Response:
-        return raw_json_response(unwrap_response(await self._play.request("end", table=request.match_info["id"])))
+    async def _close_play_session(self, request: web.Request) -> web.Response:
+        return raw_json_response(json_or_raise(await self._play.request("end", table=request.match_info["id"])))
 
 
 def _level_display_name(level: DifficultyLevel) -> str:

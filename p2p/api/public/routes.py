@@ -8,10 +8,10 @@ from managers.report.learning.live_curves import LiveCurves
 from managers.report.learning.model_rows import ModelRow
 from managers.report.status_records import NodeStatus
 from p2p.api.liveness_and_readiness import ProbeResponse
-from p2p.api.route import GAME, GAME_BYTES_MAX, QueryParam, Route, get, post, without_guests
+from p2p.api.route import GAME, GAME_BYTES_MAX, QueryParam, Route, deny_guests, get, post
 from p2p.api.schemas import net_transfer as nets
 from p2p.api.schemas import requests, responses, settings
-from p2p.api.schemas.requests import LessonRequest, NewGameRequest, PlyRequest
+from p2p.api.schemas.requests import LessonPliesRequest, NewGameRequest, PlyRequest
 from p2p.auth.principals import EVERYBODY, READERS
 from p2p.membership.upgrade_status import UpgradeStatus
 from ringrift_core.play import api_records as play
@@ -143,7 +143,7 @@ PUBLIC_ROUTES = (
         responses.NodeUsageResponse,
         queries=(QueryParam("hours", "how far back, 1 to 48 (default 24)", number=True),),
     ),
-    without_guests(
+    deny_guests(
         get(
             "/nodes/{node}/log",
             "the end of any node's own log",
@@ -177,10 +177,10 @@ PUBLIC_ROUTES = (
     get(
         "/models/{sha256}/gate",
         "the latest gauntlet of a net; 404 with the reason if it has no result",
-        responses.GateResponse,
+        responses.GauntletReportResponse,
     ),
     get("/models/{sha256}/lineage", "a net and its ancestors, and what each was trained on", responses.LineageResponse),
-    without_guests(
+    deny_guests(
         Route(
             "POST",
             "/models/{sha256}/fetch",
@@ -190,19 +190,19 @@ PUBLIC_ROUTES = (
             requests.EmptyBody,
         )
     ),
-    without_guests(
+    deny_guests(
         get("/models/{sha256}/file", "download any net that an online node has; accepts a byte Range", None, READERS)
     ),
     get("/elo", "ratings", responses.EloResponse, queries=GAME),
-    without_guests(get("/config", "settings, and where each of them was set", responses.ConfigResponse, READERS)),
-    without_guests(
+    deny_guests(get("/config", "settings, and where each of them was set", responses.ConfigResponse, READERS)),
+    deny_guests(
         get(
             "/config/cluster",
             "the cluster-wide settings, their revision, and this node's local values",
             settings.ClusterConfig,
         )
     ),
-    without_guests(get("/config/history", "the latest revisions of the cluster-wide settings", settings.ConfigHistory)),
+    deny_guests(get("/config/history", "the latest revisions of the cluster-wide settings", settings.ConfigHistory)),
     get("/openapi.json", "all routes, as OpenAPI 3.1", responses.OpenApiResponse),
     get("/", "redirects browsers to the dashboard", None, EVERYBODY),
     get("/dashboard", "the dashboard, a page for browsers", None, EVERYBODY),
@@ -226,9 +226,9 @@ PUBLIC_ROUTES = (
         LiveCurves,
         queries=(QueryParam("game", "a configuration; default: the first one"),),
     ),
-    without_guests(get("/curves/{game}", "losses, Elo, cost and hyperparameters of all training runs", LearningCurves)),
-    without_guests(get("/curves/{game}/csv", "the learning curves as CSV", None)),
-    without_guests(get("/curves/{game}/tensorboard", "the learning curves as a TensorBoard event file", None)),
+    deny_guests(get("/curves/{game}", "losses, Elo, cost and hyperparameters of all training runs", LearningCurves)),
+    deny_guests(get("/curves/{game}/csv", "the learning curves as CSV", None)),
+    deny_guests(get("/curves/{game}/tensorboard", "the learning curves as a TensorBoard event file", None)),
     get(
         "/advice",
         "a one-sentence cluster summary, and the current problems with their cost and remedy, most costly first",
@@ -242,11 +242,11 @@ PUBLIC_ROUTES = (
         status=202,
         forwarded=False,
     ),
-    without_guests(get("/experiments", "the experiments, newest first", ExperimentList)),
-    without_guests(get("/experiments/{id}", "an experiment's plan, progress, cost and verdict", ExperimentReport)),
+    deny_guests(get("/experiments", "the experiments, newest first", ExperimentList)),
+    deny_guests(get("/experiments/{id}", "an experiment's plan, progress, cost and verdict", ExperimentReport)),
     get("/upgrade", "the cluster's state schema, and which members support the newest one", UpgradeStatus),
     get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
-    without_guests(get("/costs", "rented machines, their cost, and their output per dollar", CostReport)),
+    deny_guests(get("/costs", "rented machines, their cost, and their output per dollar", CostReport)),
     get("/games", "recorded games of the cluster, newest first", play.GamesResponse, queries=GAMES),
     get("/games/live", "the live games: one from each running selfplay and gauntlet job", play.LiveGamesResponse),
     get("/games/live/{id}", "one live game; after it has ended, the recorded game", play.GameRecording, queries=PLIES),
@@ -323,7 +323,7 @@ PUBLIC_ROUTES = (
         READERS,
         "a lesson's state after the given plies, and whether they solve it",
         play.LessonState,
-        LessonRequest,
+        LessonPliesRequest,
     ),
     Route(
         "POST",

@@ -21,7 +21,7 @@ NOBODY = "nobody"
 PERMISSIONS = {"look": VIEWERS, "play": READERS, "change": ADMINS}  # who may use the routes for it
 
 
-def session_handlers(gate: auth_middleware.AuthContext, chance: Callable[[int], bytes]) -> Handlers:
+def login_session_handlers(gate: auth_middleware.AuthDependencies, chance: Callable[[int], bytes]) -> Handlers:
     """The handlers, by route; `chance` works like `secrets.token_bytes`."""
 
     async def login(request: web.Request) -> web.Response:

@@ -24,7 +24,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.api.node_facade import NodeFacade
 from p2p.api.node_metrics import render_metrics
-from p2p.api.public.elo_and_config import parse_choice
+from p2p.api.public.elo_and_config import parse_choice_param
 from p2p.api.request_metrics import METRICS_TYPE, RequestCounts, RequestMetrics
 from p2p.api.routes import find_route
 from p2p.api.schemas.responses import HealthResponse
@@ -74,10 +74,10 @@ def merge_advice(from_leader: Advice, own: Advice, node: str) -> Advice:
     known = {it.id for it in from_leader.advice}
     mine = (it for it in own.advice if (it.node == node or it.id in UPGRADE_LINES) and it.id not in known)
     theirs = (row for row in from_leader.advice if not (row.node == node and row.id in FORWARDED_LINES))
-    return from_leader.model_copy(update={"advice": (*(_drop_remote_remedy(node, row) for row in theirs), *mine)})
+    return from_leader.model_copy(update={"advice": (*(_strip_unusable_remedy(node, row) for row in theirs), *mine)})
 
 
-def _drop_remote_remedy(node: str, line: AdviceRow) -> AdviceRow:
+def _strip_unusable_remedy(node: str, line: AdviceRow) -> AdviceRow:
     """The line without its remedy if that is a request which only the node that it is about can carry out."""
     remedy = line.remedy
     if remedy is None or remedy.method is None or remedy.path is None or line.node in {None, node}:
@@ -107,7 +107,7 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
         return json_response(response, 503 if found.status == "failing" else 200)
 
     async def status(request: web.Request) -> web.Response:
-        peers = parse_choice(request, "peers", ("full",))
+        peers = parse_choice_param(request, "peers", ("full",))
         await source.board.refresh_if_stale()
         if peers is None:
             return raw_json_response(source.board.content)

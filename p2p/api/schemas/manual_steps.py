@@ -16,7 +16,7 @@ class SelfplayRequest(StateRecord):
     node: Name | None = None
 
 
-class NodeSchedule(StateRecord):
+class NodeScoreAndPlan(StateRecord):
     """A node's score for a job, and the selfplay that the scheduler plans for it."""
 
     node_id: str
@@ -28,10 +28,10 @@ class NodeSchedule(StateRecord):
     cpu_jobs: int
 
 
-class SchedulingResponse(StateRecord):
+class NodeRankingResponse(StateRecord):
     """All members, the best first."""
 
-    nodes: tuple[NodeSchedule, ...]
+    nodes: tuple[NodeScoreAndPlan, ...]
 
 
 class CleanupResponse(StateRecord):

@@ -14,7 +14,7 @@ CHUNK_BYTES_MAX = 1 << 20  # nginx refuses larger bodies by default
 Filename = Annotated[str, Field(max_length=1000)]
 
 
-class UploadRequest(StateRecord):
+class StartUploadRequest(StateRecord):
     """Announces a file."""
 
     size_bytes: Annotated[int, Field(ge=0)]
@@ -55,7 +55,7 @@ class NetTransferStatus(StateRecord):
     model: ModelRow | None = None  # once it is done
 
 
-class DryRunRequest(StateRecord):
+class DryRunGauntletRequest(StateRecord):
     """Requests a gauntlet that promotes nothing."""
 
     gauntlet_games: Annotated[int, Field(ge=1, le=1_000_000)] | None = None  # minimum per opponent

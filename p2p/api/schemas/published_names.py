@@ -5,31 +5,31 @@ Generated clients name their types after them, so they never change.
 
 PUBLISHED_NAMES = {
     "AccountStatus": "Account", "ActivityLine": "OutcomeLine", "AdoptedClusterId": "Adoption",
-    "BaselineRequest": "BaselineForm", "BaselineResponse": "BaselineAnswer", "BroadcastEvent": "SharedEvent",
-    "BudgetRequest": "BudgetForm", "CancelJobRequest": "CancelForm", "CandidateStage": "Step",
+    "RollbackBaselineRequest": "BaselineForm", "RollbackBaselineResponse": "BaselineAnswer", "BroadcastEvent": "SharedEvent",
+    "BudgetChangeRequest": "BudgetForm", "CancelJobRequest": "CancelForm", "CandidateStage": "Step",
     "ChainParentRequest": "ParentForm", "ChainParentResponse": "ParentAnswer", "CommandResponse": "OrderAnswer",
     "CommandResult": "Result", "ConfigResponse": "ConfigAnswer", "CostReport": "Costs",
     "CreateTokensRequest": "TokenForm", "CurveSample": "Sample", "DaemonResponse": "DaemonAnswer",
     "DaemonsResponse": "DaemonsAnswer", "DecisivePosition": "DecidedPosition",
     "DecisivePositionsResponse": "AgainstAnswer", "DialBackRequest": "ReachForm", "DialBackResponse": "Reached",
-    "DistributeRequest": "DistributeForm", "DistributionResponse": "DistributionAnswer", "EloResponse": "EloAnswer",
+    "DistributeRequest": "DistributeForm", "ChampionInstallsResponse": "DistributionAnswer", "EloResponse": "EloAnswer",
     "EmptyBody": "EmptyForm", "EventsResponse": "EventsAnswer", "ExpireLeases": "Expire", "FileRef": "Ref",
-    "FoundCluster": "Found", "GameLimits": "Limits", "GameRecording": "Recording", "GamesResponse": "GamesAnswer",
-    "GateMatchup": "GateRow", "GateOptions": "GateForm", "GatePlanResponse": "PlanAnswer", "GateResponse": "GateAnswer",
+    "InitClusterId": "Found", "GameLimits": "Limits", "GameRecording": "Recording", "GamesResponse": "GamesAnswer",
+    "GateMatchup": "GateRow", "GauntletOptions": "GateForm", "GauntletPlanResponse": "PlanAnswer", "GauntletReportResponse": "GateAnswer",
     "GauntletMatchup": "GauntletRow", "GauntletPartOutcome": "PartOutcome", "GauntletPartTask": "PartTask",
-    "GauntletPlan": "GatePlan", "GauntletPoint": "TestedNet", "GpuReport": "GpuRow", "GuestWithdrawal": "Withdrawal",
+    "DryRunGauntletPlan": "GatePlan", "HeuristicWinRatePoint": "TestedNet", "GpuReport": "GpuRow", "GuestWithdrawal": "Withdrawal",
     "HaltRequest": "HaltForm", "HealthResponse": "HealthAnswer", "HeartbeatResponse": "HeartbeatAnswer",
     "HintResponse": "HintAnswer", "JobLogResponse": "JobLogAnswer", "JobResponse": "JobAnswer",
     "JobsResponse": "JobsAnswer", "JoinRequest": "JoinForm", "JoinResponse": "Admitted", "KeyProof": "Proof",
-    "KeyProofRequest": "ProofForm", "LessonRequest": "LessonForm", "LessonsResponse": "LessonsAnswer",
+    "KeyProofRequest": "ProofForm", "LessonPliesRequest": "LessonForm", "LessonsResponse": "LessonsAnswer",
     "LineageResponse": "LineageAnswer", "LiveCurves": "Curves", "LiveGamesResponse": "LiveAnswer",
     "LoginRequest": "SessionForm", "LoginResponse": "SessionAnswer", "LogoutResponse": "SessionEndAnswer",
     "LossCurvePoint": "CurveRow", "LossCurveResponse": "CurveAnswer", "MachineTypeCosts": "KindCosts",
-    "MachineTypeStats": "KindRecord", "MemberInfo": "MemberCard", "MemberResponse": "MemberAnswer",
+    "MachineTypeStats": "KindRecord", "MemberInfo": "MemberCard", "MemberActionProgress": "MemberAnswer",
     "ModelsResponse": "ModelsAnswer", "MoveRequest": "MoveForm", "MoveResponse": "MoveAnswer",
-    "NetAncestor": "Ancestor", "NetDistribution": "Distribution", "NetMoveChoice": "Choice",
+    "NetAncestor": "Ancestor", "NetInstallStatus": "Distribution", "NetMoveChoice": "Choice",
     "NewGameRequest": "PlayForm", "NodeContact": "Contact", "NodeInfo": "Card", "NodeStatus": "Status",
-    "NodeVersions": "Versions", "NodesResponse": "NodesAnswer", "OpponentRow": "PlayerRow", "PauseRequest": "PauseForm",
+    "NodeVersions": "Versions", "NodesResponse": "NodesAnswer", "OpponentRow": "PlayerRow", "PauseDurationRequest": "PauseForm",
     "PendingChunk": "AheadChunk", "PendingNetDownload": "AwaitedNet", "PendingPromotion": "PromotionGame",
     "PlayEndResponse": "PlayEndAnswer", "PlayersResponse": "PlayersAnswer", "PlyDetails": "PlyRow",
     "PlyRequest": "PlyForm", "PositionRequest": "PositionForm", "PositionResponse": "PositionAnswer",
@@ -38,7 +38,7 @@ PUBLISHED_NAMES = {
     "PublishEventRequest": "EventForm", "PublishEventResponse": "PublishedAnswer", "PuzzleOption": "PuzzleTry",
     "PuzzlesResponse": "PuzzlesAnswer", "QualifyCandidate": "Qualify", "QueueGauntlet": "Judge",
     "QueuedJobResponse": "QueuedAnswer", "RecordedPositionRef": "StartForm", "RemedyButton": "Remedy",
-    "RentalPhase": "Phase", "ReportDataCount": "CountData", "ReviewResponse": "ReviewAnswer",
+    "RentalPhase": "Phase", "ReportSelfplayCount": "CountData", "ReviewResponse": "ReviewAnswer",
     "RollbackRequest": "RollbackSection", "RollbacksResponse": "RollbacksAnswer", "RunCopyRef": "RunRef",
     "RunTimeEstimate": "RunTime", "SeatInfo": "SeatRow", "SeatPlayerSpec": "SeatForm", "SeatScore": "Standing",
     "ServedPlayersResponse": "ServedPlayersAnswer", "SetPausedRequest": "MachineOrder",
@@ -49,6 +49,6 @@ PUBLISHED_NAMES = {
 }  # fmt: skip
 
 
-def schema_name(class_name: str) -> str:
+def published_schema_name(class_name: str) -> str:
     """The name under which a class appears in the OpenAPI document and the HTTP reference."""
     return PUBLISHED_NAMES.get(class_name, class_name)

@@ -85,7 +85,7 @@ class SyncRequest(StateRecord):
     what: Literal["games", "models", "all"] = "all"
 
 
-class BaselineRequest(StateRecord):
+class RollbackBaselineRequest(StateRecord):
     """Metrics of the production net at the time of its promotion."""
 
     metrics: dict[str, object] = Field(max_length=100)
@@ -120,7 +120,7 @@ class NewGameRequest(StateRecord):
     from_: Annotated[RecordedPositionRef | None, Field(alias="from")] = None
 
 
-class LessonRequest(StateRecord):
+class LessonPliesRequest(StateRecord):
     """The plies that a learner has chosen since the start of a lesson."""
 
     plies: Annotated[tuple[Annotated[str, Field(max_length=1000)], ...], Field(max_length=16)] = ()

@@ -5,17 +5,17 @@ from pydantic import BaseModel, ConfigDict, Field
 from managers.cluster.usage_history import MachineUsage, UsageSeries
 from managers.events.event_journal import EventRow
 from managers.jobs.log_tail_store import LogTail
-from managers.promotion.result import GauntletPlan, PromotionResult
+from managers.promotion.result import DryRunGauntletPlan, PromotionResult
 from managers.promotion.tickets import PromotionTicket
 from managers.report.job_details import JobDetail
 from managers.report.learning.model_history import GateReport, NetAncestor
 from managers.report.learning.model_rows import EloRow, ModelRow
-from managers.report.status_records import DaemonRow, JobStatusRow, NetDistribution, NodeRow
+from managers.report.status_records import DaemonRow, JobStatusRow, NetInstallStatus, NodeRow
 from managers.runtime.condition import Condition
 from managers.runtime.health import Health
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
-from p2p.exchange.replication.sync_progress import PlannedFile
+from p2p.exchange.replication.sync_progress import PlannedDownload
 from ringrift_core.registry import RollbackEvent
 
 
@@ -146,7 +146,7 @@ class LossCurveResponse(StateRecord):
     steps: int  # of the whole run
 
 
-class GateResponse(GateReport):
+class GauntletReportResponse(GateReport):
     """The latest gauntlet of a net."""
 
 
@@ -203,11 +203,11 @@ class DaemonResponse(DaemonRow):
     name: str
 
 
-class GatePlanResponse(StateRecord):
+class GauntletPlanResponse(StateRecord):
     """The gauntlet that a net would play."""
 
     dry_run: bool
-    plan: GauntletPlan
+    plan: DryRunGauntletPlan
 
 
 class PromotionsResponse(StateRecord):
@@ -232,14 +232,14 @@ class ShouldRollbackResponse(StateRecord):
     thresholds: dict[str, float] | None = Field(default=None, exclude_if=lambda value: value is None)
 
 
-class BaselineResponse(StateRecord):
+class RollbackBaselineResponse(StateRecord):
     """The baseline that was recorded."""
 
     model_id: str
     metrics: dict[str, object]
 
 
-class DistributionResponse(NetDistribution):
+class ChampionInstallsResponse(NetInstallStatus):
     """Which nodes have installed the champion's net."""
 
     game: str
@@ -255,7 +255,7 @@ class QueuedJobResponse(StateRecord):
 class SyncPlanResponse(StateRecord):
     """What a node will fetch from other nodes."""
 
-    files: tuple[PlannedFile, ...]  # at most 1000
+    files: tuple[PlannedDownload, ...]  # at most 1000
     total: int
 
 

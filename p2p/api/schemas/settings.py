@@ -7,10 +7,10 @@ from pydantic import Field, StrictBool, StrictInt
 from managers.deciders.settings_changes import GameAction
 from managers.state.printable_line import Line
 from managers.state.records.base import Count, Name, StateRecord, Time
-from managers.state.records.settings import KEYS_MAX, ChangeSource, SettingValue, SettingValues
+from managers.state.records.settings import KEYS_MAX, SettingsChangeSource, SettingValue, SettingValues
 
 
-class SettingsWriteRequest(StateRecord):
+class SettingsWriteBase(StateRecord):
     """What all changes of settings accept."""
 
     revision: StrictInt | None = Field(default=None, description="refuse with 409 unless this revision is the latest")
@@ -18,7 +18,7 @@ class SettingsWriteRequest(StateRecord):
     reason: Line = Field(default="", description="recorded in the history")
 
 
-class ConfigChangeRequest(SettingsWriteRequest):
+class ConfigChangeRequest(SettingsWriteBase):
     """The body of `POST /admin/config`."""
 
     set: dict[Name, SettingValue] = Field(
@@ -28,13 +28,13 @@ class ConfigChangeRequest(SettingsWriteRequest):
     prune: StrictBool = Field(default=False, description="unset everything that `set` does not name")
 
 
-class UndoRequest(SettingsWriteRequest):
+class UndoRevisionRequest(SettingsWriteBase):
     """The body of `POST /admin/config/undo`."""
 
     undo: StrictInt | None = Field(default=None, description="the revision to revert; default: the latest")
 
 
-class GameActionRequest(SettingsWriteRequest):
+class GameListChangeRequest(SettingsWriteBase):
     """The body of `POST /admin/config/games`."""
 
     action: GameAction
@@ -65,7 +65,7 @@ class ConfigRevision(StateRecord):
     revision: Count
     at: Time
     by: str
-    source: ChangeSource
+    source: SettingsChangeSource
     reason: str
     changes: tuple[SettingChange, ...]
 

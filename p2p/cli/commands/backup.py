@@ -53,7 +53,7 @@ def backup(
         verification = verify_backup(target.absolute())
         result |= asdict(verification)
         if not as_json:
-            _print_verification(verification)
+            _print_backup_check(verification)
     if as_json:
         typer.echo(json.dumps(result))
     if result.get("problems"):
@@ -100,7 +100,7 @@ def _run_backup(root: Path, target: Path, games_gb: float | None, *, is_quiet: b
     return report
 
 
-def _print_verification(verification: "BackupVerification") -> None:
+def _print_backup_check(verification: "BackupVerification") -> None:
     made_at = datetime.fromtimestamp(verification.at, UTC)
     contents = f"intact files: {verification.files}; games: {verification.games}"
     typer.echo(f"backup of {made_at:%Y-%m-%d %H:%M} UTC; {contents}")
@@ -119,9 +119,9 @@ def _read_cluster_state(root: Path) -> "ClusterState":
     from managers.machine.node_folder import NodeFolder
     from managers.state.machine import StateMachine
     from p2p.cli.commands.loop import load_cli_settings, require_data_dir, run_coroutine
-    from p2p.membership.repair.quorum_recovery import prepare_recovery
+    from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
     from p2p.membership.repair.stopped_node import read_node_facts
-    from p2p.node.data_folder import ConsensusMode, detect_consensus_mode, open_stopped_state
+    from p2p.node.data_folder import ConsensusMode, detect_consensus_mode, open_stopped_node_state
     from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
     from ringrift_core.errors import RingriftError
 
@@ -134,12 +134,12 @@ def _read_cluster_state(root: Path) -> "ClusterState":
     if mode is ConsensusMode.FOLLOWER and not folder.state_copy.exists():
         raise RingriftError(f"{root} has no copy of the cluster's state yet: start its node, or back up another one")
     if mode is not ConsensusMode.ALONE:
-        with prepare_recovery(root) as member:
+        with lock_and_plan_recovery(root) as member:
             return member.state
     require_data_dir(settings)
 
     async def read() -> "ClusterState":
-        async with open_stopped_state(settings) as consensus:
+        async with open_stopped_node_state(settings) as consensus:
             return consensus.state
 
     return run_coroutine(read())

@@ -5,7 +5,15 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.node_target import (
+    FolderOption,
+    NodeTarget,
+    RawJsonOption,
+    UrlOption,
+    call_node,
+    parse_response,
+    resolve_node_target,
+)
 
 NAME_CHARS_MAX = 128
 SYNC_DAEMONS = ("SHARD_SYNC", "MODEL_SYNC", "PART_SYNC", "HANDOVER", "MODEL_DISTRIBUTION")
@@ -37,7 +45,7 @@ def daemons(
         raise typer.BadParameter(
             "specify a daemon and an action (start, stop or restart), or no arguments to list all daemons"
         )
-    node = choose_node(url, data_dir)
+    node = resolve_node_target(url, data_dir)
     if every or syncs or trains:
         names = () if every else (*(SYNC_DAEMONS if syncs else ()), *(TRAINING_DAEMONS if trains else ()))
         _start_stopped_daemons(node, names, as_json=as_json)
@@ -55,7 +63,7 @@ def daemons(
         return
     from p2p.api.schemas.responses import DaemonResponse
 
-    typer.echo(f"{name}: {parse_json(DaemonResponse, content).state}")
+    typer.echo(f"{name}: {parse_response(DaemonResponse, content).state}")
 
 
 def _start_stopped_daemons(node: NodeTarget, names: Sequence[str], *, as_json: bool) -> None:
@@ -63,7 +71,7 @@ def _start_stopped_daemons(node: NodeTarget, names: Sequence[str], *, as_json: b
     from p2p.api.schemas.responses import DaemonsResponse
     from p2p.client.daemons import UP
 
-    daemons = parse_json(DaemonsResponse, call_node(node, "/admin/daemons")).daemons
+    daemons = parse_response(DaemonsResponse, call_node(node, "/admin/daemons")).daemons
     for name in names or daemons:
         if name in daemons and daemons[name].state not in UP:
             call_node(node, f"/admin/daemons/{name}/start", "POST", {})
@@ -80,5 +88,5 @@ def _print_daemons(node: NodeTarget, names: Sequence[str] = (), *, as_json: bool
     if as_json:
         typer.echo(content)
     else:
-        daemons = parse_json(DaemonsResponse, content).daemons
+        daemons = parse_response(DaemonsResponse, content).daemons
         make_console().print(daemons_table({name: it for name, it in daemons.items() if not names or name in names}))

@@ -73,16 +73,16 @@ def loop(
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
     if halt or resume:
-        print_halt_or_resume(loaded.settings, "halt" if halt else "resume", reason, as_json=as_json, url=url)
+        halt_or_resume_and_print(loaded.settings, "halt" if halt else "resume", reason, as_json=as_json, url=url)
     elif status:
-        show_status(loaded.settings, as_json=as_json)
+        print_loop_status(loaded.settings, as_json=as_json)
     elif watch:
         raise typer.Exit(watch_loop(loaded.settings, plain=plain, as_json=as_json))
     else:
         from p2p.node.running import NodeRunOptions
 
         limits = NodeRunOptions(minutes, champions)
-        raise typer.Exit(run_in_foreground(loaded, limits, plain=plain, as_json=as_json, prepare=compile_kernels))
+        raise typer.Exit(run_foreground_node(loaded, limits, plain=plain, as_json=as_json, prepare=compile_kernels))
 
 
 # ---- settings ----
@@ -124,7 +124,7 @@ def load_cli_settings(
 # ---- the loop itself ----
 
 
-def run_in_foreground(
+def run_foreground_node(
     loaded: "LoadedSettings",
     limits: "NodeRunOptions",
     *,
@@ -137,21 +137,21 @@ def run_in_foreground(
     require_no_running_loop(settings)
     from managers.log.log_files import FolderInUseError
     from managers.machine.node_folder import NodeFolder
-    from managers.machine.resource_monitor import check_min_memory
+    from managers.machine.resource_monitor import explain_low_memory
     from managers.runtime.supervisor import ServiceFailedError
     from p2p.auth.credentials import load_credentials
     from p2p.cli.views.displays import JsonLinesDisplay, choose_display
     from p2p.cli.views.status import LOOP_RENDERER
     from p2p.node.monitoring.coordination_log import log_to_folder
     from p2p.node.running import run_node
-    from ringrift_core.config.environment import process_environment
+    from ringrift_core.config.environment import copy_environment
     from ringrift_core.errors import RingriftError
 
-    if (refusal := check_min_memory(settings)) is not None:
+    if (refusal := explain_low_memory(settings)) is not None:
         raise RingriftError(refusal)
     if settings.node.runs_jobs and prepare is not None:
         prepare()
-    secrets = load_credentials(settings.node, process_environment()).secret_texts()
+    secrets = load_credentials(settings.node, copy_environment()).secret_texts()
     logs = NodeFolder(settings.node.data_dir.absolute()).logs
     try:
         with ExitStack() as stack:
@@ -187,16 +187,16 @@ def require_no_running_loop(settings: "Settings") -> None:
 # ---- status, halt and resume ----
 
 
-def show_status(settings: "Settings", *, as_json: bool) -> None:
+def print_loop_status(settings: "Settings", *, as_json: bool) -> None:
     """Print the status of the loop; if none runs, from the state in its folder."""
     from managers.report.status_records import NodeStatus
     from p2p.cli.node_commands.status import make_console
-    from p2p.cli.node_target import NodeTarget, call_node, parse_json
+    from p2p.cli.node_target import NodeTarget, call_node, parse_response
     from p2p.cli.views.status import render_status
     from p2p.transport.client.errors import NodeUnreachable
 
     try:
-        status = parse_json(NodeStatus, call_node(NodeTarget(data_dir=settings.node.data_dir), "/status"))
+        status = parse_response(NodeStatus, call_node(NodeTarget(data_dir=settings.node.data_dir), "/status"))
     except NodeUnreachable:
         require_data_dir(settings)
         status = run_coroutine(read_stored_status(settings))
@@ -210,14 +210,18 @@ def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
     """Show the loop until it ends or Ctrl-C; returns the exit code."""
     from managers.report.status_records import NodeStatus
     from p2p.cli.node_commands.status import watch_status
-    from p2p.cli.node_target import NodeTarget, parse_json
+    from p2p.cli.node_target import NodeTarget, parse_response
     from p2p.cli.views.status import render_status
     from p2p.transport.client.errors import NodeUnreachable
 
     node, pause_s = NodeTarget(data_dir=settings.node.data_dir), settings.monitoring.refresh_seconds
     try:
         watch_status(
-            node, lambda content: render_status(parse_json(NodeStatus, content)), pause_s, as_json=as_json, plain=plain
+            node,
+            lambda content: render_status(parse_response(NodeStatus, content)),
+            pause_s,
+            as_json=as_json,
+            plain=plain,
         )
     except NodeUnreachable as error:
         typer.echo(f"{error}; to see the last known state, run: ringrift loop --status", err=True)
@@ -230,9 +234,9 @@ async def read_stored_status(settings: "Settings") -> "NodeStatus":
     from managers.report.status import StatusInputs, build_node_status
     from managers.runtime.live_settings import resolve_settings
     from managers.runtime.steady_clock import SteadyClock
-    from p2p.node.data_folder import apply_stored_node_id, open_stopped_state
+    from p2p.node.data_folder import apply_stored_node_id, open_stopped_node_state
 
-    async with open_stopped_state(settings) as consensus:
+    async with open_stopped_node_state(settings) as consensus:
         state = consensus.state
         settings = resolve_settings(apply_stored_node_id(settings, next(iter(state.members), None)), state)
         member = state.members.get(settings.node.node_id)
@@ -246,7 +250,7 @@ async def read_stored_status(settings: "Settings") -> "NodeStatus":
         return build_node_status(inputs)
 
 
-def print_halt_or_resume(
+def halt_or_resume_and_print(
     settings: "Settings", name: str, reason: str, *, as_json: bool, url: str | None = None
 ) -> None:
     """Halt or resume through a node, or in its folder if none runs, and print the result."""
@@ -262,13 +266,13 @@ def print_halt_or_resume(
 def halt_or_resume(settings: "Settings", name: str, reason: str, url: str | None = None) -> tuple[bool, str]:
     """Halt or resume; returns whether that changed anything, and why not."""
     from p2p.api.schemas.responses import CommandResponse
-    from p2p.cli.node_target import NodeTarget, call_node, choose_node, parse_json
+    from p2p.cli.node_target import NodeTarget, call_node, parse_response, resolve_node_target
     from p2p.transport.client.errors import NodeUnreachable
 
-    node = NodeTarget(data_dir=settings.node.data_dir) if url is None else choose_node(url, None)
+    node = NodeTarget(data_dir=settings.node.data_dir) if url is None else resolve_node_target(url, None)
     body = {"reason": reason} if name == "halt" else {}
     try:
-        found = parse_json(CommandResponse, call_node(node, f"/admin/{name}", "POST", body))
+        found = parse_response(CommandResponse, call_node(node, f"/admin/{name}", "POST", body))
     except NodeUnreachable:
         if url is not None:
             raise
@@ -279,22 +283,22 @@ def halt_or_resume(settings: "Settings", name: str, reason: str, url: str | None
     from p2p.api.admin.halt_and_daemons import ADMIN
 
     command = HaltAll(by=ADMIN, reason=reason) if name == "halt" else ResumeAll(by=ADMIN)
-    result = run_coroutine(write_command_offline(settings, command))
+    result = run_coroutine(commit_command_offline(settings, command))
     return result.accepted, result.reason
 
 
-async def write_command_offline(settings: "Settings", payload: "CommandPayload") -> "CommandResult":
+async def commit_command_offline(settings: "Settings", payload: "CommandPayload") -> "CommandResult":
     """Write a command into the log of a folder in which no loop runs."""
     import secrets
 
     from managers.runtime.steady_clock import SteadyClock
     from managers.state.codec import encode_command
-    from managers.state.commands import Command
-    from p2p.node.data_folder import open_stopped_state
+    from managers.state.commands import CommandEnvelope
+    from p2p.node.data_folder import open_stopped_node_state
 
-    async with open_stopped_state(settings) as consensus:
+    async with open_stopped_node_state(settings) as consensus:
         at = SteadyClock(at_least=consensus.state.now)()
-        command = Command(client=f"command line/{secrets.token_hex(8)}", sequence=1, at=at, body=payload)
+        command = CommandEnvelope(client=f"command line/{secrets.token_hex(8)}", sequence=1, at=at, body=payload)
         return await consensus.propose(encode_command(command, consensus.state), 30.0)
 
 

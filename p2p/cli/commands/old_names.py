@@ -20,23 +20,27 @@ def old_names(
     import json
 
     from managers.events.event import DataEventType
-    from p2p.client.documented import CLASSES, DEPRECATED, IMPORTS, MODULES, SCRIPTS, Documented
+    from p2p.client.documented import CLASSES, DEPRECATED, IMPORTS, MODULES, SCRIPTS, NameMapping
     from ringrift_core.config.environment import VARIABLES
     from ringrift_core.errors import InvalidArgumentError
 
     known = {row.documented_name for row in DEPRECATED}
-    variables = (Documented(it, f"the same variable: {VARIABLES[it].meaning}") for it in VARIABLES if it not in known)
-    events = (Documented(it, f"the event {kind}") for it, kind in DataEventType.__members__.items() if it not in known)
+    variables = (NameMapping(it, f"the same variable: {VARIABLES[it].meaning}") for it in VARIABLES if it not in known)
+    events = (NameMapping(it, f"the event {kind}") for it, kind in DataEventType.__members__.items() if it not in known)
     everything = (*DEPRECATED, *SCRIPTS, *MODULES, *IMPORTS, *CLASSES, *variables, *events)
-    found = DEPRECATED if name is None else tuple(row for row in everything if matches_name(name, row.documented_name))
+    found = (
+        DEPRECATED
+        if name is None
+        else tuple(row for row in everything if contains_name_loosely(name, row.documented_name))
+    )
     if name is not None and not found:  # a method, listed with its class
-        found = tuple(row for row in everything if matches_name(name, row.replacement))
+        found = tuple(row for row in everything if contains_name_loosely(name, row.replacement))
     if not found:
         raise InvalidArgumentError(
             f"{str(name)[:100]!r} is not a documented name; see docs/guide/migration.md for the list"
         )
 
-    def describe(row: Documented) -> str:
+    def describe(row: NameMapping) -> str:
         where = f" ({row.target.partition(':')[0]})" if row.target else ""
         replacement = row.replacement.replace("`", "")
         return f"{replacement}{where}" if row.available else f"not in this version; {replacement}"
@@ -50,7 +54,7 @@ def old_names(
         typer.echo(f"{row.documented_name:<{width}}  {describe(row)}")
 
 
-def matches_name(query: str, text: str) -> bool:
+def contains_name_loosely(query: str, text: str) -> bool:
     """Whether a string contains a name or a part of it; case, `/` or `.`, and a final `.py` do not matter."""
     plain = query.strip().lower().replace("/", ".")
     return bool(plain) and plain.removesuffix(".py") in text.lower().replace("/", ".")

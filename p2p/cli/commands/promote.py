@@ -72,15 +72,15 @@ def promote(
         raise typer.BadParameter("--url is for a remote node and cannot be combined with --data-dir")
     from managers.promotion.tickets import PromotionRequest
     from p2p.api.schemas.requests import RollbackRequest
-    from p2p.cli.node_target import choose_node
+    from p2p.cli.node_target import resolve_node_target
     from p2p.node import promote_command as command
-    from p2p.node.manual_promotion import games_with_champions, resolve_model_path, run_interruptible
+    from p2p.node.manual_promotion import games_with_champions, resolve_model_argument, run_interruptible
     from ringrift_core.game.config_key import ConfigKey
 
     path, key = model or candidate, ConfigKey.parse(resolve_game(game, board_type, num_players))
     named = (game, board_type, num_players) != (None, None, None)
     settings = command.load_promote_settings(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
-    http = None if url is None else choose_node(url, None).http
+    http = None if url is None else resolve_node_target(url, None).http
     if rollback and game is None and (board_type is None or num_players is None):
         with_champions = run_interruptible(games_with_champions(settings, http))
         key = command.choose_rollback_game(with_champions, board_type, num_players, key)
@@ -88,15 +88,15 @@ def promote(
         compile_kernels()
         key = key if named or path is None else command.read_net_config_key(path, key)
     elif path is not None:
-        path, key = command.ensure_net_on_node(http, path, key, any_game=not named)
+        path, key = command.ensure_net_on_remote_node(http, path, key, any_game=not named)
     with _resume_hint_on_interrupt():
         if daemon:
-            code = command.run_daemon(settings, interval, http)
+            code = command.run_promotion_daemon(settings, interval, http)
         elif path is None:
             target = RollbackRequest.from_target(key, to_version, reason)
             code = command.roll_back(settings, target, as_json=as_json, http=http)
         else:
-            model_path = resolve_model_path(path, key, http)
+            model_path = resolve_model_argument(path, key, http)
             request = PromotionRequest.from_key(key, model_path, gauntlet_games=games, force=force, reason=reason)
             code = command.promote_net(settings, request, dry=dry_run, sync=sync_to_cluster, as_json=as_json, http=http)
     raise typer.Exit(code)

@@ -68,7 +68,7 @@ def serve(
 
     from p2p.serve.options import WORKERS_USUAL_MAX, ServeOptions, parse_networks
     from p2p.serve.server import serve as run
-    from ringrift_core.config.environment import process_environment
+    from ringrift_core.config.environment import copy_environment
     from ringrift_core.system.capacity import usable_cores
 
     if (tls_cert is None) != (tls_key is None):
@@ -92,4 +92,4 @@ def serve(
     logging.basicConfig(format="%(asctime)s %(message)s", level=logging.WARNING)
     for name in ("p2p.serve", "p2p.auth.secret_reloader"):
         logging.getLogger(name).setLevel(logging.INFO)
-    asyncio.run(run(options, process_environment()))
+    asyncio.run(run(options, copy_environment()))

@@ -4,8 +4,16 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
-from p2p.cli.options import EveryOption, run_repeatedly
+from p2p.cli.node_target import (
+    FolderOption,
+    NodeTarget,
+    RawJsonOption,
+    UrlOption,
+    call_node,
+    parse_response,
+    resolve_node_target,
+)
+from p2p.cli.options import EveryOption, run_once_or_every
 
 SYNC_TARGETS = ("games", "models", "all")
 
@@ -20,10 +28,10 @@ def sync(
     """Make a node fetch its missing shards, champions and gauntlets from other nodes now."""
     if what not in SYNC_TARGETS:
         raise typer.BadParameter(f"cannot sync {what!r}; choose from {', '.join(SYNC_TARGETS)}")
-    run_repeatedly(every, lambda: sync_once(choose_node(url, data_dir), what, as_json=as_json))
+    run_once_or_every(every, lambda: request_sync_and_print(resolve_node_target(url, data_dir), what, as_json=as_json))
 
 
-def sync_once(node: NodeTarget, what: str, *, as_json: bool) -> None:
+def request_sync_and_print(node: NodeTarget, what: str, *, as_json: bool) -> None:
     """Request one sync, and print what the node has received."""
     content = call_node(node, "/admin/sync", "POST", {"what": what})
     if as_json:
@@ -32,7 +40,7 @@ def sync_once(node: NodeTarget, what: str, *, as_json: bool) -> None:
     from managers.state.printable_line import one_line
     from p2p.api.schemas.responses import SyncResponse
 
-    found = parse_json(SyncResponse, content)
+    found = parse_response(SyncResponse, content)
     more = "" if found.done else "; the node is still fetching more"
     summary = f"asked {len(found.nodes)} other nodes and received {found.files} files{more}"
     typer.echo(summary if found.nodes else "this cluster has no other nodes")

@@ -14,7 +14,7 @@ from p2p.cli.options import (
     PlayersOption,
     compile_kernels,
     resolve_game,
-    run_repeatedly,
+    run_once_or_every,
 )
 
 RESULTS = Path("results")
@@ -51,7 +51,7 @@ def tournament(
     as_json: JsonOption = False,
 ) -> None:
     """Play every pairing of some players, store the matches, and rate the players of all stored matches."""
-    from ringrift_core.commands.tournament import TournamentArguments, format_standings, newest_nets
+    from ringrift_core.commands.tournament import TournamentArguments, champion_and_newest_nets, format_standings
     from ringrift_core.commands.tournament import run_tournament_command as run
 
     if data_dir is not None and out != RESULTS:
@@ -76,7 +76,7 @@ def tournament(
 
         folder = NodeFolder(data_dir.absolute())
         for each in (key,) if named else map(str, CONFIG_KEYS):
-            if nets := newest_nets(folder.models, each):
+            if nets := champion_and_newest_nets(folder.models, each):
                 play(each, folder.results(each), nets)
 
-    run_repeatedly(every, play_round)
+    run_once_or_every(every, play_round)

@@ -189,15 +189,15 @@ def _open_training_shards(
     paths: list[Path] | None, data_dir: Path | None, game: str, run: Path
 ) -> Iterator[tuple[Path, ...]]:
     from managers.machine.node_folder import NodeFolder
-    from ringrift_core.commands.shard_snapshot import snapshot_shards
-    from ringrift_core.commands.train import shard_folders
+    from ringrift_core.commands.shard_snapshot import hardlink_shards
+    from ringrift_core.commands.train import expand_shard_folders
 
     folders = _find_shard_folders(paths, data_dir, game)
     if data_dir is not None:
-        with snapshot_shards(folders, run, lambda text: typer.echo(text, err=True)) as snapshot:
+        with hardlink_shards(folders, run, lambda text: typer.echo(text, err=True)) as snapshot:
             yield snapshot
         return
-    given = {path.resolve() for path in shard_folders(folders, game)}
+    given = {path.resolve() for path in expand_shard_folders(folders, game)}
     for node in {NodeFolder(parent) for path in given for parent in path.parents}:
         fetched = node.fetched_shards(game)
         if node.shards(game) in given and fetched not in given and fetched.is_dir():

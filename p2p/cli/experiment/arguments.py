@@ -34,8 +34,8 @@ def expand_variants(assignments: Sequence[str]) -> list[dict[str, str]]:
 
 def build_request(share: str | None, budget: str | None, **fields: object) -> ExperimentRequest:
     """The request with the options that were given."""
-    fields["share"] = None if share is None else parse_share(share)
-    fields["budget_s"] = None if budget is None else parse_budget(budget)
+    fields["share"] = None if share is None else parse_fraction(share)
+    fields["budget_s"] = None if budget is None else parse_budget_seconds(budget)
     try:
         return ExperimentRequest.model_validate({name: value for name, value in fields.items() if value is not None})
     except ValidationError as error:
@@ -43,7 +43,7 @@ def build_request(share: str | None, budget: str | None, **fields: object) -> Ex
         raise typer.BadParameter(f"{first['loc'][0]}: {first['msg']}") from None
 
 
-def parse_share(text: str) -> float:
+def parse_fraction(text: str) -> float:
     """A share from 25%, 25 or 0.25."""
     try:
         number = float(text.strip().removesuffix("%"))
@@ -55,7 +55,7 @@ def parse_share(text: str) -> float:
     return share
 
 
-def parse_budget(text: str) -> float:
+def parse_budget_seconds(text: str) -> float:
     """Seconds from 90m, 1h30m or 1.5h."""
     text = text.lower().replace(" ", "")
     decimal = re.fullmatch(r"([0-9]*[.][0-9]+)([dhms])", text)

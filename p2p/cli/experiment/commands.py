@@ -59,14 +59,14 @@ def train(
 ) -> None:
     """Train nets with other settings and with the cluster's, then play them against each other."""
     from p2p.cli.experiment.arguments import build_request, expand_variants
-    from p2p.cli.experiment.session import open_session
+    from p2p.cli.experiment.session import connect_or_start_node
 
     request = build_request(
         share, budget, variants=expand_variants(assignments), parent=parent, steps=steps, seeds=seeds, games=games,
         sims=sims, seconds=seconds, game=game, name=name, dry_run=dry_run,
     )  # fmt: skip
-    with open_session(url, data_dir, as_json=as_json, computes=not dry_run) as session:
-        session.start(request, wait=wait)
+    with connect_or_start_node(url, data_dir, as_json=as_json, computes=not dry_run) as session:
+        session.start_experiment(request, wait=wait)
 
 
 @experiment.command()
@@ -96,22 +96,22 @@ def match(
 ) -> None:
     """Compare nets or search settings: each player plays the last one."""
     from p2p.cli.experiment.arguments import build_request
-    from p2p.cli.experiment.session import open_session
+    from p2p.cli.experiment.session import connect_or_start_node
 
     request = build_request(
         share, budget, games=games, sims=sims, seconds=seconds, game=game, name=name, dry_run=dry_run,
         players=players[0].split(",") if len(players) == 1 else players,  # as in `ringrift match`
     )  # fmt: skip
-    with open_session(url, data_dir, as_json=as_json, computes=not dry_run, may_create=True) as session:
-        session.start(request, wait=wait)
+    with connect_or_start_node(url, data_dir, as_json=as_json, computes=not dry_run, may_create=True) as session:
+        session.start_experiment(request, wait=wait)
 
 
 @experiment.command("list")
 def list_all(url: UrlOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
     """List the experiments, newest first."""
-    from p2p.cli.experiment.session import open_session
+    from p2p.cli.experiment.session import connect_or_start_node
 
-    with open_session(url, data_dir, as_json=as_json) as session:
+    with connect_or_start_node(url, data_dir, as_json=as_json) as session:
         session.print_experiments()
 
 
@@ -124,9 +124,9 @@ def show(
     as_json: JsonOption = False,
 ) -> None:
     """Show the plan, the progress or verdict, and the cost of an experiment."""
-    from p2p.cli.experiment.session import open_session
+    from p2p.cli.experiment.session import connect_or_start_node
 
-    with open_session(url, data_dir, as_json=as_json, computes=wait) as session:
+    with connect_or_start_node(url, data_dir, as_json=as_json, computes=wait) as session:
         session.print_report(session.client.get(number), wait=wait)
 
 
@@ -135,9 +135,9 @@ def cancel(
     number: IdArgument, url: UrlOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
     """End an experiment without a verdict; its results so far are kept."""
-    from p2p.cli.experiment.session import open_session
+    from p2p.cli.experiment.session import connect_or_start_node
 
-    with open_session(url, data_dir, as_json=as_json) as session:
+    with connect_or_start_node(url, data_dir, as_json=as_json) as session:
         session.print_report(session.client.cancel(number))
 
 
@@ -151,9 +151,9 @@ def adopt(
     as_json: JsonOption = False,
 ) -> None:
     """Make the winner's settings those of the cluster."""
-    from p2p.cli.experiment.session import open_session
+    from p2p.cli.experiment.session import connect_or_start_node
 
-    with open_session(url, data_dir, as_json=as_json) as session:
+    with connect_or_start_node(url, data_dir, as_json=as_json) as session:
         session.print_settings_change(session.client.adopt(number, variant, force=force))
 
 
@@ -162,7 +162,7 @@ def undo(
     number: IdArgument, url: UrlOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
     """Restore the settings from before `adopt`."""
-    from p2p.cli.experiment.session import open_session
+    from p2p.cli.experiment.session import connect_or_start_node
 
-    with open_session(url, data_dir, as_json=as_json) as session:
+    with connect_or_start_node(url, data_dir, as_json=as_json) as session:
         session.print_settings_change(session.client.undo(number))

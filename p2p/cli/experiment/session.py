@@ -18,28 +18,28 @@ from managers.experiments.records import ExperimentReport, ExperimentRequest
 from managers.machine.node_folder import NodeFolder
 from managers.state.records.experiments import ExperimentStatus
 from p2p.api.schemas.settings import ConfigChangeResult
-from p2p.cli.node_target import NodeTarget, call_node, choose_node
-from p2p.cli.views.settings import format_change_result
+from p2p.cli.node_target import NodeTarget, call_node, resolve_node_target
+from p2p.cli.views.settings import format_settings_change
 from p2p.cli.views.table import TerminalTable
 from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
 from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
 from ringrift_core.commands.progress import progress_display
-from ringrift_core.config.environment import URL_VARIABLES, process_environment
+from ringrift_core.config.environment import URL_VARIABLES, copy_environment
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.players.names import parse_player, require_net_file
 
 NET_SUFFIXES = frozenset({".pth", ".pt", ".safetensors"})
 
 
-class ExperimentSession:
+class ExperimentCliSession:
     """One command's use of a node; a node that `is_temporary` ends with the command."""
 
     def __init__(self, node: NodeTarget, *, as_json: bool, is_temporary: bool) -> None:
         self._node, self._as_json, self._is_temporary = node, as_json, is_temporary
         self.client = ExperimentClient(lambda method, path, body: call_node(node, path, method, body))
 
-    def start(self, request: ExperimentRequest, *, wait: bool) -> None:
+    def start_experiment(self, request: ExperimentRequest, *, wait: bool) -> None:
         """Upload the nets that are files here, start the experiment and print its plan."""
         changes: dict[str, object] = {"share": 1.0} if self._is_temporary else {}
         changes |= request.model_dump(include={"share"}, exclude_unset=True)
@@ -87,7 +87,7 @@ class ExperimentSession:
 
     def print_settings_change(self, result: ConfigChangeResult) -> None:
         """Print a change of the settings."""
-        typer.echo(result.model_dump_json() if self._as_json else "\n".join(format_change_result(result)))
+        typer.echo(result.model_dump_json() if self._as_json else "\n".join(format_settings_change(result)))
 
     def _wait_for_verdict(self, number: int) -> ExperimentReport:
         try:
@@ -114,18 +114,18 @@ def _format_result(report: ExperimentReport, *, is_new: bool) -> Iterator[str]:
 
 
 @contextmanager
-def open_session(
+def connect_or_start_node(
     url: str | None, data_dir: Path | None, *, as_json: bool, computes: bool = False, may_create: bool = False
-) -> Iterator[ExperimentSession]:
+) -> Iterator[ExperimentCliSession]:
     """A session with the node that the options name. A temporary one runs trials only if the command `computes`."""
-    has_url = url is not None or any(process_environment().get(name) for name in URL_VARIABLES)
+    has_url = url is not None or any(copy_environment().get(name) for name in URL_VARIABLES)
     if data_dir is None and not has_url and NodeFolder(Path()).log.exists():
         data_dir = Path()
-    node = choose_node(url, data_dir)
+    node = resolve_node_target(url, data_dir)
     may_run = node.http is None and (may_create or NodeFolder(node.data_dir).log.exists())
     is_temporary = may_run and not _is_node_running(node.data_dir)
     with _run_temporary_node(node.data_dir, computes=computes) if is_temporary else nullcontext():
-        yield ExperimentSession(node, as_json=as_json, is_temporary=is_temporary)
+        yield ExperimentCliSession(node, as_json=as_json, is_temporary=is_temporary)
 
 
 def _is_node_running(data_dir: Path) -> bool:
@@ -140,12 +140,12 @@ def _is_node_running(data_dir: Path) -> bool:
 def _run_temporary_node(data_dir: Path, *, computes: bool) -> Iterator[None]:
     from managers.pipeline import EXPERIMENTS
     from p2p.node.promote_command import load_promote_settings
-    from p2p.node.running import running_node
+    from p2p.node.running import run_embedded_node
 
     settings, ready, stop = load_promote_settings(None, data_dir, daemon=False), Future[None](), Future[None]()
 
     async def run() -> None:
-        async with running_node(settings, duty=EXPERIMENTS if computes else frozenset()):
+        async with run_embedded_node(settings, duty=EXPERIMENTS if computes else frozenset()):
             ready.set_result(None)
             await asyncio.shield(asyncio.wrap_future(stop))
 

@@ -7,7 +7,15 @@ from typing import Annotated
 import typer
 
 from p2p.cli.command_groups import OptionalArgumentGroup
-from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.node_target import (
+    FolderOption,
+    NodeTarget,
+    RawJsonOption,
+    UrlOption,
+    call_node,
+    parse_response,
+    resolve_node_target,
+)
 
 config = typer.Typer(cls=OptionalArgumentGroup, invoke_without_command=True)
 
@@ -44,14 +52,14 @@ def show_settings(
         return
     if path is not None and as_json:
         raise typer.BadParameter("--json prints all settings; omit the name of the setting or section")
-    content = call_node(choose_node(url, data_dir), "/config")
+    content = call_node(resolve_node_target(url, data_dir), "/config")
     if as_json:
         typer.echo(content)
     else:
         from p2p.api.schemas.responses import ConfigResponse
         from p2p.cli.views.settings import format_settings
 
-        typer.echo("\n".join(format_settings(parse_json(ConfigResponse, content), path)))
+        typer.echo("\n".join(format_settings(parse_response(ConfigResponse, content), path)))
 
 
 @config.command("set")
@@ -66,7 +74,7 @@ def set_values(
 ) -> None:
     """Change cluster-wide settings on all nodes: either all the values, or none if one is invalid."""
     body = {"set": _parse_assignments(assignments), "dry_run": dry_run, "reason": reason, "revision": revision}
-    _send_settings_change(choose_node(url, data_dir), "/admin/config", body, as_json=as_json)
+    _send_settings_change(resolve_node_target(url, data_dir), "/admin/config", body, as_json=as_json)
 
 
 @config.command()
@@ -81,7 +89,7 @@ def unset(
 ) -> None:
     """Return cluster-wide settings to their built-in defaults."""
     body = {"unset": keys, "dry_run": dry_run, "reason": reason, "revision": revision}
-    _send_settings_change(choose_node(url, data_dir), "/admin/config", body, as_json=as_json)
+    _send_settings_change(resolve_node_target(url, data_dir), "/admin/config", body, as_json=as_json)
 
 
 @config.command()
@@ -103,7 +111,7 @@ def apply(
         typer.echo(f"note: {warning}", err=True)
     reason = reason or f"from {file.name}"
     body = {"set": values, "prune": prune, "dry_run": dry_run, "reason": reason, "revision": revision}
-    _send_settings_change(choose_node(url, data_dir), "/admin/config", body, as_json=as_json)
+    _send_settings_change(resolve_node_target(url, data_dir), "/admin/config", body, as_json=as_json)
 
 
 @config.command()
@@ -123,8 +131,8 @@ def diff(
         return
     if prune:
         raise typer.BadParameter("--prune requires a FILE")
-    content = call_node(choose_node(url, data_dir), "/config/cluster")
-    typer.echo(content if as_json else "\n".join(format_settings_diff(parse_json(ClusterConfig, content))))
+    content = call_node(resolve_node_target(url, data_dir), "/config/cluster")
+    typer.echo(content if as_json else "\n".join(format_settings_diff(parse_response(ClusterConfig, content))))
 
 
 @config.command()
@@ -133,8 +141,8 @@ def history(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJs
     from p2p.api.schemas.settings import ConfigHistory
     from p2p.cli.views.settings import format_history
 
-    content = call_node(choose_node(url, data_dir), "/config/history")
-    typer.echo(content if as_json else "\n".join(format_history(parse_json(ConfigHistory, content))))
+    content = call_node(resolve_node_target(url, data_dir), "/config/history")
+    typer.echo(content if as_json else "\n".join(format_history(parse_response(ConfigHistory, content))))
 
 
 @config.command()
@@ -149,7 +157,7 @@ def undo(
 ) -> None:
     """Revert the changes of one revision, as a new revision."""
     body = {"undo": number, "dry_run": dry_run, "reason": reason, "revision": revision}
-    _send_settings_change(choose_node(url, data_dir), "/admin/config/undo", body, as_json=as_json)
+    _send_settings_change(resolve_node_target(url, data_dir), "/admin/config/undo", body, as_json=as_json)
 
 
 @config.command()
@@ -161,10 +169,10 @@ def convert(
 ) -> None:
     """Write a copy of a file of the original AI service in the current format; needs no node."""
     from ringrift_core.config.compat.convert import convert_file
-    from ringrift_core.config.environment import process_environment
+    from ringrift_core.config.environment import copy_environment
 
     output = output or file.parent / f"{file.stem}.converted{file.suffix}"
-    migration = convert_file(file, output, process_environment())
+    migration = convert_file(file, output, copy_environment())
     typer.echo("\n".join([*migration.summarize(), f"wrote {output}; review it, then use it in place of {file}"]))
 
 
@@ -179,7 +187,7 @@ def change_game(
 ) -> None:
     """Add, pause, resume or remove a game, depending on the name of the command."""
     body = {"action": str(context.info_name).removesuffix("-game"), "game": game, "dry_run": dry_run, "reason": reason}
-    _send_settings_change(choose_node(url, data_dir), "/admin/config/games", body, as_json=as_json)
+    _send_settings_change(resolve_node_target(url, data_dir), "/admin/config/games", body, as_json=as_json)
 
 
 for action, summary in GAME_COMMANDS.items():
@@ -206,7 +214,7 @@ def _parse_assignments(assignments: list[str]) -> dict[str, str]:
 
 def _send_settings_change(node: NodeTarget, path: str, body: Mapping[str, object], *, as_json: bool) -> None:
     from p2p.api.schemas.settings import ConfigChangeResult
-    from p2p.cli.views.settings import format_change_result
+    from p2p.cli.views.settings import format_settings_change
 
     content = call_node(node, path, "POST", body)
-    typer.echo(content if as_json else "\n".join(format_change_result(parse_json(ConfigChangeResult, content))))
+    typer.echo(content if as_json else "\n".join(format_settings_change(parse_response(ConfigChangeResult, content))))

@@ -51,7 +51,7 @@ def doctor(
     from p2p.cli.commands.loop import load_cli_settings
     from p2p.doctor.check_result import result_to_dict
     from p2p.doctor.diagnose import collect_facts, run_checks
-    from ringrift_core.config.environment import process_environment
+    from ringrift_core.config.environment import copy_environment
 
     settings, sources = load_settings_or_defaults(
         lambda overrides: load_cli_settings(config, profile, assignments or [], overrides, None, node_conf), data_dir
@@ -59,7 +59,7 @@ def doctor(
     if gpu:
         raise typer.Exit(run_gpu_benchmark(settings, sources, game, size, as_json))
     peer_addresses = None if peers is None else parse_peers_option(peers)
-    findings = run_checks(collect_facts(settings, sources, peer_addresses, process_environment(), now_s))
+    findings = run_checks(collect_facts(settings, sources, peer_addresses, copy_environment(), now_s))
     failed = any(it.severity is Severity.CRITICAL for it in findings)
     if as_json:
         rows = [result_to_dict(finding) for finding in findings]
@@ -79,8 +79,8 @@ def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str,
     from managers.machine.gpu_probe import GpuProbe
     from managers.runtime.condition import Severity
     from p2p.doctor.check_result import result_to_dict
-    from p2p.doctor.gpu.benchmark import GpuBenchmark, GpuBenchmarkPlan, count_running_jobs
-    from p2p.doctor.gpu.checks import check_all_gpus, has_usable_gpu
+    from p2p.doctor.gpu.benchmark import GpuBenchmark, GpuBenchmarkPlan, count_ringrift_jobs_on_host
+    from p2p.doctor.gpu.checks import assess_gpu_benchmark, has_usable_gpu
     from ringrift_core.config.environment import ConfigError, visible_gpus
     from ringrift_core.config.net_sizes import normalize_size
     from ringrift_core.errors import PreconditionError
@@ -92,7 +92,7 @@ def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str,
         size = normalize_size(size)
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
-    if count := count_running_jobs():
+    if count := count_ringrift_jobs_on_host():
         raise PreconditionError(
             f"RingRift is running {count} job{'' if count == 1 else 's'} on this machine, which would distort the "
             "measurement; pause the node: ringrift-p2p nodes pause NODE --for 15m"
@@ -102,7 +102,7 @@ def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str,
     with tempfile.TemporaryDirectory(prefix="ringrift-doctor-") as folder:
         benchmark = GpuBenchmark(settings, plan, Path(folder), probe, lambda line: typer.echo(line, err=True))
         found = asyncio.run(benchmark.run())
-    findings = check_all_gpus(found)
+    findings = assess_gpu_benchmark(found)
     passed = all(finding.severity is not Severity.CRITICAL for finding in findings)
     if as_json:
         rows = [result_to_dict(finding) for finding in findings]

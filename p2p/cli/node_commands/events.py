@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 
 import typer
 
-from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, parse_response, resolve_node_target
 from p2p.transport.client.errors import NodeUnreachable
 
 PAGE = 200  # events in a response
@@ -35,7 +35,7 @@ def events(
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
 ) -> None:
     """Print the events of a node; --follow continues after a restart of the node."""
-    node = choose_node(url, data_dir)
+    node = resolve_node_target(url, data_dir)
     with suppress(KeyboardInterrupt):
         _print_events(node, since, types or [], as_json=as_json, follow=follow)
 
@@ -50,7 +50,9 @@ def incidents(
     from managers.events.catalog import INCIDENT_TYPES
 
     with suppress(KeyboardInterrupt):
-        count = _print_events(choose_node(url, data_dir), None, sorted(INCIDENT_TYPES), as_json=as_json, follow=follow)
+        count = _print_events(
+            resolve_node_target(url, data_dir), None, sorted(INCIDENT_TYPES), as_json=as_json, follow=follow
+        )
         if not count and not as_json:
             typer.echo("No incidents have been recorded.")
 
@@ -71,7 +73,7 @@ def _print_events(node: NodeTarget, since: str | None, types: list[str], *, as_j
             time.sleep(PAUSE_S)
             continue
         outage_s = 0.0
-        page = parse_json(EventsResponse, content)
+        page = parse_response(EventsResponse, content)
         if page.gap and cursor is not None:
             typer.echo(
                 f"note: some events after {cursor} are missing; the node no longer keeps them, or that event "

@@ -15,9 +15,9 @@ from p2p.cli.node_target import (
     RawJsonOption,
     UrlOption,
     call_node,
-    choose_node,
-    parse_dict,
-    parse_json,
+    parse_json_object,
+    parse_response,
+    resolve_node_target,
 )
 from p2p.transport.client.errors import NodeUnreachable
 
@@ -46,13 +46,13 @@ def _list_or_show_jobs(
     if context.invoked_subcommand is not None:
         return
     path = "/jobs" if job_id is None else f"/jobs/{validate_job_id(job_id)}"
-    content = call_node(choose_node(url, data_dir), path)
+    content = call_node(resolve_node_target(url, data_dir), path)
     if as_json:
         typer.echo(content)
     elif job_id is not None:
-        typer.echo("\n".join(format_job(parse_json(JobResponse, content))))
+        typer.echo("\n".join(format_job(parse_response(JobResponse, content))))
     else:
-        found = parse_json(JobsResponse, content)
+        found = parse_response(JobsResponse, content)
         make_console().print(jobs_table(found.jobs, found.total))
 
 
@@ -73,10 +73,10 @@ def log(
     if previous:
         if follow:
             raise typer.BadParameter("--previous cannot be combined with --follow")
-        _print_saved_log_tails(choose_node(url, data_dir), job_id, as_json=as_json)
+        _print_saved_log_tails(resolve_node_target(url, data_dir), job_id, as_json=as_json)
         return
     with suppress(KeyboardInterrupt):
-        _print_log(choose_node(url, data_dir), job_id, follow=follow, as_json=as_json)
+        _print_log(resolve_node_target(url, data_dir), job_id, follow=follow, as_json=as_json)
 
 
 @jobs.command()
@@ -91,8 +91,8 @@ def cancel(
     from managers.state.printable_line import one_line
 
     path = f"/admin/jobs/{validate_job_id(job_id)}/cancel"
-    content = call_node(choose_node(url, data_dir), path, "POST", {"reason": reason})
-    typer.echo(content if as_json else f"{job_id}: {one_line(str(parse_dict(content).get('why')))}")
+    content = call_node(resolve_node_target(url, data_dir), path, "POST", {"reason": reason})
+    typer.echo(content if as_json else f"{job_id}: {one_line(str(parse_json_object(content).get('why')))}")
 
 
 def validate_job_id(job_id: str) -> str:
@@ -110,7 +110,7 @@ def _print_saved_log_tails(node: NodeTarget, job_id: str, *, as_json: bool) -> N
     if as_json:
         typer.echo(content)
         return
-    response = parse_json(LogTailsResponse, content)
+    response = parse_response(LogTailsResponse, content)
     for tail in response.tails:
         typer.echo("\n".join(format_log_tail(tail)))
     if not response.tails:
@@ -135,7 +135,7 @@ def _print_log(node: NodeTarget, job_id: str, *, follow: bool, as_json: bool) ->
             time.sleep(POLL_S)
             continue
         outage_s = 0.0
-        page = parse_json(JobLogResponse, content)
+        page = parse_response(JobLogResponse, content)
         if log_node and page.node != log_node:
             typer.echo(f"note: {job_id} is on {page.node} now", err=True)
             at, log_node = 0, page.node

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2p.cli.node_commands.status import make_console
-from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, parse_response, resolve_node_target
 
 if TYPE_CHECKING:
     from managers.report.learning.learning_curves import LearningCurves
@@ -34,10 +34,10 @@ def curves(
 
     if as_json and csv == Path("-"):
         raise typer.BadParameter("--json and --csv - both use standard output; choose one")
-    node = choose_node(url, data_dir)
-    game = str(ConfigKey.parse_typed(game or parse_json(LiveCurves, call_node(node, "/curves")).game))
+    node = resolve_node_target(url, data_dir)
+    game = str(ConfigKey.parse_typed(game or parse_response(LiveCurves, call_node(node, "/curves")).game))
     content = call_node(node, f"/curves/{game}")
-    history = parse_json(LearningCurves, content)
+    history = parse_response(LearningCurves, content)
     if not history.runs:
         typer.echo(f"no training run of {game} has finished yet", err=True)
     if csv == Path("-"):

@@ -12,7 +12,7 @@ import typer
 from p2p.cli.options import GameListOption, ProfileOption, SetOption
 
 if TYPE_CHECKING:
-    from p2p.local_cluster.plan import NodePlan, SharedOptions
+    from p2p.local_cluster.plan import NodeLaunchPlan, SharedNodeOptions
     from p2p.local_cluster.runner import LocalClusterResult, LocalClusterSpec
     from ringrift_core.config.loading import LoadedSettings
     from ringrift_core.config.node_section import NodeSettings
@@ -51,10 +51,10 @@ def up(
 ) -> None:
     """Run a cluster of several nodes on this machine until Ctrl-C; continues where it left off."""
     from p2p.cli.commands.loop import load_cli_settings, parse_game_options
-    from p2p.local_cluster.plan import SharedOptions, parse_set_options, plan_nodes
+    from p2p.local_cluster.plan import SharedNodeOptions, parse_setting_overrides, plan_nodes
     from ringrift_core.system.capacity import usable_cores
 
-    sets, games = parse_set_options(assignments or []), parse_game_options(game, None, None)
+    sets, games = parse_setting_overrides(assignments or []), parse_game_options(game, None, None)
     overrides: dict[str, Plain] = {"node.data_dir": str(data_dir)}
     if port is not None:
         overrides["node.port"] = port
@@ -65,17 +65,17 @@ def up(
     load_cli_settings(config, profile, assignments or [], {**overrides, "node.peers": plans[0].peers}, games)
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
-    shared = SharedOptions(profile, config, games, sets)
+    shared = SharedNodeOptions(profile, config, games, sets)
     with lock_cluster_folder(node.data_dir.absolute()):
         require_free_ports(plans)
         ensure_cluster_token(plans[0].token_file)
         ensure_certificate(plans[0])
-        for leftover in find_leftover_folders(plans):
+        for leftover in find_unused_node_folders(plans):
             note = f"note: {leftover} is left over from a larger cluster and was not started; use --nodes to start it"
             typer.echo(note, err=True)
         spec = build_cluster_spec(loaded, plans, shared, minutes, until_champion=until_champion)
         spec = replace(spec, stays=stay and sys.stdout.isatty())
-        raise typer.Exit(run_and_display(spec, node.data_dir.absolute(), plain=plain, as_json=as_json))
+        raise typer.Exit(run_and_display_cluster(spec, node.data_dir.absolute(), plain=plain, as_json=as_json))
 
 
 # ---- before anything is started ----
@@ -111,7 +111,7 @@ def lock_cluster_folder(folder: Path) -> Iterator[None]:
         lock.unlock()
 
 
-def require_free_ports(plans: "tuple[NodePlan, ...]") -> None:
+def require_free_ports(plans: "tuple[NodeLaunchPlan, ...]") -> None:
     """RingriftError if a port that a node needs is not free."""
     import socket
 
@@ -142,17 +142,17 @@ def ensure_cluster_token(path: Path) -> None:
     remove_group_access(path, path.parent)
 
 
-def ensure_certificate(plan: "NodePlan") -> None:
+def ensure_certificate(plan: "NodeLaunchPlan") -> None:
     """Create the certificate of a cluster with TLS, unless it exists."""
     from datetime import UTC, datetime
 
-    from p2p.local_cluster.certificate import make_certificate
+    from p2p.local_cluster.certificate import ensure_certificate_files
 
     if plan.tls is not None:
-        make_certificate(*plan.tls, datetime.now(UTC))
+        ensure_certificate_files(*plan.tls, datetime.now(UTC))
 
 
-def find_leftover_folders(plans: "tuple[NodePlan, ...]") -> list[str]:
+def find_unused_node_folders(plans: "tuple[NodeLaunchPlan, ...]") -> list[str]:
     """Names of node folders that an earlier, larger cluster left."""
     known = {plan.folder.name for plan in plans}
     folder = plans[0].folder.parent
@@ -161,8 +161,8 @@ def find_leftover_folders(plans: "tuple[NodePlan, ...]") -> list[str]:
 
 def build_cluster_spec(
     loaded: "LoadedSettings",
-    plans: "tuple[NodePlan, ...]",
-    shared: "SharedOptions",
+    plans: "tuple[NodeLaunchPlan, ...]",
+    shared: "SharedNodeOptions",
     minutes: float | None,
     *,
     until_champion: bool,
@@ -172,7 +172,7 @@ def build_cluster_spec(
     from p2p.local_cluster.plan import build_node_arguments
     from p2p.local_cluster.runner import LocalClusterSpec
     from p2p.transport.tls.contexts import create_client_context
-    from ringrift_core.config.environment import process_environment
+    from ringrift_core.config.environment import copy_environment
     from ringrift_core.kernel_cache import KernelSet, can_cache, is_compiled
 
     settings, folder = loaded.settings, plans[0].folder.parent
@@ -181,7 +181,7 @@ def build_cluster_spec(
     return LocalClusterSpec(
         plans=plans,
         arguments={plan.name: build_node_arguments(plan, shared) for plan in plans},
-        environment=node_environment(process_environment()),
+        environment=node_environment(copy_environment()),
         games=settings.games,
         drain_s=settings.jobs.stop_seconds + END_S,
         minutes=minutes,
@@ -194,19 +194,19 @@ def build_cluster_spec(
 # ---- while it runs ----
 
 
-def run_and_display(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_json: bool) -> int:
+def run_and_display_cluster(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_json: bool) -> int:
     """Run the cluster and show it; returns the exit code."""
     import asyncio
     import resource
 
     from p2p.cli.views.displays import choose_display
-    from p2p.cli.views.local_cluster import CLUSTER_RENDERER, FinalJsonLine, JsonClusterDisplay
+    from p2p.cli.views.local_cluster import CLUSTER_RENDERER, ClusterJsonLinesDisplay, FinalJsonLine
     from p2p.local_cluster.runner import run_cluster
     from p2p.node.monitoring.coordination_log import log_to_folder
 
     with ExitStack() as stack:
         stack.enter_context(log_to_folder(folder / "logs", debug=False))
-        display = choose_display(stack, CLUSTER_RENDERER, JsonClusterDisplay if as_json else None, plain=plain)
+        display = choose_display(stack, CLUSTER_RENDERER, ClusterJsonLinesDisplay if as_json else None, plain=plain)
         display.show_message(f"dashboard: {spec.plans[0].url}/dashboard (available as soon as the nodes have started)")
         games = ", ".join(spec.games)
         display.show_message(f"{len(spec.plans)} nodes are training {games} in {folder}; press Ctrl-C to stop")

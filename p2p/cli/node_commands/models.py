@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2p.cli.node_commands.status import make_console
-from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, parse_response, resolve_node_target
 from p2p.cli.options import GameOption
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ def list_models(
     from p2p.cli.views.cluster_tables import models_table
     from ringrift_core.game.config_key import ConfigKey
 
-    node = choose_node(url, data_dir)
+    node = resolve_node_target(url, data_dir)
     if grow is not None:
         if game is None:
             raise typer.BadParameter("--grow requires --game, such as --game hex8_2p")
@@ -55,13 +55,13 @@ def list_models(
         if as_json:
             typer.echo(content)
         else:
-            typer.echo(f"{parse_json(QueuedJobResponse, content).job} will train the net of {key} as a {grow} net")
+            typer.echo(f"{parse_response(QueuedJobResponse, content).job} will train the net of {key} as a {grow} net")
         return
     content = call_node(node, "/models")
     if as_json:
         typer.echo(content)
     else:
-        rows = parse_json(ModelsResponse, content).models
+        rows = parse_response(ModelsResponse, content).models
         make_console().print(models_table(row for row in rows if game in {None, row.game}))
 
 
@@ -116,7 +116,7 @@ def label(
     with _open_net_client(url, data_dir) as client:
         model = client.find(net, game)
         if name is not None or note is not None:
-            model = client.label(model.sha256, name, note)
+            model = client.set_label(model.sha256, name, note)
     _print_net_label(model, as_json=as_json)
 
 
@@ -125,7 +125,7 @@ def _open_net_client(url: str | None, data_dir: Path | None) -> Iterator["NetCli
     from p2p.client.nets import NetClient
     from ringrift_core.commands.progress import progress_display
 
-    node = choose_node(url, data_dir)
+    node = resolve_node_target(url, data_dir)
     with progress_display() as line:
         yield NetClient(node.http, node.data_dir, line.show)
 

@@ -15,9 +15,9 @@ from p2p.cli.node_target import (
     RawJsonOption,
     UrlOption,
     call_node,
-    choose_node,
-    parse_dict,
-    parse_json,
+    parse_json_object,
+    parse_response,
+    resolve_node_target,
 )
 from p2p.cli.options import parse_duration
 
@@ -51,7 +51,7 @@ def _list_nodes_by_default(
 ) -> None:
     """List the nodes with their role, version, address, use and jobs, and why some are slower than expected."""
     if context.invoked_subcommand is None:
-        _list_nodes(choose_node(url, data_dir), list_all=list_all, as_json=as_json)
+        _print_nodes(resolve_node_target(url, data_dir), list_all=list_all, as_json=as_json)
     elif url is not None or data_dir is not None or as_json or list_all:
         raise typer.BadParameter(f"put options after {context.invoked_subcommand}")
 
@@ -65,7 +65,7 @@ def drain(
     as_json: RawJsonOption = False,
 ) -> None:
     """Give a node no new jobs, let its jobs finish and copy its files; then its machine can be switched off."""
-    _run_node_action(choose_node(url, data_dir), node, "drain", wait=wait, as_json=as_json)
+    _send_node_admin_action(resolve_node_target(url, data_dir), node, "drain", wait=wait, as_json=as_json)
 
 
 @nodes.command()
@@ -81,7 +81,7 @@ def pause(
     On that machine itself, this works even while the cluster has no leader.
     """
     body: dict[str, object] = {} if for_time is None else {"for_s": parse_duration(for_time)}
-    _run_node_action(choose_node(url, data_dir), node, "pause", body, as_json=as_json)
+    _send_node_admin_action(resolve_node_target(url, data_dir), node, "pause", body, as_json=as_json)
 
 
 @nodes.command("unretire", help="The same as `resume`.")
@@ -90,7 +90,7 @@ def resume(
     node: NodeArgument, url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False
 ) -> None:
     """Let a node accept jobs again after a pause or a drain."""
-    _run_node_action(choose_node(url, data_dir), node, "resume", as_json=as_json)
+    _send_node_admin_action(resolve_node_target(url, data_dir), node, "resume", as_json=as_json)
 
 
 @nodes.command()
@@ -103,7 +103,7 @@ def remove(
 ) -> None:
     """Remove a node and its key from the cluster, which frees its name. If it is still running, it exits."""
     body: dict[str, object] = {"with_results": True} if with_results else {}
-    _run_node_action(choose_node(url, data_dir), node, "remove", body, wait=True, as_json=as_json)
+    _send_node_admin_action(resolve_node_target(url, data_dir), node, "remove", body, wait=True, as_json=as_json)
 
 
 @nodes.command()
@@ -117,11 +117,11 @@ def log(
     """Print the end of the log of any node that is running."""
     from p2p.api.schemas.responses import NodeLogResponse
 
-    content = call_node(choose_node(url, data_dir), f"/nodes/{_validate_node_name(node)}/log?lines={lines}")
-    typer.echo(content if as_json else "\n".join(parse_json(NodeLogResponse, content).lines))
+    content = call_node(resolve_node_target(url, data_dir), f"/nodes/{_validate_node_name(node)}/log?lines={lines}")
+    typer.echo(content if as_json else "\n".join(parse_response(NodeLogResponse, content).lines))
 
 
-def _list_nodes(target: NodeTarget, *, list_all: bool, as_json: bool) -> None:
+def _print_nodes(target: NodeTarget, *, list_all: bool, as_json: bool) -> None:
     from p2p.api.schemas.responses import ClusterUsageResponse, NodesResponse
     from p2p.cli.views.cluster_tables import render_members
     from ringrift_core.errors import RingriftError
@@ -130,9 +130,9 @@ def _list_nodes(target: NodeTarget, *, list_all: bool, as_json: bool) -> None:
     if as_json:
         typer.echo(content)
         return
-    rows = parse_json(NodesResponse, content).nodes
+    rows = parse_response(NodesResponse, content).nodes
     try:
-        response = parse_json(ClusterUsageResponse, call_node(target, "/usage"))
+        response = parse_response(ClusterUsageResponse, call_node(target, "/usage"))
         usage, note = response.nodes, response.note
     except RingriftError as error:
         usage, note = {}, f"roles, use and jobs are not available: {error}"
@@ -151,7 +151,7 @@ def _validate_node_name(node: str) -> str:
     return node
 
 
-def _run_node_action(
+def _send_node_admin_action(
     target: NodeTarget,
     node: str,
     action: str,
@@ -164,8 +164,8 @@ def _run_node_action(
     path, shown = f"/admin/nodes/{_validate_node_name(node)}/{action}", ""
     content = call_node(target, path, "POST", dict(body))
     while True:
-        progress = parse_dict(content)
-        text = _format_progress(progress)
+        progress = parse_json_object(content)
+        text = _format_drain_progress(progress)
         if not as_json and text != shown:
             typer.echo(text)
             shown = text
@@ -191,7 +191,7 @@ def _post_with_retries(target: NodeTarget, path: str, body: Mapping[str, object]
         time.sleep(POLL_S)
 
 
-def _format_progress(progress: dict[str, object]) -> str:
+def _format_drain_progress(progress: dict[str, object]) -> str:
     """The node's state, and a line for each pending step."""
     from managers.state.printable_line import one_line
 

@@ -2,7 +2,7 @@
 
 import typer
 
-from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, parse_response, resolve_node_target
 from ringrift_core.errors import RingriftError
 
 notify = typer.Typer(help="Check that notifications arrive.", no_args_is_help=True)
@@ -11,10 +11,10 @@ notify = typer.Typer(help="Check that notifications arrive.", no_args_is_help=Tr
 @notify.command("test")
 def send_test(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False) -> None:
     """Have a node post a test message to each of its notification URLs; fails unless all of them accept it."""
-    from p2p.notify.schemas import DeliveryReport
+    from p2p.notify.schemas import NotificationTestReport
 
-    content = call_node(choose_node(url, data_dir), "/admin/notify/test", "POST", {})
-    report = parse_json(DeliveryReport, content)
+    content = call_node(resolve_node_target(url, data_dir), "/admin/notify/test", "POST", {})
+    report = parse_response(NotificationTestReport, content)
     if as_json:
         typer.echo(content)
     else:

@@ -6,7 +6,15 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.node_target import (
+    FolderOption,
+    NodeTarget,
+    RawJsonOption,
+    UrlOption,
+    call_node,
+    parse_response,
+    resolve_node_target,
+)
 
 if TYPE_CHECKING:
     from managers.rental.cost_report import CostReport
@@ -51,10 +59,10 @@ def rent(
 
     if dry_run and (file is None or end_all):
         raise typer.BadParameter("--dry-run needs a FILE, and cannot be combined with --end-all")
-    loaded, target = load_rental_settings(file, data_dir), choose_node(url, data_dir)
+    loaded, target = load_rental_settings(file, data_dir), resolve_node_target(url, data_dir)
     if file is not None and not end_all:
         current = read_current_costs(loaded, target, is_remote=url is not None)
-        show_forecast(loaded, current, as_json=as_json and dry_run, to_stderr=not dry_run)
+        print_cost_forecast(loaded, current, as_json=as_json and dry_run, to_stderr=not dry_run)
     if dry_run:
         return
     try:
@@ -69,7 +77,7 @@ def rent(
     except NodeUnreachable:
         if url is not None or (file is None and not end_all):
             raise
-        code = destroy_all_without_node(loaded) if end_all else run_renting_node(loaded, as_json=as_json)
+        code = destroy_all_without_node(loaded) if end_all else run_machine_renter_node(loaded, as_json=as_json)
         raise typer.Exit(code) from None
     if as_json:
         typer.echo(costs.model_dump_json())
@@ -83,7 +91,7 @@ def rent(
 def load_rental_settings(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
     """The settings in the file, for a node that rented machines reach and that only people with its token change."""
     from p2p.auth.credentials import ADMIN_VARIABLE
-    from ringrift_core.config.environment import process_environment, read_secret
+    from ringrift_core.config.environment import copy_environment, read_secret
     from ringrift_core.config.loading import DEFAULT, load_settings
     from ringrift_core.config.readers.node_conf import NODE_CONF
 
@@ -91,7 +99,7 @@ def load_rental_settings(file: Path | None, data_dir: Path | None) -> "LoadedSet
     loaded = load_settings(file, overrides=folder, node_conf=NODE_CONF)
     node = loaded.settings.node
     more = {"node.host": ALL_INTERFACES} if loaded.provenance["node.host"] == DEFAULT else {}
-    if node.admin_token_file is None and read_secret(ADMIN_VARIABLE, process_environment()) is None:
+    if node.admin_token_file is None and read_secret(ADMIN_VARIABLE, copy_environment()) is None:
         more["node.admin_token_file"] = str(node.data_dir / "identity" / "admin.token")
     return load_settings(file, overrides={**folder, **more}, node_conf=NODE_CONF)
 
@@ -102,7 +110,7 @@ def fetch_costs(
     """Send a request whose response is the cost report."""
     from managers.rental.cost_report import CostReport
 
-    return parse_json(CostReport, call_node(target, path, method, body))
+    return parse_response(CostReport, call_node(target, path, method, body))
 
 
 def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: bool) -> "CostReport":
@@ -134,17 +142,17 @@ def open_ledger_file(loaded: "LoadedSettings") -> "LedgerFile":
     return LedgerFile(NodeFolder(loaded.settings.node.data_dir.absolute()).rental)
 
 
-def show_forecast(loaded: "LoadedSettings", costs: "CostReport", *, as_json: bool, to_stderr: bool) -> None:
+def print_cost_forecast(loaded: "LoadedSettings", costs: "CostReport", *, as_json: bool, to_stderr: bool) -> None:
     """Print what the plan in the settings is expected to cost."""
     import asyncio
 
     from p2p.cli.views.rental_costs import format_forecast
-    from p2p.rental.cost_forecast import fetch_forecast
+    from p2p.rental.cost_forecast import forecast_at_live_prices
     from p2p.rental.providers.api_keys import read_api_keys
-    from ringrift_core.config.environment import process_environment
+    from ringrift_core.config.environment import copy_environment
 
-    settings, api_keys = loaded.settings, read_api_keys(process_environment())
-    forecast = asyncio.run(fetch_forecast(settings.rental, len(settings.games), api_keys, costs))
+    settings, api_keys = loaded.settings, read_api_keys(copy_environment())
+    forecast = asyncio.run(forecast_at_live_prices(settings.rental, len(settings.games), api_keys, costs))
     typer.echo(forecast.model_dump_json() if as_json else "\n".join(format_forecast(forecast)), err=to_stderr)
 
 
@@ -157,16 +165,16 @@ def warn_keep_awake(loaded: "LoadedSettings", reason: str) -> None:
     )
 
 
-def run_renting_node(loaded: "LoadedSettings", *, as_json: bool) -> int:
+def run_machine_renter_node(loaded: "LoadedSettings", *, as_json: bool) -> int:
     """Run a node that rents, in the foreground; returns the exit code."""
     import asyncio
 
-    from p2p.cli.commands.loop import run_in_foreground
+    from p2p.cli.commands.loop import run_foreground_node
     from p2p.node.running import NodeRunOptions
-    from p2p.rental.offline_commands import store_plan
+    from p2p.rental.offline_commands import save_plan_for_next_start
     from p2p.rental.sleep_inhibitor import inhibit_sleep, inhibitor_command
 
-    asyncio.run(store_plan(open_ledger_file(loaded), loaded.settings.rental.plan))
+    asyncio.run(save_plan_for_next_start(open_ledger_file(loaded), loaded.settings.rental.plan))
     token = loaded.settings.node.admin_token_file
     if token is not None and not token.exists():
         create_admin_token(token)
@@ -175,7 +183,7 @@ def run_renting_node(loaded: "LoadedSettings", *, as_json: bool) -> int:
             warn_keep_awake(loaded, f"cannot prevent sleep ({problem})")
         else:
             typer.echo("keeping this machine awake; leave a laptop plugged in with its lid open", err=True)
-        return run_in_foreground(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json)
+        return run_foreground_node(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json)
 
 
 def create_admin_token(path: Path) -> None:
@@ -212,12 +220,12 @@ def destroy_all_without_node(loaded: "LoadedSettings") -> int:
 
     from p2p.rental.offline_commands import destroy_all_machines
     from p2p.rental.providers.api_keys import read_api_keys
-    from ringrift_core.config.environment import process_environment
+    from ringrift_core.config.environment import copy_environment
 
     def show(ledger: "Ledger") -> None:
         typer.echo(f"{len(ledger.rentals)} machines are not yet confirmed destroyed", err=True)
 
-    file, api_keys = open_ledger_file(loaded), read_api_keys(process_environment())
+    file, api_keys = open_ledger_file(loaded), read_api_keys(copy_environment())
     asyncio.run(destroy_all_machines(file, loaded.settings.rental, api_keys, show))
     typer.echo("no rented machines are left")
     return 0

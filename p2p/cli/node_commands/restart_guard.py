@@ -14,12 +14,12 @@ def guard(context: typer.Context) -> None:
     import asyncio
 
     from p2p.local_cluster.watchdog import run_with_watchdog
-    from ringrift_core.config.environment import ensure_temporary_folder, process_environment
+    from ringrift_core.config.environment import copy_environment, ensure_temporary_folder
 
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--data-dir", type=Path, default=Path())
     ensure_temporary_folder(parser.parse_known_args(context.args)[0].data_dir)
-    raise typer.Exit(asyncio.run(run_with_watchdog(context.args, process_environment(), LinePrinter())))
+    raise typer.Exit(asyncio.run(run_with_watchdog(context.args, copy_environment(), LinePrinter())))
 
 
 class LinePrinter:

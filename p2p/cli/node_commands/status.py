@@ -6,7 +6,15 @@ from typing import TYPE_CHECKING, Annotated, NoReturn
 
 import typer
 
-from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.node_target import (
+    FolderOption,
+    NodeTarget,
+    RawJsonOption,
+    UrlOption,
+    call_node,
+    parse_response,
+    resolve_node_target,
+)
 from ringrift_core.errors import RingriftError
 
 if TYPE_CHECKING:
@@ -22,7 +30,7 @@ def status(
     url: UrlOption = None, data_dir: FolderOption = None, watch: WatchOption = False, as_json: RawJsonOption = False
 ) -> None:
     """Show the status of a node: summary, problems, champions, forecasts, waiting and running jobs."""
-    node = choose_node(url, data_dir)
+    node = resolve_node_target(url, data_dir)
     if watch:
         watch_status(node, render_node_status, WATCH_S, as_json=as_json)
         return
@@ -40,10 +48,12 @@ def render_node_status(content: bytes) -> "RenderableType":
 
     from managers.report.status_records import NodeStatus
     from p2p.cli.views.cluster_tables import format_node_role
-    from p2p.cli.views.status import render_advice, render_details, render_header
+    from p2p.cli.views.status import render_advice, render_header, render_status_body
 
-    status = parse_json(NodeStatus, content)
-    return Group(*render_advice(status), Text(format_node_role(status)), render_header(status), render_details(status))
+    status = parse_response(NodeStatus, content)
+    return Group(
+        *render_advice(status), Text(format_node_role(status)), render_header(status), render_status_body(status)
+    )
 
 
 def make_console() -> "Console":
@@ -79,7 +89,7 @@ def watch_status(
 
 def probe(url: UrlOption = None, data_dir: FolderOption = None, live: LiveOption = False) -> None:
     """Exit with code 0 if a node is ready for requests; otherwise print the reason and exit with code 1."""
-    node = choose_node(url, data_dir)
+    node = resolve_node_target(url, data_dir)
     try:
         call_node(node, "/livez" if live else "/readyz")
     except RingriftError as error:

@@ -6,7 +6,14 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_dict
+from p2p.cli.node_target import (
+    FolderOption,
+    RawJsonOption,
+    UrlOption,
+    call_node,
+    parse_json_object,
+    resolve_node_target,
+)
 from p2p.cli.options import parse_duration
 
 tokens = typer.Typer(
@@ -46,13 +53,13 @@ def create(
             param_hint="--for",
         )
     body = {"for_s": for_s, "uses": uses, **({"look": True} if look else {})}  # older nodes refuse `look`
-    _print_tokens(call_node(choose_node(url, data_dir), "/admin/tokens", "POST", body), as_json=as_json)
+    _print_tokens(call_node(resolve_node_target(url, data_dir), "/admin/tokens", "POST", body), as_json=as_json)
 
 
 @tokens.command("list")
 def list_tokens(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False) -> None:
     """List the names of view-only tokens and of unused join tokens."""
-    _print_tokens(call_node(choose_node(url, data_dir), "/admin/tokens"), as_json=as_json)
+    _print_tokens(call_node(resolve_node_target(url, data_dir), "/admin/tokens"), as_json=as_json)
 
 
 @tokens.command()
@@ -87,7 +94,7 @@ def _print_tokens(content: bytes, *, as_json: bool) -> None:
         return
     from managers.state.printable_line import one_line
 
-    found = parse_dict(content).get("tokens")
+    found = parse_json_object(content).get("tokens")
     rows = [it for it in found if isinstance(it, dict)] if isinstance(found, list) else []
     for row in rows:
         until = datetime.fromtimestamp(float(row.get("until", 0)), UTC)

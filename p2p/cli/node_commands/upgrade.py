@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.node_target import RawJsonOption, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.node_target import RawJsonOption, UrlOption, call_node, parse_response, resolve_node_target
 
 if TYPE_CHECKING:
     from p2p.membership.upgrade_status import FinalizeResponse, UpgradeStatus
@@ -30,14 +30,14 @@ def status(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJso
     from managers.state.printable_line import one_line
     from p2p.membership.upgrade_status import UpgradeStatus
 
-    if (settings := _find_stopped_node(url, data_dir)) is None:
-        content = call_node(choose_node(url, data_dir), "/upgrade")
+    if (settings := _settings_if_node_stopped(url, data_dir)) is None:
+        content = call_node(resolve_node_target(url, data_dir), "/upgrade")
     else:
-        content = _read_offline_status(settings).model_dump_json().encode()
+        content = _offline_upgrade_status(settings).model_dump_json().encode()
     if as_json:
         typer.echo(content)
         return
-    report = parse_json(UpgradeStatus, content)
+    report = parse_response(UpgradeStatus, content)
     width = max((len(member.node) for member in report.members), default=0)
     for member in report.members:
         typer.echo(f"{one_line(member.node):{width}}  {member.status.replace('_', ' ')}")
@@ -55,15 +55,15 @@ def finalize(
     from managers.state.printable_line import one_line
     from p2p.membership.upgrade_status import FinalizeResponse
 
-    if (settings := _find_stopped_node(url, data_dir)) is None:
+    if (settings := _settings_if_node_stopped(url, data_dir)) is None:
         body = {"ignore_offline": ignore_offline}
-        content = call_node(choose_node(url, data_dir), "/admin/upgrade/finalize", "POST", body)
+        content = call_node(resolve_node_target(url, data_dir), "/admin/upgrade/finalize", "POST", body)
     else:
         content = _finalize_offline(settings, ignore_offline=ignore_offline).model_dump_json().encode()
-    typer.echo(content if as_json else one_line(parse_json(FinalizeResponse, content).text, TEXT_CHARS_MAX))
+    typer.echo(content if as_json else one_line(parse_response(FinalizeResponse, content).text, TEXT_CHARS_MAX))
 
 
-def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | None":
+def _settings_if_node_stopped(url: str | None, data_dir: Path | None) -> "Settings | None":
     """The settings for the chosen or current folder, if it has a log and no running node.
 
     Finalizing cannot be undone, so such a folder takes precedence over whichever node has the default port.
@@ -71,9 +71,9 @@ def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | No
     from managers.machine.node_folder import NodeFolder
     from p2p.cli.commands.loop import load_cli_settings
     from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
-    from ringrift_core.config.environment import URL_VARIABLES, process_environment
+    from ringrift_core.config.environment import URL_VARIABLES, copy_environment
 
-    names_url = url is not None or (data_dir is None and any(map(process_environment().get, URL_VARIABLES)))
+    names_url = url is not None or (data_dir is None and any(map(copy_environment().get, URL_VARIABLES)))
     root = (data_dir or Path()).absolute()
     if names_url or not NodeFolder(root).log.exists():
         return None
@@ -84,14 +84,14 @@ def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | No
     return None
 
 
-def _read_offline_status(settings: "Settings") -> "UpgradeStatus":
+def _offline_upgrade_status(settings: "Settings") -> "UpgradeStatus":
     from managers.state.schema import SCHEMA_NEWEST
     from p2p.cli.commands.loop import run_coroutine
     from p2p.membership.upgrade_status import build_upgrade_status
-    from p2p.node.data_folder import open_stopped_state
+    from p2p.node.data_folder import open_stopped_node_state
 
     async def load() -> "UpgradeStatus":
-        async with open_stopped_state(settings) as consensus:
+        async with open_stopped_node_state(settings) as consensus:
             state = consensus.state
         # The node with the log founded the cluster, so it is the first member. Any others follow it.
         members = enumerate(state.members)
@@ -103,16 +103,16 @@ def _read_offline_status(settings: "Settings") -> "UpgradeStatus":
 
 def _finalize_offline(settings: "Settings", *, ignore_offline: bool) -> "FinalizeResponse":
     from managers.state.commands import FinalizeUpgrade
-    from p2p.cli.commands.loop import run_coroutine, write_command_offline
+    from p2p.cli.commands.loop import commit_command_offline, run_coroutine
     from p2p.membership.upgrade_status import build_finalize_response, describe_blockers, members_with_status
     from ringrift_core.errors import RingriftError
 
-    report = _read_offline_status(settings)
+    report = _offline_upgrade_status(settings)
     if report.finalized:
         return build_finalize_response(changed=False)
     if describe_blockers(report.members, ignore_offline=ignore_offline):
         raise RingriftError(report.text)
-    result = run_coroutine(write_command_offline(settings, FinalizeUpgrade(schema_version=report.newest_schema)))
+    result = run_coroutine(commit_command_offline(settings, FinalizeUpgrade(schema_version=report.newest_schema)))
     if not result.accepted:
         raise RingriftError(f"the upgrade was not finalized: {result.reason}")
     return build_finalize_response(changed=True, ignored=members_with_status(report.members, "offline"))

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, parse_response, resolve_node_target
 
 ID_CHARS = 8  # of a cluster id that a person types
 
@@ -39,10 +39,10 @@ def list_voters(url: UrlOption = None, data_dir: FolderOption = None, as_json: R
 @voters.command()
 def recover(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Start a new cluster from the state of this stopped node, when most voters are permanently lost."""
-    from p2p.membership.repair.quorum_recovery import prepare_recovery, recover_as_new_cluster
+    from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery, recover_as_new_cluster
 
     root = data_dir.absolute()
-    with prepare_recovery(root) as found:
+    with lock_and_plan_recovery(root) as found:
         typer.echo("\n".join(found.summary_lines()))
         _require_confirmation(found.node, yes=yes, what="the name of this node")
         done = recover_as_new_cluster(found, datetime.now(UTC))
@@ -59,9 +59,9 @@ def recover(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> Non
 @voters.command()
 def leave(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Take a stopped node out of its cluster and set its log aside; it can then join a cluster with --peers."""
-    from p2p.membership.repair.leave_cluster import leave_cluster, prepare_leave
+    from p2p.membership.repair.leave_cluster import leave_cluster, lock_and_plan_leave
 
-    with prepare_leave(data_dir.absolute()) as found:
+    with lock_and_plan_leave(data_dir.absolute()) as found:
         typer.echo("\n".join(found.summary_lines()))
         _require_confirmation(found.node, yes=yes, what="the name of this node")
         archived = leave_cluster(found, datetime.now(UTC))
@@ -73,9 +73,9 @@ def leave(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
 @voters.command("forget-id")
 def forget_id(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Make a stopped node forget a cluster id that it adopted and that was never founded; refused if it has a log."""
-    from p2p.membership.repair.leave_cluster import forget_cluster_id, lock_pending_adoption
+    from p2p.membership.repair.leave_cluster import forget_cluster_id, lock_adopted_id
 
-    with lock_pending_adoption(data_dir.absolute()) as found:
+    with lock_adopted_id(data_dir.absolute()) as found:
         if found is None:
             typer.echo("this node has not adopted a cluster id, so there is nothing to forget")
             return
@@ -92,11 +92,11 @@ def _print_voters(url: str | None, data_dir: Path | None, *, as_json: bool) -> N
     from p2p.cli.views.cluster_tables import format_voters_summary, voters_table
     from p2p.membership.voters.reports import VotersResponse
 
-    content = call_node(choose_node(url, data_dir), "/cluster/voters")
+    content = call_node(resolve_node_target(url, data_dir), "/cluster/voters")
     if as_json:
         typer.echo(content)
         return
-    voters = parse_json(VotersResponse, content)
+    voters = parse_response(VotersResponse, content)
     typer.echo("\n".join(format_voters_summary(voters)))
     if voters.voters:
         make_console().print(voters_table(voters.voters))

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, parse_response, resolve_node_target
 
 BYTES_MAX = 5_000_000
 HEADER_BYTES = 1000  # within which a report has its marker
@@ -25,16 +25,16 @@ def report(
     """
     from managers.report.status_records import NodeStatus
     from p2p.cli.report.html_page import build_report_page
-    from p2p.cli.report.response_recorder import ResponseRecorder, record_dashboard_data
+    from p2p.cli.report.response_recorder import ResponseRecorder, capture_dashboard_responses
     from ringrift_core.storage import write_atomic
 
     validate_output_file(file, force=force)
-    fetch = choose_data_source(choose_node(url, data_dir))
+    fetch = live_or_offline_fetcher(resolve_node_target(url, data_dir))
     first = fetch("/status")
-    status = parse_json(NodeStatus, first)
+    status = parse_response(NodeStatus, first)
     recorder = ResponseRecorder(fetch, BYTES_MAX - len(build_report_page(status.at, {})))
     recorder.store_if_fits("status", first)
-    record_dashboard_data(recorder, status)
+    capture_dashboard_responses(recorder, status)
     content = build_report_page(status.at, recorder.responses)
     write_atomic(file, content)
     typer.echo(
@@ -45,7 +45,7 @@ def report(
         typer.echo(f"left out: {recorder.left_out} older games and logs, because of the size or time limit")
 
 
-def choose_data_source(node: NodeTarget) -> Callable[[str], bytes]:
+def live_or_offline_fetcher(node: NodeTarget) -> Callable[[str], bytes]:
     """Sends GET requests to a node; if none runs in its data folder, they are served from that folder's files."""
     from p2p.transport.client.errors import NodeUnreachable
 

@@ -31,14 +31,14 @@ def build_report_page(at: float, responses: Mapping[str, bytes]) -> bytes:
     digest = base64.b64encode(hashlib.sha256(imports.encode()).digest()).decode()
     policy = f'<meta http-equiv="Content-Security-Policy" content="{POLICY.format(digest)}">'
     head = f'{HEAD}{REPORT_MARKER.decode()}\n{policy}\n<script type="importmap">{imports}</script>\n'
-    rows = b"".join(encode_response(route, content) for route, content in responses.items())[:-1]
+    rows = b"".join(escape_json_for_html(route, content) for route, content in responses.items())[:-1]
     record = b'{"at":%s,"answers":{%s}}' % (json.dumps(at).encode(), rows)
     page = ASSET_LINK.sub(lambda found: f'"{urls[found[1]]}"', PRELOAD.sub("", page)).replace(HEAD, head)
     before, after = page.encode().split(BODY.encode())
     return b'%s%s<script type="application/json" id="record">%s</script>\n%s' % (before, BODY.encode(), record, after)
 
 
-def encode_response(route: str, content: bytes) -> bytes:
+def escape_json_for_html(route: str, content: bytes) -> bytes:
     """A response escaped for the page, so that no text in it can close its element."""
     return (b"%s:%s," % (json.dumps(route).encode(), content)).replace(b"<", b"\\u003c")
 

@@ -6,7 +6,7 @@ from urllib.parse import parse_qs, urlsplit
 
 from pydantic import BaseModel
 
-from managers.deciders.learning.training_coordinator import gate_options
+from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import SpendingHistory, read_spending
 from managers.report.diagnostics.advice import build_advice
@@ -23,9 +23,9 @@ from managers.state.cluster_state import ClusterState
 from p2p.api.schemas.responses import JobsResponse, LineageResponse, ModelsResponse
 from p2p.cli.commands.loop import load_cli_settings, read_stored_status, require_data_dir, run_coroutine
 from p2p.cli.options import compile_kernels, now_s
-from p2p.membership.repair.quorum_recovery import prepare_recovery
+from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
 from p2p.membership.repair.stopped_node import read_node_facts
-from p2p.node.data_folder import ConsensusMode, apply_stored_node_id, detect_consensus_mode, open_stopped_state
+from p2p.node.data_folder import ConsensusMode, apply_stored_node_id, detect_consensus_mode, open_stopped_node_state
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.game_archive import GameArchive, GameFolders
@@ -36,7 +36,7 @@ FIRST_NODE = "node-1"  # folder of the first node of `ringrift-p2p up`
 
 
 @dataclass(frozen=True, slots=True)
-class OfflineNode:
+class StoppedNodeResponder:
     """What the folder of a node holds."""
 
     state: ClusterState
@@ -64,7 +64,7 @@ class OfflineNode:
                 return (
                     build_learning_curves(self.state, game_in_path[0], self.spending)
                     if game_in_path
-                    else build_live_curves(self.state, query["game"], (), gate_options(self.settings))
+                    else build_live_curves(self.state, query["game"], (), gauntlet_options(self.settings))
                 )
             case ["models"]:
                 return ModelsResponse(models=self.models)
@@ -84,7 +84,7 @@ class OfflineNode:
         raise RingriftError("no node is running, and this information is not stored in its folder")
 
 
-def load_offline_node(data_dir: Path) -> OfflineNode:
+def load_offline_node(data_dir: Path) -> StoppedNodeResponder:
     """Read the folder of a node, or of the first node of a local cluster; RingriftError if none has worked there."""
     if (data_dir / FIRST_NODE).is_dir() and not NodeFolder(data_dir).log.exists():
         data_dir /= FIRST_NODE
@@ -99,18 +99,20 @@ def load_offline_node(data_dir: Path) -> OfflineNode:
     folders = GameFolders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)
     models = list_model_rows(state, registry, tuple(game.game for game in status.games))
-    return OfflineNode(state, status, models, registry, GameArchive(folders, now_s), settings, read_spending(folder))
+    return StoppedNodeResponder(
+        state, status, models, registry, GameArchive(folders, now_s), settings, read_spending(folder)
+    )
 
 
 async def _load_standalone_state(settings: Settings) -> tuple[ClusterState, NodeStatus]:
-    async with open_stopped_state(settings) as consensus:
+    async with open_stopped_node_state(settings) as consensus:
         state = consensus.state
     return state, await read_stored_status(settings)
 
 
 def _load_member_state(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, NodeStatus]:
     """The state as a node of a larger cluster last had it; its log is only read."""
-    with prepare_recovery(folder.root) as found:
+    with lock_and_plan_recovery(folder.root) as found:
         state, settings = found.state, resolve_settings(apply_stored_node_id(settings, found.node), found.state)
     games = tuple(sorted(state.learners)) or settings.games
     inputs = StatusInputs(state=state, settings=settings, now=max(now_s(), state.now), games=games)

@@ -19,8 +19,8 @@ from managers.report.learning.live_curves import LiveCurves
 from managers.report.learning.model_rows import ModelRow
 from managers.report.status_records import JobStatusRow, NodeStatus
 from p2p.api.schemas import responses
-from p2p.cli.node_target import parse_json
-from p2p.cli.report.html_page import encode_response
+from p2p.cli.node_target import parse_response
+from p2p.cli.report.html_page import escape_json_for_html
 from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.api_records import DecisivePositionsResponse, GameRecording, GamesResponse, LiveGamesResponse
@@ -52,14 +52,14 @@ class ResponseRecorder:
         self._monotonic = monotonic
         self._deadline = monotonic() + RECORDING_S
 
-    def record(self, schema: type[ResponseT], route: str, query: str = "") -> ResponseT | None:
+    def fetch_and_store(self, schema: type[ResponseT], route: str, query: str = "") -> ResponseT | None:
         """Request and keep a response. None if the node refuses, which is kept too, or if space or time has run out."""
         if self._monotonic() > self._deadline:
             self.left_out += 1
             return None
         try:
             content = self.fetch(f"/{route}{query}")
-            found = parse_json(schema, content)
+            found = parse_response(schema, content)
         except NodeUnreachable:
             raise
         except RingriftError as error:
@@ -69,7 +69,7 @@ class ResponseRecorder:
 
     def store_if_fits(self, route: str, content: bytes) -> bool:
         """Store a response if there is space left."""
-        size = len(encode_response(route, content))
+        size = len(escape_json_for_html(route, content))
         if size > self._free_bytes:
             self.left_out += 1
             return False
@@ -78,34 +78,34 @@ class ResponseRecorder:
         return True
 
 
-def record_dashboard_data(recorder: ResponseRecorder, status: NodeStatus) -> None:
+def capture_dashboard_responses(recorder: ResponseRecorder, status: NodeStatus) -> None:
     """Record all that the views show besides the status."""
     games = [game.game for game in status.games]
-    recorder.record(Advice, "advice")
-    models = recorder.record(responses.ModelsResponse, "models")
-    jobs = recorder.record(responses.JobsResponse, "jobs", f"?limit={ROWS_MAX}")
-    recorder.record(responses.NodesResponse, "nodes", f"?limit={ROWS_MAX}")
-    recorder.record(responses.ClusterUsageResponse, "usage")
-    record_events(recorder)
-    recorder.record(CostReport, "costs")
+    recorder.fetch_and_store(Advice, "advice")
+    models = recorder.fetch_and_store(responses.ModelsResponse, "models")
+    jobs = recorder.fetch_and_store(responses.JobsResponse, "jobs", f"?limit={ROWS_MAX}")
+    recorder.fetch_and_store(responses.NodesResponse, "nodes", f"?limit={ROWS_MAX}")
+    recorder.fetch_and_store(responses.ClusterUsageResponse, "usage")
+    capture_event_responses(recorder)
+    recorder.fetch_and_store(CostReport, "costs")
     for game in games:
-        recorder.record(LiveCurves, f"curves?game={game}")
-    decisive = [] if models is None else list(record_nets(recorder, models.models, games))
+        recorder.fetch_and_store(LiveCurves, f"curves?game={game}")
+    decisive = [] if models is None else list(capture_net_responses(recorder, models.models, games))
     for game in games:
-        recorder.record(LearningCurves, f"curves/{game}")
-    record_games(recorder, decisive, games)
+        recorder.fetch_and_store(LearningCurves, f"curves/{game}")
+    capture_game_responses(recorder, decisive, games)
     if jobs is not None:
-        record_jobs(recorder, jobs.jobs)
+        capture_job_responses(recorder, jobs.jobs)
 
 
-def record_events(recorder: ResponseRecorder) -> None:
+def capture_event_responses(recorder: ResponseRecorder) -> None:
     """The latest events, as one response; routine steps are frequent, so only a few are kept."""
     path = f"/events?limit={ROWS_MAX}"
     with suppress(RingriftError):  # without them the other views are still worth it
-        page = parse_json(responses.EventsResponse, recorder.fetch(path))
+        page = parse_response(responses.EventsResponse, recorder.fetch(path))
         events = list(page.events)
         while len(page.events) == ROWS_MAX and len(events) < EVENTS_MAX:
-            page = parse_json(responses.EventsResponse, recorder.fetch(f"{path}&since={quote(page.next, safe='')}"))
+            page = parse_response(responses.EventsResponse, recorder.fetch(f"{path}&since={quote(page.next, safe='')}"))
             events += page.events
         steps = [event for event in events if event.weight == "step"][-STEPS_MAX:]
         others = [event for event in events if event.weight != "step"][-(ROWS_MAX - STEPS_MAX) :]
@@ -113,39 +113,41 @@ def record_events(recorder: ResponseRecorder) -> None:
         recorder.store_if_fits("events", page.model_copy(update={"events": latest}).model_dump_json().encode())
 
 
-def record_nets(recorder: ResponseRecorder, models: Sequence[ModelRow], games: Iterable[str]) -> Iterator[str]:
+def capture_net_responses(
+    recorder: ResponseRecorder, models: Sequence[ModelRow], games: Iterable[str]
+) -> Iterator[str]:
     """Why the latest nets of each board are champions or not; yields the games that decided."""
     digests = {net.sha256 for net in models}
     for game in games:
         nets = sorted((net for net in models if net.game == game), key=lambda net: net.role != "champion")
         for net in nets[:NETS_MAX]:
-            recorder.record(responses.LineageResponse, f"models/{net.sha256}/lineage")
-            gate = recorder.record(responses.GateResponse, f"models/{net.sha256}/gate")
+            recorder.fetch_and_store(responses.LineageResponse, f"models/{net.sha256}/lineage")
+            gate = recorder.fetch_and_store(responses.GauntletReportResponse, f"models/{net.sha256}/gate")
             for old in () if gate is None else {row.sha256 for row in gate.rows} & digests:
-                found = recorder.record(DecisivePositionsResponse, f"models/{net.sha256}/against/{old}")
+                found = recorder.fetch_and_store(DecisivePositionsResponse, f"models/{net.sha256}/against/{old}")
                 yield from () if found is None else (position.id for position in found.positions)
 
 
-def record_games(recorder: ResponseRecorder, decisive: Iterable[str], games: Sequence[str]) -> None:
+def capture_game_responses(recorder: ResponseRecorder, decisive: Iterable[str], games: Sequence[str]) -> None:
     """What is played now, the games that decided, and the latest ones of each board; those with search data first."""
     with suppress(RingriftError):
-        live = parse_json(LiveGamesResponse, recorder.fetch("/games/live")).games[:LIVE_MAX]
-        shown = [game for game in live if recorder.record(GameRecording, f"games/live/{game.id}") is not None]
+        live = parse_response(LiveGamesResponse, recorder.fetch("/games/live")).games[:LIVE_MAX]
+        shown = [game for game in live if recorder.fetch_and_store(GameRecording, f"games/live/{game.id}") is not None]
         recorder.store_if_fits("games/live", LiveGamesResponse(games=tuple(shown)).model_dump_json().encode())
     chosen = list(decisive)
     for game in games:
         with suppress(RingriftError):
-            found = parse_json(GamesResponse, recorder.fetch(f"/games?game={game}&limit=100")).games
+            found = parse_response(GamesResponse, recorder.fetch(f"/games?game={game}&limit=100")).games
             rows = sorted(found, key=lambda row: not row.searched)  # stable: the newest first
             chosen += [row.id for row in rows[: max(1, GAMES_MAX // len(games))]]
     for game_id in list(dict.fromkeys(chosen))[:GAMES_MAX]:
-        recorder.record(GameRecording, f"games/{game_id}")
+        recorder.fetch_and_store(GameRecording, f"games/{game_id}")
 
 
-def record_jobs(recorder: ResponseRecorder, jobs: Iterable[JobStatusRow]) -> None:
+def capture_job_responses(recorder: ResponseRecorder, jobs: Iterable[JobStatusRow]) -> None:
     """History, log and curve of some jobs, training runs and gauntlets first."""
     for job in sorted(jobs, key=lambda job: job.kind not in KINDS)[:JOBS_MAX]:
-        recorder.record(responses.JobResponse, f"jobs/{job.id}")
-        recorder.record(responses.JobLogResponse, f"jobs/{job.id}/log")
+        recorder.fetch_and_store(responses.JobResponse, f"jobs/{job.id}")
+        recorder.fetch_and_store(responses.JobLogResponse, f"jobs/{job.id}/log")
         if job.kind == "training":
-            recorder.record(responses.LossCurveResponse, f"jobs/{job.id}/curve")
+            recorder.fetch_and_store(responses.LossCurveResponse, f"jobs/{job.id}/curve")

@@ -66,7 +66,7 @@ def nodes_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> 
             node.versions and node.versions.ringrift,
             node.addresses[0] if node.addresses else None,
             node.cores,
-            *_format_usage([node], usage),
+            *_format_mean_usage([node], usage),
             (row and ", ".join(f"{count} {kind}" for kind, count in sorted(row.jobs.items()))) or None,
         )
     return table
@@ -79,7 +79,7 @@ def _describe_node_state(node: NodeRow) -> str:
     return f"{state}, no new jobs: {node.unfit}" if node.unfit else state
 
 
-def _format_usage(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> Iterator[str | None]:
+def _format_mean_usage(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> Iterator[str | None]:
     """The mean use of each resource on the machines that are up."""
     samples = [dict(usage[node.node_id].now) for node in nodes if node.alive and node.node_id in usage]
     for resource in RESOURCES:
@@ -96,7 +96,7 @@ def hardware_groups_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsag
     table = TerminalTable(*headings, right=NUMERIC_COLUMNS)
     for (hardware, cores, gpus), group in sorted(groups.items(), key=lambda it: -len(it[1])):
         alive, games = sum(it.alive for it in group), f"{sum(it.games_per_h or 0.0 for it in group):.0f}"
-        table.add_row(len(group), alive, hardware or UNKNOWN, cores, gpus, games, *_format_usage(group, usage))
+        table.add_row(len(group), alive, hardware or UNKNOWN, cores, gpus, games, *_format_mean_usage(group, usage))
     return table
 
 

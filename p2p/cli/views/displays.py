@@ -21,7 +21,7 @@ from rich.text import Text
 from managers.events.transition_text import ActivityLine
 from managers.state.printable_line import one_line
 from managers.state.records.base import StateRecord
-from p2p.cli.views.status import StatusRenderer, StatusT, format_outcome
+from p2p.cli.views.status import StatusRenderFunctions, StatusT, format_activity_line
 
 WAITING_MAX = 256  # pieces of output in the queue
 CLOSE_S = 2.0  # to write the last of them
@@ -32,7 +32,7 @@ class BackgroundWriter:
 
     def __init__(self) -> None:
         self._queue: queue.Queue[Callable[[], None] | None] = queue.Queue(WAITING_MAX)
-        self._thread = threading.Thread(target=self._drain_queue, daemon=True, name="screen")
+        self._thread = threading.Thread(target=self._write_queued_output, daemon=True, name="screen")
         self._broken = False
 
     def __enter__(self) -> Self:
@@ -58,7 +58,7 @@ class BackgroundWriter:
         with suppress(queue.Empty):
             self._queue.get_nowait()
 
-    def _drain_queue(self) -> None:
+    def _write_queued_output(self) -> None:
         while (piece := self._queue.get()) is not None:
             if self._broken:
                 continue
@@ -74,19 +74,19 @@ class PlainTextDisplay(Generic[StatusT]):
 
     live = False
 
-    def __init__(self, writer: BackgroundWriter, out: TextIO, renderer: StatusRenderer[StatusT]) -> None:
+    def __init__(self, writer: BackgroundWriter, out: TextIO, renderer: StatusRenderFunctions[StatusT]) -> None:
         self._writer = writer
         self._out = out
-        self._renderer: StatusRenderer[StatusT] = renderer
+        self._renderer: StatusRenderFunctions[StatusT] = renderer
         self._summarized_at = -math.inf
         self._summary: dict[Hashable, str] = {}
 
     def show_outcome(self, outcome: ActivityLine) -> None:
         """Print an outcome, unless it is only a step."""
         if outcome.weight != "step":
-            self.show_message(format_outcome(outcome))
+            self.show_message(format_activity_line(outcome))
 
-    def show(self, shown: StatusT, /) -> None:
+    def show_status(self, shown: StatusT, /) -> None:
         """Print the lines of the summary that have changed."""
         if shown.uptime_s - self._summarized_at >= self._renderer.summary_s:
             self._summarized_at = shown.uptime_s
@@ -113,7 +113,7 @@ class JsonLinesDisplay(Generic[StatusT]):
         """Print an outcome."""
         self._print_record(outcome)
 
-    def show(self, _shown: StatusT, /) -> None:
+    def show_status(self, _shown: StatusT, /) -> None:
         """Print nothing: `ringrift loop --status --json` prints the status."""
 
     def show_message(self, text: str) -> None:
@@ -146,7 +146,7 @@ class LiveDisplay(Generic[StatusT]):
     def show_outcome(self, _outcome: ActivityLine) -> None:
         """Do nothing: the status that is shown next contains the outcome."""
 
-    def show(self, shown: StatusT, /) -> None:
+    def show_status(self, shown: StatusT, /) -> None:
         """Redraw the display."""
         self._last = shown
         self._writer.enqueue(lambda: self._live.update(self._view(shown), refresh=True))
@@ -163,7 +163,11 @@ class LiveDisplay(Generic[StatusT]):
 
 
 def choose_display(
-    stack: ExitStack, renderer: StatusRenderer[StatusT], json: type[JsonLinesDisplay[StatusT]] | None, *, plain: bool
+    stack: ExitStack,
+    renderer: StatusRenderFunctions[StatusT],
+    json: type[JsonLinesDisplay[StatusT]] | None,
+    *,
+    plain: bool,
 ) -> LiveDisplay[StatusT] | PlainTextDisplay[StatusT] | JsonLinesDisplay[StatusT]:
     """Choose the display: the one for `json` if it is given, a live one in a terminal, else plain lines."""
     writer, console = stack.enter_context(BackgroundWriter()), Console()

@@ -14,19 +14,19 @@ from managers.state.records.base import StateRecord
 from p2p.cli.views.displays import BackgroundWriter, JsonLinesDisplay
 from p2p.cli.views.status import (
     RECENT_MAX,
-    StatusRenderer,
-    format_forecasts,
-    format_outcome,
-    format_waits,
-    games_table,
+    StatusRenderFunctions,
+    format_activity_line,
+    format_next_milestones,
+    format_wait_reasons,
+    game_configs_table,
     render_advice,
     render_section,
-    summarize_games,
+    summarize_game_configs,
 )
 from p2p.cli.views.table import DASH, TerminalTable
 from p2p.local_cluster.cluster_view import (
-    LocalClusterView,
-    NodeView,
+    LocalClusterSnapshot,
+    LocalNodeSnapshot,
     describe_missing_champions,
     installed_champion,
     running_jobs,
@@ -45,26 +45,30 @@ LIVENESS_LABELS = {
 REPEAT_S = 5.0  # between two JSON lines on the cluster when nothing changes
 
 
-def render_cluster(view: LocalClusterView) -> RenderableType:
+def render_cluster(view: LocalClusterSnapshot) -> RenderableType:
     """Render the whole cluster."""
     if view.is_starting:
         return Group(_render_header(view), Text(STARTING))
     leader = view.leader_status
     parts: list[RenderableType] = [_render_header(view)]
     if leader is not None:
-        parts += [*render_advice(leader), games_table(leader), render_section("expected", format_forecasts(leader))]
+        parts += [
+            *render_advice(leader),
+            game_configs_table(leader),
+            render_section("expected", format_next_milestones(leader)),
+        ]
         parts.append(render_section("busy", list(_format_running_jobs(view))))
     parts += [
         _render_nodes_table(view),
         render_section("leader", [describe_leader(view)]),
-        render_section("waiting", _format_cluster_waits(view, leader)),
+        render_section("waiting", _format_wait_reasons(view, leader)),
     ]
     if leader is not None:
-        parts.append(render_section("recent", [format_outcome(it) for it in leader.recent[-RECENT_MAX:]]))
+        parts.append(render_section("recent", [format_activity_line(it) for it in leader.recent[-RECENT_MAX:]]))
     return Group(*parts)
 
 
-def describe_leader(view: LocalClusterView) -> str:
+def describe_leader(view: LocalClusterSnapshot) -> str:
     """The leader with its epoch and term, or why there is none."""
     leader = view.leader_status
     if leader is None:
@@ -78,7 +82,7 @@ def describe_leader(view: LocalClusterView) -> str:
     return f"{leader.leader_id}, epoch {leader.epoch}{term}"
 
 
-def summarize_cluster(view: LocalClusterView) -> dict[Hashable, str]:
+def summarize_cluster(view: LocalClusterSnapshot) -> dict[Hashable, str]:
     """Summarise the cluster in plain lines."""
     lines = [view.kernels] if view.kernels else []
     if view.is_starting:
@@ -89,10 +93,10 @@ def summarize_cluster(view: LocalClusterView) -> dict[Hashable, str]:
     if view.goal and leader is not None and leader.champions:
         lines += describe_missing_champions(view)
     summary: dict[Hashable, str] = {line: line for line in lines}
-    return summary if leader is None else summary | summarize_games(leader)
+    return summary if leader is None else summary | summarize_game_configs(leader)
 
 
-def describe_liveness(node: NodeView) -> str:
+def describe_liveness(node: LocalNodeSnapshot) -> str:
     """Whether a node is responding, or why not."""
     if node.status is None:
         return node.process if node.process != "running" else node.silence_reason
@@ -100,13 +104,13 @@ def describe_liveness(node: NodeView) -> str:
     return "yes" if health.status == "ok" else health.status
 
 
-def _liveness_label(node: NodeView) -> str:
+def _liveness_label(node: LocalNodeSnapshot) -> str:
     """`describe_liveness` for people; the JSON output keeps the values that programs know."""
     text = describe_liveness(node)
     return LIVENESS_LABELS.get(text, text)
 
 
-def _render_header(view: LocalClusterView) -> Text:
+def _render_header(view: LocalClusterSnapshot) -> Text:
     header = Text(f"RingRift local cluster of {len(view.nodes)}", "bold")
     rate = "" if view.games_per_s is None else f", {view.games_per_s:.2f} games/s"
     aim = f", until there is {view.goal}" if view.goal else ""
@@ -120,28 +124,28 @@ def _render_header(view: LocalClusterView) -> Text:
     return header
 
 
-def _format_running_jobs(view: LocalClusterView) -> Iterator[str]:
+def _format_running_jobs(view: LocalClusterSnapshot) -> Iterator[str]:
     """Running jobs with their progress, as their own nodes report it; training and gauntlets come first."""
     found = [(node.plan.name, job) for node in view.nodes for job in running_jobs(node)]
     found.sort(key=lambda it: it[1].kind == "selfplay")
     yield from (f"{name}: {job.kind} of {job.game}: {job.progress or 'starting'}" for name, job in found[:BUSY_MAX])
 
 
-def _format_cluster_waits(view: LocalClusterView, leader: NodeStatus | None) -> list[str]:
+def _format_wait_reasons(view: LocalClusterSnapshot, leader: NodeStatus | None) -> list[str]:
     lines = list(describe_missing_champions(view)) if view.goal else []
     if leader is not None:
-        lines += format_waits(leader)
+        lines += format_wait_reasons(leader)
     return [*lines, view.kernels] if view.kernels else lines
 
 
-def _render_nodes_table(view: LocalClusterView) -> TerminalTable:
+def _render_nodes_table(view: LocalClusterSnapshot) -> TerminalTable:
     table = TerminalTable(*COLUMNS, right=NUMERIC_COLUMNS)
     for node in view.nodes:
         table.add_row(*_format_node_cells(view, node))
     return table
 
 
-def _format_node_cells(view: LocalClusterView, node: NodeView) -> tuple[str, ...]:
+def _format_node_cells(view: LocalClusterSnapshot, node: LocalNodeSnapshot) -> tuple[str, ...]:
     status, rate = node.status, view.games_per_h(node)
     nets = [short_digest(sha256) for game in view.games if (sha256 := installed_champion(node, game)) is not None]
     return (
@@ -157,7 +161,7 @@ def _format_node_cells(view: LocalClusterView, node: NodeView) -> tuple[str, ...
     )
 
 
-CLUSTER_RENDERER = StatusRenderer(render_cluster, summarize_cluster, summary_s=5.0)
+CLUSTER_RENDERER = StatusRenderFunctions(render_cluster, summarize_cluster, summary_s=5.0)
 
 
 class NodeJsonLine(StateRecord):
@@ -192,7 +196,7 @@ class ClusterJsonLine(StateRecord):
     nodes: tuple[NodeJsonLine, ...]
 
 
-class JsonClusterDisplay(JsonLinesDisplay[LocalClusterView]):
+class ClusterJsonLinesDisplay(JsonLinesDisplay[LocalClusterSnapshot]):
     """Prints the state of the cluster between the outcomes and messages."""
 
     def __init__(self, writer: BackgroundWriter, out: TextIO, wall: Callable[[], float]) -> None:
@@ -200,7 +204,7 @@ class JsonClusterDisplay(JsonLinesDisplay[LocalClusterView]):
         self._shown: tuple[object, ...] = ()
         self._shown_at = 0.0
 
-    def show(self, view: LocalClusterView, /) -> None:
+    def show_status(self, view: LocalClusterSnapshot, /) -> None:
         """Print the cluster if a node's state has changed or REPEAT_S have passed."""
         line = build_cluster_json_line(view, self._wall())
         state = (line.leader_id, line.missing, *((it.pid, it.process, it.alive, it.role) for it in line.nodes))
@@ -220,7 +224,7 @@ class FinalJsonLine(StateRecord):
     files: dict[str, tuple[str, ...]]  # canonical nets by game
 
 
-def build_cluster_json_line(view: LocalClusterView, at: float) -> ClusterJsonLine:
+def build_cluster_json_line(view: LocalClusterSnapshot, at: float) -> ClusterJsonLine:
     """The state of a cluster as a record."""
     leader = view.leader_status
     return ClusterJsonLine(

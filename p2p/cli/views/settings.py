@@ -24,7 +24,7 @@ def format_settings(found: ConfigResponse, path: str | None) -> list[str]:
     return lines
 
 
-def format_change_result(result: ConfigChangeResult) -> Iterator[str]:
+def format_settings_change(result: ConfigChangeResult) -> Iterator[str]:
     """The values that a request has changed, and the revision."""
     changes = [change for change in result.changes if change.before != change.after or result.changed]
     yield from map(_format_change, changes)

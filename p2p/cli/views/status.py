@@ -16,7 +16,7 @@ from managers.report.learning.milestones import format_short_duration
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
 from managers.state.printable_line import one_line
 from p2p.cli.views.table import DASH, TerminalTable
-from p2p.local_cluster.cluster_view import LocalClusterView
+from p2p.local_cluster.cluster_view import LocalClusterSnapshot
 
 RECENT_MAX = 8  # outcomes that are shown
 JOBS_SHOWN_MAX = 20
@@ -25,11 +25,11 @@ ADVICE_SHOWN_MAX = 5
 STYLES = {"bad": "bold red", "warn": "yellow", "news": "bold", "quiet": "bold"}
 PROGRESS_LINES = 5  # for each step to the next champion
 MIB = 1 << 20
-StatusT = TypeVar("StatusT", NodeStatus, LocalClusterView)
+StatusT = TypeVar("StatusT", NodeStatus, LocalClusterSnapshot)
 
 
 @dataclass(frozen=True, slots=True)
-class StatusRenderer(Generic[StatusT]):
+class StatusRenderFunctions(Generic[StatusT]):
     """How the state of a node or of a local cluster is shown to people."""
 
     view: Callable[[StatusT], RenderableType]  # in a terminal
@@ -39,43 +39,43 @@ class StatusRenderer(Generic[StatusT]):
 
 def render_status(status: NodeStatus) -> RenderableType:
     """Render a whole status."""
-    return Group(render_header(status), *render_advice(status), render_details(status))
+    return Group(render_header(status), *render_advice(status), render_status_body(status))
 
 
-def render_details(status: NodeStatus) -> RenderableType:
+def render_status_body(status: NodeStatus) -> RenderableType:
     """Render the champions, what is expected and what waits, the jobs and the latest outcomes."""
-    parts: list[RenderableType] = [games_table(status)]
+    parts: list[RenderableType] = [game_configs_table(status)]
     if (efficiency := status.gpu_efficiency) is not None:
         parts.append(render_section("rented", [f"{efficiency.text} {efficiency.why}".strip()]))
     learning = [f"{game.game}: {game.pace}" for game in status.games if game.pace]
-    parts += [render_section("learning", learning), render_section("expected", format_forecasts(status))]
-    parts.append(render_section("waiting", format_waits(status)))
+    parts += [render_section("learning", learning), render_section("expected", format_next_milestones(status))]
+    parts.append(render_section("waiting", format_wait_reasons(status)))
     if status.jobs:
         parts.append(_render_jobs_table(status))
-    parts.append(render_section("recent", [format_outcome(it) for it in status.recent[-RECENT_MAX:]]))
+    parts.append(render_section("recent", [format_activity_line(it) for it in status.recent[-RECENT_MAX:]]))
     parts += [Text(f"note: {one_line(note)}", "dim") for note in status.notes]
     return Group(*parts)
 
 
-def format_outcome(outcome: ActivityLine) -> str:
+def format_activity_line(outcome: ActivityLine) -> str:
     """Format an outcome as a line with its local time."""
     at = datetime.fromtimestamp(outcome.at, UTC).astimezone().strftime("%H:%M:%S")
     subject = "" if outcome.game is None else f"{outcome.game}: "
     return f"{at} {subject}{outcome.text}"
 
 
-def summarize_games(status: NodeStatus) -> dict[Hashable, str]:
+def summarize_game_configs(status: NodeStatus) -> dict[Hashable, str]:
     """Summarise each configuration in one line, keyed by how far it has come."""
-    return {_progress_key(game): _summarize_game(game) for game in status.games}
+    return {_summary_dedup_key(game): _summarize_game_config(game) for game in status.games}
 
 
-def _progress_key(game: GameStatus) -> Hashable:
+def _summary_dedup_key(game: GameStatus) -> Hashable:
     step, champion = game.step, game.champion
     progress = game.training if step is None else (step.number, step.job, int(PROGRESS_LINES * (step.share or 0)))
     return game.game, champion and champion.sha256, game.nets, progress
 
 
-def _summarize_game(game: GameStatus) -> str:
+def _summarize_game_config(game: GameStatus) -> str:
     champion = game.champion
     parts = [] if champion is None else [f"champion {short_digest(champion.sha256)} Elo {format_elo(champion)}"]
     parts.append(game.training if game.step is None else game.step.text)
@@ -120,7 +120,7 @@ def render_advice(status: NodeStatus) -> Iterator[Text]:
         yield Text(f"More advice ({more} not shown): see the dashboard, or /advice.", "dim")
 
 
-def games_table(status: NodeStatus) -> TerminalTable:
+def game_configs_table(status: NodeStatus) -> TerminalTable:
     """A table with a row per configuration."""
     table = TerminalTable("game", "champion", "Elo", "won against", "games", "per h", "newest", "reuse")
     for game in status.games:
@@ -150,12 +150,12 @@ def _format_win_rates(champion: ChampionStatus) -> list[str]:
     return [f"{it.opponent} {100 * it.share:.0f} % ({100 * it.low:.0f}-{100 * it.high:.0f})" for it in rates]
 
 
-def format_forecasts(status: NodeStatus) -> list[str]:
+def format_next_milestones(status: NodeStatus) -> list[str]:
     """What comes next, a line per configuration."""
     return [f"{game.game}: " + "; ".join(it.text for it in game.milestones) for game in status.games if game.milestones]
 
 
-def format_waits(status: NodeStatus) -> list[str]:
+def format_wait_reasons(status: NodeStatus) -> list[str]:
     """What waits, and why."""
     counts = {game.game: game.step.text for game in status.games if game.step and game.step.number == 0}
     lines = []
@@ -193,4 +193,4 @@ def _format_job_cells(job: JobStatusRow) -> tuple[str, ...]:
     return job.id, job.status, job.progress or job.reason, cpu, memory
 
 
-LOOP_RENDERER = StatusRenderer(render_status, summarize_games, summary_s=60.0)
+LOOP_RENDERER = StatusRenderFunctions(render_status, summarize_game_configs, summary_s=60.0)

@@ -20,7 +20,7 @@ from typing import Protocol, Self
 
 from pydantic import ValidationError
 
-from managers.log.replica import Replica, ReplicatedMachine
+from managers.log.replica import ConsensusBase, StateMachineProtocol
 from managers.runtime.cancellation import exit_task_group
 from managers.state.cluster_state import ClusterState, CommandResult, is_large_cluster
 from managers.state.codec import decode_result
@@ -28,7 +28,7 @@ from managers.state.ports import BusyError, LeaderAwareConsensus
 from managers.state.records.base import Count, StateRecord
 from managers.state.records.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.consensus.diverged_nodes import DivergedNodes
+from p2p.consensus.diverged_nodes import RecentDivergences
 from p2p.consensus.nonvoter.state_copy import write_state_copy
 from p2p.consensus.nonvoter.watch_codec import (
     RESPONSE_BYTES_MAX,
@@ -57,7 +57,7 @@ COPY_BYTES_PER_S = 50_000  # at most, on average: a state of 10 MB is copied eve
 logger = logging.getLogger(__name__)
 
 
-class NodeRequester(Protocol):
+class SignedRequestSender(Protocol):
     """Signed calls to other nodes (p2p/transport/client/signed_calls.py)."""
 
     async def request(
@@ -91,7 +91,7 @@ class NonVoterTiming:
     behind_s: float = 60.0
 
 
-class NoVoterError(StorageError):
+class NoVoterReachedError(StorageError):
     """No voter has sent the state of the cluster; it may be requested again."""
 
     def __init__(self, message: str, codes: frozenset[str] = frozenset()) -> None:
@@ -109,13 +109,13 @@ class _VoterContactState:
     behind_s: float | None = None  # since when all responding voters have an older state
 
 
-class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsensus[ClusterState, CommandResult]):
+class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareConsensus[ClusterState, CommandResult]):
     """The replicated state as copied from voters; `async with`, once only, loads the state and follows it."""
 
     def __init__(
         self,
-        machine: ReplicatedMachine[ClusterState, CommandResult],
-        calls: NodeRequester,
+        machine: StateMachineProtocol[ClusterState, CommandResult],
+        calls: SignedRequestSender,
         contacts: Iterable[str],
         node: str,
         chance: Callable[[], float],
@@ -148,7 +148,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
         self._hurry = asyncio.Event()  # set when that version rises
         self._needs_resync = False
         self._offloaded_epoch = 0  # the latest epoch whose leader this node has left for another voter
-        self.outdated = DivergedNodes()
+        self.outdated = RecentDivergences()
         self._limit: asyncio.Timeout | None = None  # deadline for the first state
         self._poll: tuple[str, asyncio.Timeout] | None = None  # the voter that is being polled, and the deadline
 
@@ -251,7 +251,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
     # ---- start and end ----
 
     async def __aenter__(self) -> Self:
-        """Load the state from a voter; NoVoterError when none sends it in time."""
+        """Load the state from a voter; NoVoterReachedError when none sends it in time."""
         await self._tasks.__aenter__()
         self._contact.since_s = asyncio.get_running_loop().time()
         self._working = [self._tasks.create_task(self._replicate_loop(), name="watch")]
@@ -264,7 +264,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
             if isinstance(error, TimeoutError):
                 failures = "; ".join(f"{node}: {reason}" for node, reason in self._contact.failures.items())
                 text = f"no voter is sending the cluster's state: {failures or 'nobody is known'}"
-                raise NoVoterError(text, self._contact.codes) from None
+                raise NoVoterReachedError(text, self._contact.codes) from None
             raise
         self._serving = True
         if self._copy is not None:
@@ -295,7 +295,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
                 failed = 1
                 continue
             voter, polled_s = voters[self._contact.turn % len(voters)], loop.time()
-            if self._should_skip_leader(voter):
+            if self._should_avoid_polling_leader(voter):
                 self._contact.turn += 1
             elif await self._poll_voter(voter):
                 pause_s, failed = timing.pause_min_s, 0
@@ -304,7 +304,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
                 self._contact.turn += 1
                 failed += 1
 
-    def _should_skip_leader(self, voter: str) -> bool:
+    def _should_avoid_polling_leader(self, voter: str) -> bool:
         """Whether to turn to the next voter: in a large cluster each non-voter leaves a new leader once."""
         leadership = self._state.roles.get(LEADER)
         if leadership is None or leadership.node != voter or self._offloaded_epoch == self._state.epoch:

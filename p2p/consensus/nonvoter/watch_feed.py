@@ -90,26 +90,26 @@ class WatchFeed(Generic[S]):
                 # A non-voter that comes from another voter may be ahead of this one, which gets time to catch up.
                 ahead = wanted.since > self._replica.version
                 await self._replica.changed(wanted.since - ahead, wanted.wait_s)
-            self._drop_stale_records()
-            if wanted.since and self._first_version <= wanted.since + 1 and wanted.since <= self._last_version:
+            self._clear_records_on_gap()
+            if wanted.since and self._oldest_kept_version <= wanted.since + 1 and wanted.since <= self._last_version:
                 return self._encode_records_since(wanted.since)
             return self._encode_chunk(*await self._get_snapshot(), 0)
         finally:
             self.waiters -= 1
 
     @property
-    def _first_version(self) -> int:
+    def _oldest_kept_version(self) -> int:
         """The version of the first record that is kept, or of the next one when none is."""
         return self._last_version - len(self._records) + 1
 
-    def _drop_stale_records(self, version: int | None = None) -> None:
+    def _clear_records_on_gap(self, version: int | None = None) -> None:
         """Drop the kept records if they do not lead up to the replica's state: a snapshot was installed since."""
         if (here := self._replica.version if version is None else version) != self._last_version:
             self._records.clear()
             self._bytes, self._last_version = 0, here
 
     def _append_record(self, version: int, payload: bytes) -> None:
-        self._drop_stale_records(version - 1)
+        self._clear_records_on_gap(version - 1)
         self._records.append(payload)
         self._last_version = version
         self._bytes += len(payload)
@@ -125,7 +125,7 @@ class WatchFeed(Generic[S]):
             return known
         payloads: list[bytes] = []
         size = 0
-        for payload in islice(self._records, since + 1 - self._first_version, None):
+        for payload in islice(self._records, since + 1 - self._oldest_kept_version, None):
             size += len(payload)
             if payloads and size > self._settings.response_bytes_max:
                 break
@@ -140,7 +140,7 @@ class WatchFeed(Generic[S]):
         async with self._snapshot_lock:
             if self._snapshots:
                 version = next(reversed(self._snapshots))
-                if self._first_version <= version + 1 and version <= self._replica.version:
+                if self._oldest_kept_version <= version + 1 and version <= self._replica.version:
                     return version, self._snapshots[version]
             version, state = self._replica.version, self._replica.state
             content = await asyncio.to_thread(self._serialize, state)

@@ -13,7 +13,7 @@ from typing import Self
 
 from managers.runtime.cancellation import run_shielded
 from p2p.consensus.process.pipe_messages import TO_CONTROL, PipeDecoder, StopRaft, ToControl, ToRaft, encode_message
-from ringrift_core.config.environment import SECRETS, process_environment
+from ringrift_core.config.environment import SECRETS, copy_environment
 from ringrift_core.errors import StorageError
 
 COMMAND = (sys.executable, "-P", "-m", "p2p.consensus")  # followed by the file descriptors of its two sockets
@@ -78,7 +78,7 @@ class RaftChildProcess:
         self._writer.write(encode_message(message))
         return True
 
-    def pass_connection(self, connection: socket.socket) -> None:
+    def hand_over_socket(self, connection: socket.socket) -> None:
         """Pass on a connection that another voter has opened; it is closed here, and lost if the process is busy."""
         with connection, suppress(OSError):  # the process has ended, or has not taken earlier ones
             socket.send_fds(self._dialled, [FD_MARKER], [connection.fileno()])
@@ -90,7 +90,7 @@ class RaftChildProcess:
             await self._writer.drain()
 
     async def read_messages(self) -> AsyncGenerator[ToControl, None]:
-        """Yield its messages until it ends; PipeError for an invalid one."""
+        """Yield its messages until it ends; InvalidPipeMessageError for an invalid one."""
         frames = PipeDecoder(TO_CONTROL)
         with suppress(ConnectionError):
             while content := await self._reader.read(READ_BYTES):
@@ -116,7 +116,7 @@ class RaftChildProcess:
 
 
 def _spawn_raft_process(*numbers: int) -> subprocess.Popen[bytes]:
-    environment = {name: value for name, value in process_environment().items() if name not in SECRETS}
+    environment = {name: value for name, value in copy_environment().items() if name not in SECRETS}
     return subprocess.Popen(  # noqa: S603 - our own module
         [*COMMAND, *map(str, numbers)],
         env=environment,

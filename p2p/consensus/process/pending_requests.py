@@ -97,7 +97,7 @@ class PendingRequests(Generic[R]):
         if reason:
             raise PreconditionError(reason)
 
-    def on_applied(self, payload: bytes, result: R) -> None:
+    def resolve_proposal(self, payload: bytes, result: R) -> None:
         """Pass the result of an applied payload, given with its tag, to its proposer."""
         proposal = self._waiting.get(payload[:TAG_BYTES])
         if proposal is not None and not proposal.result.done():
@@ -110,7 +110,7 @@ class PendingRequests(Generic[R]):
             error = StorageError(f"{refused.reason}; {MAYBE}") if refused.maybe else _NotAppendedError(refused.reason)
             proposal.result.set_exception(error)
 
-    def on_change_response(self, response: pipe_messages.VoterChangeResponse) -> None:
+    def on_voter_change_response(self, response: pipe_messages.VoterChangeResponse) -> None:
         """Pass on the response to a change of the group."""
         future = self._group_changes.get(response.number)
         if future is not None and not future.done():

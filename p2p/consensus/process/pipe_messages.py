@@ -28,7 +28,7 @@ M = TypeVar("M")  # a message of one direction
 P = TypeVar("P")  # a message that carries a part of a snapshot
 
 
-class PipeError(RingriftError):
+class InvalidPipeMessageError(RingriftError):
     """The other process sent something invalid: the two are of different releases, or one of them is broken."""
 
 
@@ -113,7 +113,7 @@ class VoterChangeRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class ControlHeartbeat:
+class ControlHeartbeatReply:
     """The reply to `RaftProcessHeartbeat`: the control process works."""
 
     may_lead: bool  # False: another voter should lead
@@ -175,7 +175,7 @@ ToRaft = (
     | SetRaftPeers
     | ProposePayload
     | VoterChangeRequest
-    | ControlHeartbeat
+    | ControlHeartbeatReply
     | ResyncFromLeader
     | StopRaft
 )
@@ -205,12 +205,12 @@ class PipeDecoder(Generic[M]):
         self._buffer = bytearray()
 
     def feed(self, content: bytes) -> Iterator[M]:
-        """Yield the messages that are complete now; PipeError at the first invalid one."""
+        """Yield the messages that are complete now; InvalidPipeMessageError at the first invalid one."""
         self._buffer += content
         while len(self._buffer) >= LENGTH.size:
             (size,) = LENGTH.unpack_from(self._buffer)
             if size > FRAME_BYTES_MAX:
-                raise PipeError(
+                raise InvalidPipeMessageError(
                     f"a frame of {size} bytes is too large for the pipe between the control and raft processes"
                 )
             end = LENGTH.size + size
@@ -230,12 +230,14 @@ class SnapshotAssembler:
         self._size = 0
 
     def feed(self, part: SnapshotChunk) -> bytes | None:
-        """Return the snapshot when this part completes it; PipeError when it is too large or parts of two are mixed."""
+        """Return the snapshot when this part completes it; InvalidPipeMessageError when it is too large or parts of two are mixed."""
         if not self._parts:
             self._version = part.version
         self._size += len(part.part)
         if part.version != self._version or self._size > STATE_BYTES_MAX:
-            raise PipeError("invalid snapshot between the control and raft processes: the snapshot parts do not match")
+            raise InvalidPipeMessageError(
+                "invalid snapshot between the control and raft processes: the snapshot parts do not match"
+            )
         self._parts.append(part.part)
         if not part.last:
             return None
@@ -248,21 +250,23 @@ def encode_message(message: Message) -> bytes:
     """Encode a message as a frame."""
     packed: bytes = msgpack.packb((CODES[type(message)], *astuple(message)))
     if len(packed) > FRAME_BYTES_MAX:
-        raise PipeError(
+        raise InvalidPipeMessageError(
             f"{type(message).__name__} of {len(packed)} bytes is too large; the maximum is {FRAME_BYTES_MAX}"
         )
     return LENGTH.pack(len(packed)) + packed
 
 
 def decode_message(content: bytes, table: Sequence[type[M]]) -> M:
-    """Decode the content of a frame; PipeError unless it is a message of that direction."""
+    """Decode the content of a frame; InvalidPipeMessageError unless it is a message of that direction."""
     try:
         found: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
         if not isinstance(found, tuple) or type(found[0]) is not int:
-            raise PipeError("received an invalid record on the pipe between the control and raft processes")
+            raise InvalidPipeMessageError(
+                "received an invalid record on the pipe between the control and raft processes"
+            )
         return _decode_dataclass(table[_expect_uint(found[0])], found[1:])
     except (ValueError, TypeError, IndexError, RecursionError, msgpack.UnpackException) as error:
-        raise PipeError(
+        raise InvalidPipeMessageError(
             f"received an invalid record on the pipe between the control and raft processes: {error}"[:200]
         ) from None
 

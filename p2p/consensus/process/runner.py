@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import assert_never
 
 from managers.log.log_files import DiskFolder, FolderInUseError
-from p2p.auth.node_key import FILE_BYTES_MAX, NodeKey, decode_key
+from p2p.auth.node_key import FILE_BYTES_MAX, NodeKey, decode_key_file
 from p2p.auth.private_files import read_private_file
 from p2p.consensus.process import pipe_messages
 from p2p.consensus.process.secure_channel import LocalIdentity
@@ -31,10 +31,10 @@ from p2p.consensus.raft.effects import (
     VoterStatus,
 )
 from p2p.consensus.raft.log_store import RaftStore
-from p2p.consensus.raft.messages import WireError
+from p2p.consensus.raft.messages import InvalidMessageError
 from p2p.consensus.raft.node import RaftNode
 from p2p.consensus.raft.pysyncobj_patch import patch_pysyncobj
-from p2p.consensus.raft.timing import LAN, WAN, choose_timing
+from p2p.consensus.raft.timing import LAN, WAN, choose_lan_or_wan
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 
 TICK_S = 0.05  # at least, between ticks when nothing arrives
@@ -63,7 +63,7 @@ class ControlPipe:
         return self._writer.transport.get_write_buffer_size()
 
     async def read_messages(self) -> AsyncGenerator[pipe_messages.ToRaft, None]:
-        """Yield messages until the control process closes its end; PipeError for an invalid one."""
+        """Yield messages until the control process closes its end; InvalidPipeMessageError for an invalid one."""
         frames = pipe_messages.PipeDecoder(pipe_messages.TO_RAFT)
         while content := await self._reader.read(READ_BYTES):
             for message in frames.feed(content):
@@ -115,19 +115,19 @@ class VoterRunner:
         """Handle a new connection to a peer."""
         self._raft.on_connected(peer, is_old=version == 1)
         self._due.set()
-        self._send_heartbeat()
+        self._send_pipe_heartbeat()
 
     def on_disconnected(self, peer: str) -> None:
         """Handle the loss of the connection to a peer."""
         self._raft.on_disconnected(peer)
         self._due.set()
-        self._send_heartbeat()
+        self._send_pipe_heartbeat()
 
     def on_frame(self, peer: str, frame: bytes) -> None:
         """Handle a frame from a peer."""
         try:
             self._raft.receive(peer, frame)
-        except WireError as error:
+        except InvalidMessageError as error:
             self.links.disconnect(peer, str(error))
         self._due.set()
 
@@ -147,13 +147,13 @@ class VoterRunner:
                 self._raft.provide_snapshot(version, None)
             case pipe_messages.SetRaftPeers(peers):
                 self.links.set_peers(peers)
-            case pipe_messages.ControlHeartbeat(may_lead):
+            case pipe_messages.ControlHeartbeatReply(may_lead):
                 self._missed_beats = 0
                 self._raft.may_lead = may_lead
             case pipe_messages.ResyncFromLeader():
                 self._raft.resync_from_leader()
             case pipe_messages.StartRaft() | pipe_messages.InitialSnapshotChunk() | pipe_messages.StopRaft():
-                raise pipe_messages.PipeError(f"received an unexpected {type(message).__name__}")
+                raise pipe_messages.InvalidPipeMessageError(f"received an unexpected {type(message).__name__}")
             case _:
                 assert_never(message)
         self._due.set()
@@ -188,30 +188,30 @@ class VoterRunner:
                 async with asyncio.timeout(max(TICK_S, self._raft.next_tick_in_s)):
                     await self._due.wait()
             self._due.clear()
-            for effect in self._disconnect_old_peers(self._raft.tick()):
+            for effect in self._drop_outdated_peers(self._raft.tick()):
                 self._execute_effect(effect)
             if self._behind and not self._pipe.unread_bytes:
-                self._resend_state()
+                self._resend_state_to_control()
 
-    async def heartbeat_loop(self) -> None:
+    async def pipe_heartbeat_loop(self) -> None:
         """Send `RaftProcessHeartbeat` every ALIVE_S, until cancelled."""
         while True:
             await asyncio.sleep(ALIVE_S)
-            self.check_control_alive()
-            self._send_heartbeat()
+            self.count_missed_heartbeat()
+            self._send_pipe_heartbeat()
 
-    async def adapt_timing(self) -> None:
+    async def adapt_timeouts_loop(self) -> None:
         """Switch between the LAN and WAN timeouts as round trips to the other voters call for, until cancelled."""
         while True:
-            round_trip_s = self.links.measure_round_trip_s()
-            if (timing := choose_timing(self._timing, round_trip_s)) is not self._timing:
+            round_trip_s = self.links.longest_round_trip_s()
+            if (timing := choose_lan_or_wan(self._timing, round_trip_s)) is not self._timing:
                 name, self.links.timing = ("wan", WAN_LINKS) if timing is WAN else ("lan", LAN_LINKS)
                 self._timing = timing
                 self._raft.set_timeouts(timing)
                 logger.info("round trips to voters take up to %.0f ms: using %s timeouts", 1e3 * round_trip_s, name)
             await asyncio.sleep(ADAPT_S)
 
-    def check_control_alive(self) -> None:
+    def count_missed_heartbeat(self) -> None:
         """Count a heartbeat without a reply from the control process; after too many another voter should lead.
 
         Heartbeats are counted, not seconds: while the whole machine is stalled, no reply is due.
@@ -221,15 +221,15 @@ class VoterRunner:
             logger.warning("the control process is not responding, so this node will let another voter lead")
             self._raft.may_lead = False
 
-    def _send_heartbeat(self) -> None:
+    def _send_pipe_heartbeat(self) -> None:
         if self._pipe.unread_bytes < UNREAD_BYTES_FEW:
             self._pipe.send(pipe_messages.RaftProcessHeartbeat(self.links.connected_peers))
 
     # ---- effects ----
 
-    def _disconnect_old_peers(self, effects: list[RaftEffect]) -> list[RaftEffect]:
+    def _drop_outdated_peers(self, effects: list[RaftEffect]) -> list[RaftEffect]:
         """Disconnect the voters that are too old for the log, before any of these effects reaches them."""
-        self.links.require_schema(self._raft.required_schema)
+        self.links.enforce_min_schema(self._raft.required_schema)
         return effects
 
     def _execute_effect(self, effect: RaftEffect) -> None:
@@ -240,9 +240,9 @@ class VoterRunner:
             self._status = effect
         self._behind = self._behind or self._pipe.unread_bytes > UNREAD_BYTES_MAX
         if not self._behind:
-            self._send_update(effect)
+            self._forward_to_control(effect)
 
-    def _send_update(self, effect: ControlUpdate) -> None:
+    def _forward_to_control(self, effect: ControlUpdate) -> None:
         if isinstance(effect, PayloadsCommitted):
             for part in pipe_messages.split_committed(effect):
                 self._pipe.send(part)
@@ -253,18 +253,18 @@ class VoterRunner:
         else:
             self._pipe.send(effect)
 
-    def _resend_state(self) -> None:
+    def _resend_state_to_control(self) -> None:
         """Send the whole state again once the control process reads again; it skips what it has already applied."""
         self._behind = False
         logger.warning("the control process had stopped reading; resending the full state")
-        for effect in self._disconnect_old_peers(self._raft.replay_state()):
+        for effect in self._drop_outdated_peers(self._raft.tick_with_full_replay()):
             if isinstance(effect, SendToPeer):
                 self.links.send(effect.peer, effect.frame)
             else:
                 self._status = effect if isinstance(effect, VoterStatus) else self._status
-                self._send_update(effect)
+                self._forward_to_control(effect)
         if self._status is not None:
-            self._send_update(self._status)
+            self._forward_to_control(self._status)
 
 
 async def run_raft_process(control: socket.socket, dialled: socket.socket) -> int:
@@ -302,7 +302,7 @@ async def _run_voter(
     pipe: ControlPipe, messages: AsyncGenerator[pipe_messages.ToRaft, None], dialled: socket.socket
 ) -> None:
     """Run from the first message to the last; a RingriftError says why it could not continue."""
-    startup = await _read_configuration(messages)
+    startup = await _receive_start_config(messages)
     if startup is None:
         return
     config, base = startup
@@ -311,7 +311,7 @@ async def _run_voter(
     store = RaftStore(DiskFolder(Path(config.store)))
     store.open()
     try:
-        if base is not None and store.is_empty:
+        if base is not None and store.has_no_snapshot:
             store.bootstrap_group(base[0], base[1], config.voters)
         timing, link_timing = (WAN, WAN_LINKS) if config.profile == "wan" else (LAN, LAN_LINKS)
         raft = RaftNode(config.node, config.voters, store, timing)
@@ -320,11 +320,11 @@ async def _run_voter(
             VoterConnections(me, runner, secrets.token_bytes, link_timing) as runner.links,
             asyncio.TaskGroup() as tasks,
         ):
-            runner.links.require_schema(raft.required_schema)
+            runner.links.enforce_min_schema(raft.required_schema)
             asyncio.get_running_loop().add_reader(dialled, _receive_passed_socket, dialled, runner.links)
-            work = [tasks.create_task(runner.tick_loop()), tasks.create_task(runner.heartbeat_loop())]
+            work = [tasks.create_task(runner.tick_loop()), tasks.create_task(runner.pipe_heartbeat_loop())]
             if timing is LAN:
-                work.append(tasks.create_task(runner.adapt_timing()))
+                work.append(tasks.create_task(runner.adapt_timeouts_loop()))
             async for message in messages:
                 if isinstance(message, pipe_messages.StopRaft):
                     break
@@ -335,7 +335,7 @@ async def _run_voter(
         store.close()
 
 
-async def _read_configuration(
+async def _receive_start_config(
     messages: AsyncGenerator[pipe_messages.ToRaft, None],
 ) -> tuple[pipe_messages.StartRaft, tuple[int, bytes] | None] | None:
     """Return the configuration and, for a new group, its base snapshot; None if the control process ended first."""
@@ -343,13 +343,13 @@ async def _read_configuration(
     if config is None:
         return None
     if not isinstance(config, pipe_messages.StartRaft):
-        raise pipe_messages.PipeError(f"{type(config).__name__} before Begin")
+        raise pipe_messages.InvalidPipeMessageError(f"{type(config).__name__} before Begin")
     if not config.founded:
         return config, None
     assembler = pipe_messages.SnapshotAssembler()
     async for part in messages:
         if not isinstance(part, pipe_messages.InitialSnapshotChunk):
-            raise pipe_messages.PipeError(f"{type(part).__name__} instead of a base")
+            raise pipe_messages.InvalidPipeMessageError(f"{type(part).__name__} instead of a base")
         if (whole := assembler.feed(part)) is not None:
             return config, (part.version, whole)
     return None
@@ -357,7 +357,7 @@ async def _read_configuration(
 
 def _load_node_key(config: pipe_messages.StartRaft) -> NodeKey:
     try:
-        return decode_key(read_private_file(Path(config.key_path), FILE_BYTES_MAX))
+        return decode_key_file(read_private_file(Path(config.key_path), FILE_BYTES_MAX))
     except ValueError:
         raise StorageError(f"{config.key_path}: the key file is damaged; restore it from a backup") from None
 

@@ -84,7 +84,7 @@ class LocalIdentity:
 
 
 @dataclass(frozen=True, slots=True)
-class ReceivedFrames:
+class FramesAndReply:
     """The result of received bytes."""
 
     frames: tuple[bytes, ...] = ()
@@ -161,7 +161,7 @@ class SecureChannel:
             raise ChannelError(f"a frame of {len(frame)} bytes is too large; the maximum is {FRAME_BYTES_MAX}")
         return self._encrypt_part(frame)
 
-    def receive(self, content: bytes) -> ReceivedFrames:
+    def receive(self, content: bytes) -> FramesAndReply:
         """Process received bytes; a ChannelError ends the connection, and no frame that came with them is delivered."""
         self._buffer += content
         frames: list[bytes] = []
@@ -177,7 +177,7 @@ class SecureChannel:
                 reply += self._verify_identity_proof(part)
             else:
                 frames.append(part)
-        return ReceivedFrames(tuple(frames), reply)
+        return FramesAndReply(tuple(frames), reply)
 
     def _read_hello(self) -> bytes | None:
         if len(self._buffer) < LENGTH.size:

@@ -1,7 +1,7 @@
 """The connections of one voter: it dials every other voter, is dialled by them, and keeps one connection to each.
 
 Either side may dial. If both did, the connection that the smaller node id dialled stays. For each peer,
-ConnectionListener gets `on_connected` and `on_disconnected` in turn, and frames only in between, each of the connection
+ConnectionCallbacks gets `on_connected` and `on_disconnected` in turn, and frames only in between, each of the connection
 that was reported last. Everything runs on the event loop's thread; nothing here waits for a disk.
 """
 
@@ -48,7 +48,7 @@ LAN_LINKS = ConnectionTiming()
 WAN_LINKS = ConnectionTiming(handshake_s=6.0, idle_s=8.0)
 
 
-class ConnectionListener(Protocol):
+class ConnectionCallbacks(Protocol):
     """Callbacks for events of the connections."""
 
     def on_connected(self, peer: str, version: int) -> None:
@@ -82,12 +82,12 @@ class VoterConnection(asyncio.Protocol):
         return self._channel.peer
 
     @property
-    def version(self) -> int:
+    def protocol_version(self) -> int:
         """The protocol version that both sides support."""
         return self._channel.version
 
     @property
-    def dialler(self) -> str | None:
+    def dialler_id(self) -> str | None:
         """The id of the node that dialled."""
         return self._links.node if self.dialled is not None else self.peer
 
@@ -165,7 +165,7 @@ class VoterConnections:
     def __init__(
         self,
         me: secure_channel.LocalIdentity,
-        events: ConnectionListener,
+        events: ConnectionCallbacks,
         random_bytes: secure_channel.RandomBytes,
         timing: ConnectionTiming | None = None,
     ) -> None:
@@ -190,7 +190,7 @@ class VoterConnections:
         """The peers that are connected, sorted."""
         return tuple(sorted(self._live))
 
-    def measure_round_trip_s(self) -> float:
+    def longest_round_trip_s(self) -> float:
         """The longest round trip to a peer; a disconnected one counts with its last value. 0 if none is known."""
         known = self._round_trips | {peer: time_s for peer, link in self._live.items() if (time_s := link.round_trip_s)}
         self._round_trips = {peer: time_s for peer, time_s in known.items() if peer in self._peers}
@@ -228,10 +228,10 @@ class VoterConnections:
         for node in self._peers.keys() - before.keys():
             self._dials[node] = self._tasks.create_task(self._redial_loop(node), name=f"dial {node}")
 
-    def require_schema(self, schema: int) -> None:
+    def enforce_min_schema(self, schema: int) -> None:
         """Close the connections to peers that do not support a state schema, and refuse such peers from now on."""
         self._oldest_version = secure_channel.VERSION_BY_SCHEMA[schema]
-        for link in [link for link in self._live.values() if link.version < self._oldest_version]:
+        for link in [link for link in self._live.values() if link.protocol_version < self._oldest_version]:
             link.abort(TOO_OLD)
 
     def send(self, peer: str, frame: bytes) -> bool:
@@ -274,19 +274,19 @@ class VoterConnections:
         self._handshaking.discard(link)
         peer = link.peer
         assert peer is not None
-        if link.version < self._oldest_version:  # raised during the handshake
+        if link.protocol_version < self._oldest_version:  # raised during the handshake
             link.abort(TOO_OLD)
             return
         old = self._live.get(peer)
         if old is not None:
             # A peer that dials again has lost its old connection. If both dialled, both sides keep the smaller id's.
-            if link.dialler != old.dialler and link.dialler != min(self.node, peer):
+            if link.dialler_id != old.dialler_id and link.dialler_id != min(self.node, peer):
                 link.abort("")
                 return
             old.abort("")
         self._live[peer] = link
         link.live = True
-        self._events.on_connected(peer, link.version)
+        self._events.on_connected(peer, link.protocol_version)
 
     def deliver_frame(self, link: VoterConnection, frame: bytes) -> None:
         """Report a frame of a live link."""
@@ -360,8 +360,8 @@ class VoterConnections:
                     link.received_s = now
                 if now - link.received_s > self.timing.idle_s:
                     link.abort(f"nothing was received for {self.timing.idle_s:g} s")
-                elif now - link.sent_s >= self._keep_alive_s(link):
+                elif now - link.sent_s >= self._keep_alive_interval_s(link):
                     link.send(b"")
 
-    def _keep_alive_s(self, link: VoterConnection) -> float:
-        return self.timing.keep_alive_s if link.version > 1 else self.timing.keep_alive_old_s
+    def _keep_alive_interval_s(self, link: VoterConnection) -> float:
+        return self.timing.keep_alive_s if link.protocol_version > 1 else self.timing.keep_alive_old_s

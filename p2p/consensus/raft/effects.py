@@ -22,7 +22,7 @@ class SendToPeer:
 
 @dataclass(frozen=True, slots=True)
 class PayloadsCommitted:
-    """Committed payloads in log order. They never change, and only `RaftNode.replay_state` repeats them."""
+    """Committed payloads in log order. They never change, and only `RaftNode.tick_with_full_replay` repeats them."""
 
     version: int  # of the first payload: the number of payloads applied in this cluster up to and including it
     bodies: tuple[bytes, ...]

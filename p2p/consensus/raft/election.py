@@ -106,7 +106,7 @@ class StartupVoteHold:
         """A leader's message has matched the log, which now has everything."""
         self._until = None
 
-    def record_log_end(self, peer: str, end: LogEnd) -> None:
+    def record_peer_log_end(self, peer: str, end: LogEnd) -> None:
         """Record where the log of another voter ends."""
         if self._until is not None:
             self._ends[peer] = end

@@ -43,7 +43,7 @@ class HeartbeatPacer:
         if peer in self._followers:
             self._followers[peer].unacked_since = None
 
-    def choose_message(
+    def throttle_heartbeat(
         self, peer: str, message: AppendEntries, voters: Collection[str], now: float
     ) -> AppendEntries | IdleHeartbeat | None:
         """Return what to send to a follower instead of `message`; None: nothing now."""

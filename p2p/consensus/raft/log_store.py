@@ -14,12 +14,12 @@ from dataclasses import astuple, dataclass, replace
 from typing import overload
 
 from managers.log.durable_log import DurableLog
-from managers.log.log_files import LogFolder
+from managers.log.log_files import LogFolderProtocol
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
 from managers.log.log_recovery import read_log_folder
-from managers.state.schema_detection import FINALIZE_KIND, read_finalized_schema, read_snapshot_schema
+from managers.state.schema_detection import FINALIZE_KIND, read_finalize_target, read_snapshot_schema
 from p2p.consensus.raft import log_codec
-from p2p.consensus.raft.snapshot import RaftSnapshot, parse_snapshot
+from p2p.consensus.raft.snapshot import RaftSnapshot, snapshot_from_list
 from ringrift_core.errors import PreconditionError, StorageError
 
 FORMAT = 1
@@ -40,7 +40,7 @@ class HardState:
 class RaftStore:
     """The durable store of one voter; `open` reads it, `close` closes it, the constructor touches no file."""
 
-    def __init__(self, files: LogFolder, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
+    def __init__(self, files: LogFolderProtocol, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
         self._where = files.where
         self._files = files
         self._log = DurableLog(files, random_bytes)
@@ -74,8 +74,8 @@ class RaftStore:
     def _restore(self, snapshot: bytes | None, records: Collection[bytes], *, lost: bool) -> None:
         try:
             if snapshot is not None:
-                self._load_image(log_codec.unpack_msgpack(snapshot))
-            for content in _join_records(records):
+                self._load_whole_store(log_codec.unpack_msgpack(snapshot))
+            for content in _reassemble_changes(records):
                 self._replay_change(log_codec.unpack_msgpack(content), lost=lost)
         except ValueError as error:
             raise StorageError(f"{self._where} does not contain a voter's log ({error}); move it aside") from error
@@ -89,7 +89,7 @@ class RaftStore:
         self._log.close()
 
     @property
-    def is_empty(self) -> bool:
+    def has_no_snapshot(self) -> bool:
         """Whether the base snapshot is missing: the node has no state of its group yet."""
         return self._snapshot is None
 
@@ -101,7 +101,7 @@ class RaftStore:
         it has acknowledged entries and given votes that it has no record of. Or its log no longer counts, and a
         leader's base has not replaced it yet.
         """
-        return self.is_empty or self._meta.must_not_vote
+        return self.has_no_snapshot or self._meta.must_not_vote
 
     @property
     def snapshot(self) -> RaftSnapshot | None:
@@ -111,7 +111,7 @@ class RaftStore:
     @property
     def required_schema(self) -> int:
         """The state schema that a reader of this log must support, even if its finalization is not committed yet."""
-        return max(self._log.schema, self._added_schema)
+        return max(self._log.required_schema, self._added_schema)
 
     @property
     def size_bytes(self) -> int:
@@ -138,7 +138,7 @@ class RaftStore:
 
     def bootstrap_group(self, version: int, content: bytes, voters: Collection[str]) -> None:
         """Start a group from a snapshot, durably; PreconditionError if there is one already, StorageError as `sync`."""
-        if not self.is_empty:
+        if not self.has_no_snapshot:
             raise PreconditionError(f"{self._where} already holds the state of a Raft group; use an empty folder")
         if len(self._entries) > 1:
             raise PreconditionError(f"{self._where} already holds log entries of a Raft group; use an empty folder")
@@ -166,9 +166,9 @@ class RaftStore:
 
         A change of the commit index alone is written once a second at most, since the leader sends it again.
         """
-        self._log.require_schema(self._added_schema)
+        self._log.bump_required_schema(self._added_schema)
         if self._needs_full_write:
-            self._write_full_image()
+            self._rewrite_whole_store()
         elif self._removed or self._durable_entries < len(self._entries) or self._is_hard_state_dirty():
             new = self._entries[self._durable_entries :]
             cut = new[0][1] if new else self._entries[-1][1] + 1
@@ -176,14 +176,14 @@ class RaftStore:
             for records in _split_into_frames(log_codec.pack_msgpack(change)):
                 self._log.append(records)
             if self._log.wants_compaction(1 << 62, LOG_BYTES):  # also after too many files: each start makes one
-                self._log.compact(self._encode_image())
+                self._log.compact(self._encode_whole_store())
         else:
             return
         self._removed.clear()
         self._durable_entries = len(self._entries)
         self._durable_meta, self._commit_due = self._meta, False
 
-    def _write_full_image(self) -> None:
+    def _rewrite_whole_store(self) -> None:
         """Write everything as one snapshot of the log.
 
         The log requires a record before it, which holds the index of the snapshot's first entry.
@@ -191,7 +191,7 @@ class RaftStore:
         assert self._snapshot is None or self._entries[:2] == [self._snapshot.before, self._snapshot.last]
         start = self._entries[0][1] if self._entries else 1
         self._log.append([bytes([FIRST | LAST]) + log_codec.pack_msgpack([FORMAT, start])])
-        self._log.compact(self._encode_image())
+        self._log.compact(self._encode_whole_store())
         self._needs_full_write = False
 
     def _is_hard_state_dirty(self) -> bool:
@@ -199,14 +199,14 @@ class RaftStore:
         must = self._meta != replace(durable, commit_index=self._meta.commit_index)
         return must or (self._commit_due and self._meta != durable)
 
-    def _encode_image(self) -> bytes:
+    def _encode_whole_store(self) -> bytes:
         base = None if self._snapshot is None else self._snapshot.to_list()
         return log_codec.pack_msgpack([FORMAT, base, self._entries, *astuple(self._meta)])
 
-    def _load_image(self, values: object) -> None:
+    def _load_whole_store(self, values: object) -> None:
         format_version, base, items, *meta = log_codec.expect_list(values, 7)
         _check_format(format_version)
-        self._snapshot = None if base is None else parse_snapshot(base)
+        self._snapshot = None if base is None else snapshot_from_list(base)
         self._entries = list(log_codec.parse_entries(items, _index_before_first(items), 0))
         if self._snapshot is not None and self._entries[:2] != [self._snapshot.before, self._snapshot.last]:
             raise ValueError("the entries do not begin where the snapshot ends")
@@ -259,7 +259,7 @@ class RaftStore:
         self._index_voter_changes((added,))
         if FINALIZE_KIND in command:
             payloads = log_codec.decode_payloads(command)
-            schemas = (read_finalized_schema(payload[log_codec.TAG_BYTES :]) for payload in payloads)
+            schemas = (read_finalize_target(payload[log_codec.TAG_BYTES :]) for payload in payloads)
             self._added_schema = max((self._added_schema, *schemas))
 
     def clear(self) -> None:
@@ -331,7 +331,7 @@ def _split_into_frames(content: bytes) -> Iterator[list[bytes]]:
     yield group
 
 
-def _join_records(records: Collection[bytes]) -> Iterator[bytes]:
+def _reassemble_changes(records: Collection[bytes]) -> Iterator[bytes]:
     """Yield the changes whose records are all there."""
     parts: list[bytes] = []
     for record in records:

@@ -25,7 +25,7 @@ PART_BYTES_MAX = 1 << 20  # of a snapshot, per message
 TAIL_BYTES_MAX = 64 << 20  # of entries, per message: a leader's whole log
 
 
-class WireError(RingriftError):
+class InvalidMessageError(RingriftError):
     """A peer sent an invalid message; the connection should be closed."""
 
 
@@ -51,7 +51,7 @@ class IdleHeartbeat:
 
 
 @dataclass(frozen=True, slots=True)
-class LeaderAlive:
+class LeaderAliveRelay:
     """A follower tells another one that it has just got a heartbeat of the leader of this term."""
 
     term: int
@@ -148,7 +148,7 @@ RaftMessage = (
     | PreVote
     | PreVoteResponse
     | IdleHeartbeat
-    | LeaderAlive
+    | LeaderAliveRelay
 )
 
 
@@ -158,12 +158,12 @@ def encode_message(message: RaftMessage) -> bytes:
 
 
 def decode_message(frame: bytes) -> RaftMessage:
-    """Decode a frame; WireError when it holds no valid message."""
+    """Decode a frame; InvalidMessageError when it holds no valid message."""
     try:
         number, *fields = expect_list(unpack_msgpack(frame))
         return DECODERS[expect_uint(number)](fields)
     except (ValueError, IndexError) as error:
-        raise WireError(f"an invalid frame: {error}") from error
+        raise InvalidMessageError(f"an invalid frame: {error}") from error
 
 
 def _decode_append_entries(fields: list[object]) -> AppendEntries:
@@ -215,10 +215,10 @@ DECODERS: tuple[Callable[[list[object]], RaftMessage], ...] = (
     _make_int_decoder(PreVote, 3),
     _decode_pre_vote_response,
     _make_int_decoder(IdleHeartbeat, 4),
-    _make_int_decoder(LeaderAlive, 1),
+    _make_int_decoder(LeaderAliveRelay, 1),
 )
 KINDS = (
     AppendEntries, InstallSnapshot, AppendResponse, RequestVote, VoteGranted, ForwardedCommand, ForwardResponse,
-    TimeoutNow, PreVote, PreVoteResponse, IdleHeartbeat, LeaderAlive,
+    TimeoutNow, PreVote, PreVoteResponse, IdleHeartbeat, LeaderAliveRelay,
 )  # fmt: skip
 NUMBERS = {kind: number for number, kind in enumerate(KINDS)}  # the index into DECODERS

@@ -97,7 +97,7 @@ class RaftNode:
         if store.is_new:
             self._vote_hold.release()
         if store.snapshot is not None:
-            self._emit_snapshot(rolls_back=store.must_not_vote)
+            self._emit_snapshot_installed(rolls_back=store.must_not_vote)
 
     def set_timeouts(self, timing: RaftTiming) -> None:
         """Use other timeouts from the next deadline on; heartbeats keep their pace."""
@@ -120,7 +120,7 @@ class RaftNode:
         self._core.mark_disconnected(peer)
 
     def receive(self, peer: str, frame: bytes) -> None:
-        """Process a frame from a connected peer; after a WireError the caller should drop the connection."""
+        """Process a frame from a connected peer; after a InvalidMessageError the caller should drop the connection."""
         if not self._core.is_connected(peer):
             return
         message = messages.decode_message(frame)
@@ -135,11 +135,11 @@ class RaftNode:
             case messages.IdleHeartbeat(term, commit, index, before):
                 self._handle_leader_message(peer, messages.AppendEntries(term, commit, index, before, ()))
                 self._relay_leader_alive(peer, term)
-            case messages.LeaderAlive(term):
+            case messages.LeaderAliveRelay(term):
                 self._handle_leader_alive(peer, term)
             case messages.AppendResponse():
                 self._handle_append_response(peer, message)
-            case _ if not self._store.must_not_vote and self._should_deliver(peer, message):
+            case _ if not self._store.must_not_vote and self._should_pass_to_syncobj(peer, message):
                 self._deliver_to_syncobj(peer, message)
 
     def propose(self, number: int, payload: bytes) -> None:
@@ -174,7 +174,7 @@ class RaftNode:
         others = [it for it in self._core.voters if it != self._node]
         first = self._offers % max(1, len(others))
         candidates = [*others[first:], *others[:first]] if node is None else [node]
-        if not any(self._core.transfer_to(it) for it in candidates):
+        if not any(self._core.transfer_leadership_to(it) for it in candidates):
             raise PreconditionError("no eligible voter is connected and up to date; try again")
         self._offers += 1
 
@@ -191,7 +191,7 @@ class RaftNode:
         """
         self._snapshots.provide_snapshot(version, content)
 
-    def replay_state(self) -> list[RaftEffect]:
+    def tick_with_full_replay(self) -> list[RaftEffect]:
         """Like `tick`, but `SnapshotInstalled` and `PayloadsCommitted` rebuild the whole applied state."""
         self._needs_replay = True
         return self.tick()
@@ -233,7 +233,7 @@ class RaftNode:
     def _tick_syncobj(self) -> None:
         led = self._core.role is RaftRole.LEADER
         self._core.step()
-        self._sync_election_deadline()
+        self._adopt_syncobj_deadline()
         if led and self._core.role is not RaftRole.LEADER:
             self._due = self._random_election_deadline()
 
@@ -264,7 +264,7 @@ class RaftNode:
         if self._snapshots.installed:
             self._snapshots.installed = self._needs_resync = False
             core.on_snapshot_installed()
-            self._emit_snapshot(rolls_back=True)
+            self._emit_snapshot_installed(rolls_back=True)
         elif isinstance(message, messages.InstallSnapshot):
             self._send(peer, messages.AppendResponse(core.term, core.log_end.index + 1, reset=False, success=False))
 
@@ -280,7 +280,7 @@ class RaftNode:
         if self._core.leader == leader and self._core.term == term:
             for voter in self._core.voters:
                 if voter not in {self._node, leader}:
-                    self._send(voter, messages.LeaderAlive(term))
+                    self._send(voter, messages.LeaderAliveRelay(term))
 
     def _handle_leader_alive(self, peer: str, term: int) -> None:
         """Put off the next election, as a heartbeat would, unless this voter does not know or reach the leader."""
@@ -292,11 +292,11 @@ class RaftNode:
         try:
             self._core.deliver_message(peer, message)
         except ValueError as error:
-            raise messages.WireError(f"an invalid dump: {error}") from error
+            raise messages.InvalidMessageError(f"an invalid dump: {error}") from error
         finally:
-            self._sync_election_deadline()
+            self._adopt_syncobj_deadline()
 
-    def _should_deliver(self, peer: str, message: messages.RaftMessage) -> bool:
+    def _should_pass_to_syncobj(self, peer: str, message: messages.RaftMessage) -> bool:
         """Return whether to pass a message to PySyncObj, which would count any vote, response or command."""
         core = self._core
         match message:
@@ -357,7 +357,7 @@ class RaftNode:
 
     def _can_vote_for(self, peer: str, end: LogEnd) -> bool:
         """Return whether this voter is sure enough of its own log to vote for a voter whose log ends there."""
-        self._vote_hold.record_log_end(peer, end)
+        self._vote_hold.record_peer_log_end(peer, end)
         return self._vote_hold.allows_vote(end, self._core.voters)
 
     def _tick_election(self) -> None:
@@ -366,7 +366,7 @@ class RaftNode:
         if core.role is RaftRole.LEADER:
             self._vote_hold.release()
         if core.role is RaftRole.LEADER or self._store.must_not_vote or self._node not in core.voters:
-            core.cancel_transfer()
+            core.cancel_incoming_leadership()
             self._leadership_offered = False
             if not self.may_lead:
                 self._try_leadership_transfer(now)
@@ -376,7 +376,7 @@ class RaftNode:
             if self.may_lead:
                 core.campaign()
                 return
-            core.cancel_transfer()
+            core.cancel_incoming_leadership()
         if now >= self._due + (0.0 if self.may_lead else LAST_RESORT_S):
             self._due = self._random_election_deadline()
             core.forget_leader()
@@ -396,7 +396,7 @@ class RaftNode:
                 self.transfer_leadership(None)
                 self._offer_due = now + self._timing.timeout_max_s
 
-    def _sync_election_deadline(self) -> None:
+    def _adopt_syncobj_deadline(self) -> None:
         """Apply a new election deadline that PySyncObj has set; 0 means that the leader transfers its leadership."""
         deadline = self._core.pop_election_deadline()
         if deadline == 0.0:
@@ -404,7 +404,7 @@ class RaftNode:
         elif deadline is not None and deadline > 0.0:
             self._due = deadline
         elif deadline is not None:
-            self._core.cancel_transfer()  # PySyncObj did not start the campaign because no voter is connected
+            self._core.cancel_incoming_leadership()  # PySyncObj did not start the campaign because no voter is connected
             self._due = self._random_election_deadline()
 
     def _random_election_deadline(self) -> float:
@@ -434,7 +434,7 @@ class RaftNode:
             return
         found: messages.RaftMessage | None = message
         if isinstance(message, messages.AppendEntries):
-            found = self._heartbeats.choose_message(peer, message, self._core.voters, pysyncobj_patch.now())
+            found = self._heartbeats.throttle_heartbeat(peer, message, self._core.voters, pysyncobj_patch.now())
         if found is not None:
             self._effects.append(SendToPeer(peer, messages.encode_message(found)))
 
@@ -450,7 +450,7 @@ class RaftNode:
         self._effects.append(SnapshotRequested(version))
         self._applied_entries = self._applied_bytes = 0
 
-    def _emit_snapshot(self, *, rolls_back: bool) -> None:
+    def _emit_snapshot_installed(self, *, rolls_back: bool) -> None:
         base = self._store.snapshot
         assert base is not None
         self._emit_committed()
@@ -486,11 +486,13 @@ class RaftNode:
         self._effects.clear()
         if self._needs_replay:
             self._needs_replay = False
-            updates = self._replay_effects() + [it for it in updates if isinstance(it, ProposalFailed | VoterStatus)]
+            updates = self._build_replay_effects() + [
+                it for it in updates if isinstance(it, ProposalFailed | VoterStatus)
+            ]
         sends.sort(key=lambda it: it.peer)
         return [*updates, *sends]
 
-    def _replay_effects(self) -> list[RaftEffect]:
+    def _build_replay_effects(self) -> list[RaftEffect]:
         base = self._store.snapshot
         if base is None:
             return []
@@ -512,7 +514,7 @@ class RaftNode:
     def _explain_no_leader(self) -> str:
         core = self._core
         missing, voters = core.disconnected_voters, core.voters
-        if self._store.is_empty:
+        if self._store.has_no_snapshot:
             return "this node has not received the cluster's state from the other voters yet"
         if len(voters) - len(missing) <= len(voters) / 2:
             names = ", ".join(missing)

@@ -64,12 +64,12 @@ class ProposalBatcher:
         for proposal in self._new:
             size = len(proposal.payload) + OVERHEAD_BYTES
             if size > free_bytes:
-                submit(encode_payloads([it.payload for it in group]), self._outcome_callback(group))
+                submit(encode_payloads([it.payload for it in group]), self._make_outcome_callback(group))
                 group, free_bytes = [], ENTRY_CAPACITY_BYTES
             group.append(proposal)
             free_bytes -= size
         if group:
-            submit(encode_payloads([it.payload for it in group]), self._outcome_callback(group))
+            submit(encode_payloads([it.payload for it in group]), self._make_outcome_callback(group))
         self._new = []
 
     def reject_queued(self, reason: str) -> None:
@@ -79,7 +79,7 @@ class ProposalBatcher:
             self._on_failed(ProposalFailed(proposal.number, reason, maybe=False))
         self._new = []
 
-    def _outcome_callback(self, group: Sequence[QueuedProposal]) -> OnOutcome:
+    def _make_outcome_callback(self, group: Sequence[QueuedProposal]) -> OnOutcome:
         def on_outcome(_result: object, error: int) -> None:
             self._release_capacity(group)
             if error == FAIL_REASON.SUCCESS:

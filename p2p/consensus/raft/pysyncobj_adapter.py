@@ -52,7 +52,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         timing: RaftTiming,
         callbacks: SyncObjCallbacks,
     ) -> None:
-        pysyncobj_patch.check_patched()
+        pysyncobj_patch.require_patched()
         self._SyncObj__raftElectionDeadline: float
         self._callbacks = callbacks
         self._store = store
@@ -66,7 +66,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         if store.snapshot is not None:
             self._SyncObj__loadDumpFile(False)  # noqa: FBT003 - clearJournal: keep the entries after the snapshot
             self._check_snapshot_loaded()
-            self.sync_voter_config()
+            self.load_voters_from_log()
 
     def set_timeouts(self, timing: RaftTiming) -> None:
         """Change the timeouts, which PySyncObj reads at each use."""
@@ -134,7 +134,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
     def deliver_message(self, peer: str, message: RaftMessage) -> None:
         """Pass a message from a connected peer to PySyncObj; the caller has checked that it may count."""
         self._links._onMessageReceived(Node(peer), pysyncobj_dicts.to_syncobj_message(message))  # noqa: SLF001
-        self.sync_voter_config()
+        self.load_voters_from_log()
 
     def strip_known_entries(self, message: AppendEntries) -> AppendEntries:
         """Return the message without the leading entries that this log already has.
@@ -157,7 +157,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         """
         first = self._store[0][1]
         claimed = [(message.previous_index, message.previous_term), *((it[1], it[2]) for it in message.entries[:1])]
-        return not self._store.is_empty and any(
+        return not self._store.has_no_snapshot and any(
             first <= index <= self.raftCommitIndex and self._store[index - first][2] != term for index, term in claimed
         )
 
@@ -172,7 +172,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
     def step(self) -> None:
         """Run one tick of PySyncObj."""
         self.doTick(0.0)
-        self.sync_voter_config()
+        self.load_voters_from_log()
 
     def submit_command(self, command: bytes, on_outcome: OnOutcome, *, membership: bool = False) -> None:
         """Queue a command, given without its type byte; `on_outcome` is called with its outcome."""
@@ -191,7 +191,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         """Make PySyncObj ask for votes in the next step."""
         self._SyncObj__raftElectionDeadline = -NEVER
 
-    def cancel_transfer(self) -> None:
+    def cancel_incoming_leadership(self) -> None:
         """End a transfer of the leadership to this node, so that the leader's heartbeats count again."""
         self._SyncObj__transferInProgress = False
 
@@ -207,7 +207,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         self._SyncObj__raftLeader = None
         self._SyncObj__onLeaderChanged()
 
-    def transfer_to(self, node: str) -> bool:
+    def transfer_leadership_to(self, node: str) -> bool:
         """Ask a voter to take over the leadership; False if it is not connected or lacks entries."""
         errors: list[int] = []
         if self.is_connected(node):
@@ -227,7 +227,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
             for _, on_outcome in waiting.pop(index):
                 on_outcome(None, FAIL_REASON.UNKNOWN_OUTCOME)
 
-    def sync_voter_config(self) -> None:
+    def load_voters_from_log(self) -> None:
         """Use the voters as of the latest log entry, committed or not.
 
         PySyncObj ignores entries that it has not applied when it starts, and applies membership changes again that

@@ -39,7 +39,7 @@ def patch_pysyncobj(clock: Callable[[], float], rng: RandomSource) -> None:
     syncobj.PIPE_NOTIFIER_ENABLED = False
 
 
-def check_patched() -> None:
+def require_patched() -> None:
     """InvariantError unless `patch_pysyncobj` was called."""
     if syncobj.createJournal is not _pass_through_journal:
         raise InvariantError("call p2p.consensus.raft.pysyncobj_patch.patch_pysyncobj before a voter is made")

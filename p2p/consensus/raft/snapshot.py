@@ -39,7 +39,7 @@ class RaftSnapshot:
         return blake2b(content, digest_size=DIGEST_BYTES).digest() + content
 
 
-def parse_snapshot(values: object) -> RaftSnapshot:
+def snapshot_from_list(values: object) -> RaftSnapshot:
     """Build a snapshot from plain values; ValueError when they are invalid."""
     format_version, version, content, before, last, voters = log_codec.expect_list(values, 6)
     if format_version != FORMAT:
@@ -56,4 +56,4 @@ def decode_snapshot(content: bytes) -> RaftSnapshot:
     digest, rest = content[:DIGEST_BYTES], content[DIGEST_BYTES:]
     if blake2b(rest, digest_size=DIGEST_BYTES).digest() != digest:
         raise ValueError("the dump is damaged")
-    return parse_snapshot(log_codec.unpack_msgpack(rest))
+    return snapshot_from_list(log_codec.unpack_msgpack(rest))

@@ -143,7 +143,7 @@ class SnapshotSerializer:
         base, self._received = decode_snapshot(bytes(self._received)), None
         if not self._store.must_not_vote and self._is_covered_by_log(base):
             return False
-        if self._store.is_empty:
+        if self._store.has_no_snapshot:
             self._store.set_must_not_vote(must_not_vote=True)
         self._install_snapshot(base)
         self.installed = True

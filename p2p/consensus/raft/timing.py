@@ -25,6 +25,6 @@ WAN = RaftTiming(timeout_min_s=1.5, timeout_max_s=3.0, fallback_s=3.0)
 WAN_ROUND_TRIP_S = 0.04  # such paths cross the internet, where resent packets use up the margin of LAN
 
 
-def choose_timing(current: RaftTiming, round_trip_s: float) -> RaftTiming:
+def choose_lan_or_wan(current: RaftTiming, round_trip_s: float) -> RaftTiming:
     """The timing for the longest round trip to another voter; back to LAN only at half the threshold."""
     return WAN if round_trip_s >= WAN_ROUND_TRIP_S / (2 if current is WAN else 1) else LAN

@@ -18,7 +18,7 @@ import numpy as np
 import torch
 from torch import nn
 
-from p2p.doctor.gpu.measurements import NetBenchmark, NetBenchmarkSpec
+from p2p.doctor.gpu.measurements import NetBenchmarkResult, NetBenchmarkSpec
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
@@ -33,7 +33,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.search.evaluator import Positions
-from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder
 from ringrift_core.training.loading.batch_feed import open_batch_feed
 from ringrift_core.training.loading.sample_stream import SampleStream
 from ringrift_core.training.process_rank import Rank
@@ -66,25 +66,25 @@ def write_random_net(spec: NetBenchmarkSpec) -> str:
     return save_checkpoint(spec.net, net, CheckpointMetadata(1, datetime.now(UTC).isoformat(timespec="seconds")))
 
 
-def benchmark_net(spec: NetBenchmarkSpec) -> NetBenchmark:
+def benchmark_net(spec: NetBenchmarkSpec) -> NetBenchmarkResult:
     """Everything about the net on the GPU; what PyTorch refuses is in `trouble`."""
     if not cuda_devices.gpu_count():
-        return NetBenchmark(trouble=explain_missing_gpu())
+        return NetBenchmarkResult(trouble=explain_missing_gpu())
     key, device = ConfigKey.parse(spec.game), choose_device("cuda")
     try:
         net = load_checkpoint(spec.net, key).net
         evaluator = make_evaluator(net, device)
         positions = random_positions(net, evaluator.batch)
         evaluator.evaluate(positions)
-        return NetBenchmark(
+        return NetBenchmarkResult(
             computed_on=evaluator.computed_on,
-            differences=compare_with_cpu(key, net, device),
+            differences=output_error_against_cpu(key, net, device),
             precision=evaluator.precision,
             positions_per_s={name: measure_inference_speed(evaluator, positions, name) for name in GPU_PRECISIONS},
             samples_per_s=measure_training_speeds(spec, net, device),
         )
     except RuntimeError as error:
-        return NetBenchmark(trouble=explain_cuda_error(str(error)))
+        return NetBenchmarkResult(trouble=explain_cuda_error(str(error)))
 
 
 def explain_missing_gpu() -> str:
@@ -111,7 +111,7 @@ def explain_cuda_error(error: str) -> str:
     return f"{message}; check dmesg and restart the machine"
 
 
-def compare_with_cpu(key: ConfigKey, net: Net, device: torch.device) -> dict[str, float]:
+def output_error_against_cpu(key: ConfigKey, net: Net, device: torch.device) -> dict[str, float]:
     """The largest difference of a probability from that of the CPU; with a trained net, if one comes with RingRift."""
     with suppress(RulesError):  # none for this game
         net = load_checkpoint(expert_net_path(key), key).net
@@ -141,7 +141,7 @@ def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.devi
     """Samples per second of training steps on batches that lie on the GPU, by precision."""
     key, store = ConfigKey.parse(spec.game), ShardReader((spec.shards,))
     stream = SampleStream(store, build_replay_window(store, key, datetime.now(UTC), None), spec.batch, 1, 0.0)
-    with open_batch_feed(stream, BatchBuilder(key, device), Rank(), 0, loaders=0) as made:
+    with open_batch_feed(stream, BatchTensorBuilder(key, device), Rank(), 0, loaders=0) as made:
         ready = list(itertools.islice(made, READY))
     found = {}
     for precision in GPU_PRECISIONS:
@@ -162,12 +162,12 @@ def measure_throughput(once: Callable[[], object], amount: int, finish: Callable
         once()
     finish()
     started = perf_counter()
-    calls = sum(1 for _ in repeat_until(started + MEASURE_S, once))
+    calls = sum(1 for _ in repeat_until_deadline(started + MEASURE_S, once))
     finish()
     return round(calls * amount / (perf_counter() - started), 1)
 
 
-def repeat_until(end: float, once: Callable[[], object]) -> Iterator[object]:
+def repeat_until_deadline(end: float, once: Callable[[], object]) -> Iterator[object]:
     """The results of calls until a time, at least one."""
     yield once()
     while perf_counter() < end:

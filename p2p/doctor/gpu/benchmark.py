@@ -17,7 +17,7 @@ import psutil
 
 from managers.deciders.learning.pace import SIMS_MIN
 from managers.jobs.gpu.allocator import cuda_device_id
-from managers.jobs.job_manager import JobHost
+from managers.jobs.job_manager import JobNodeContext
 from managers.jobs.local.launcher import JOB_COMMAND, LocalLauncher
 from managers.machine.gpu_probe import Gpu, GpuProbe, GpuSnapshot
 from managers.machine.node_folder import NodeFolder
@@ -25,13 +25,13 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.ports import JobMessage, JobProcess, LaunchRequest
 from managers.state.records.tasks import SelfplayTask, TrainingTask
 from p2p.doctor.facts import FactModel
-from p2p.doctor.gpu.benchmark_jobs import BenchmarkJobs, build_benchmark_job
+from p2p.doctor.gpu.benchmark_jobs import BenchmarkJobRunner, build_benchmark_job
 from p2p.doctor.gpu.measurements import (
     ForeignGpuProcess,
     GpuBenchmarkReport,
     GpuMeasurement,
     GpuSharingResult,
-    NetBenchmark,
+    NetBenchmarkResult,
     NetBenchmarkSpec,
 )
 from p2p.doctor.gpu.monitors import GpuLoadMonitor, JobMonitor, mean_utilization
@@ -68,7 +68,7 @@ class GpuBenchmarkPlan:
     net_command: Sequence[str] = NET_COMMAND
 
     @property
-    def jobs_max_s(self) -> float:
+    def jobs_time_limit_s(self) -> float:
         """The longest time for all jobs: two kinds start, and there are five measurements."""
         return 2 * self.start_s + self.settle_s + 5 * self.limit_s
 
@@ -91,7 +91,7 @@ class GpuBenchmark:
         self._settings = settings
         self._plan = plan
         self._folder = NodeFolder(folder)
-        self._host = JobHost("doctor", 1, LiveSettings(settings), self._folder)
+        self._host = JobNodeContext("doctor", 1, LiveSettings(settings), self._folder)
         self._probe = probe
         self._announce = announce
         self._cores = settings.node.cores or usable_cores()
@@ -132,10 +132,10 @@ class GpuBenchmark:
         plan, end = self._plan, time.monotonic() + self._plan.total_s
         self._announce(f"1 of 5: generating training games, at most {plan.begin_s:.0f} s")
         try:
-            sha256 = await self._prepare_games_and_net(jobs, nets)
+            sha256 = await self._generate_games_and_net(jobs, nets)
         except BenchmarkError as error:
             raise BenchmarkError(f"cannot set up the test: {error}") from None
-        net_s = end - time.monotonic() - plan.jobs_max_s
+        net_s = end - time.monotonic() - plan.jobs_time_limit_s
         self._announce(f"2 of 5: measuring the net alone, at most {net_s:.0f} s")
         bare = await asyncio.gather(*(self._benchmark_net_alone(nets, gpu, sha256, net_s) for gpu in gpus))
         usable = [gpu for gpu, net in zip(gpus, bare, strict=True) if not net.trouble]
@@ -165,11 +165,11 @@ class GpuBenchmark:
 
     # ---- preparations, and the bare net ----
 
-    async def _prepare_games_and_net(self, jobs: LocalLauncher, nets: LocalLauncher) -> str:
+    async def _generate_games_and_net(self, jobs: LocalLauncher, nets: LocalLauncher) -> str:
         """Play games for training and make a net; returns its digest."""
         games = SelfplayTask(game=self._plan.game, model="heuristic", games=GAMES, sims=0)
-        playing = await jobs.start(await self._host.prepare_launch(build_benchmark_job("games", games), 1))
-        making = await nets.start(self._build_net_launch("make", only_make=True))
+        playing = await jobs.start(await self._host.prepare_launch_request(build_benchmark_job("games", games), 1))
+        making = await nets.start(self._build_bare_net_launch("make", only_make=True))
         made = await self._wait_for_final_report(making, self._plan.begin_s)
         sha256 = str(made["sha256"])
         await asyncio.to_thread(shutil.copy, self._random_net_path, self._folder.net(sha256))  # selfplay uses both
@@ -181,7 +181,7 @@ class GpuBenchmark:
     def _random_net_path(self) -> Path:
         return self._folder.models / "versions" / "made.pth"
 
-    def _build_net_launch(
+    def _build_bare_net_launch(
         self, name: str, gpu: Gpu | None = None, sha256: str = "", *, only_make: bool = False
     ) -> LaunchRequest:
         plan = self._plan
@@ -196,16 +196,20 @@ class GpuBenchmark:
         content, folder = spec.model_dump_json().encode(), self._folder.job(name)
         return LaunchRequest(name, 1, "net", content, folder, gpu=None if gpu is None else cuda_device_id(gpu))
 
-    async def _benchmark_net_alone(self, nets: LocalLauncher, gpu: Gpu, sha256: str, limit_s: float) -> NetBenchmark:
+    async def _benchmark_net_alone(
+        self, nets: LocalLauncher, gpu: Gpu, sha256: str, limit_s: float
+    ) -> NetBenchmarkResult:
         try:
-            child = await nets.start(self._build_net_launch(f"net-{gpu.index}", gpu, sha256))
+            child = await nets.start(self._build_bare_net_launch(f"net-{gpu.index}", gpu, sha256))
             report = await self._wait_for_final_report(child, limit_s)
         except BenchmarkTimeoutError as error:
-            return NetBenchmark(trouble=f"the test of the net {error}; try again when the GPU is idle, and check dmesg")
+            return NetBenchmarkResult(
+                trouble=f"the test of the net {error}; try again when the GPU is idle, and check dmesg"
+            )
         except BenchmarkError as error:
             problem = f"the net does not run on this GPU: {error}; check dmesg and restart the machine"
-            return NetBenchmark(trouble=problem)
-        return NetBenchmark.model_validate(report["net"])
+            return NetBenchmarkResult(trouble=problem)
+        return NetBenchmarkResult.model_validate(report["net"])
 
     async def _wait_for_final_report(self, child: JobProcess, limit_s: float) -> JobMessage:
         """The last report of a job that ends on its own; BenchmarkError when it fails or takes too long."""
@@ -262,33 +266,37 @@ class GpuBenchmark:
 
     async def _run_jobs(self, launcher: LocalLauncher, gpus: Sequence[Gpu], sha256: str) -> "ResultsByGpu":
         await asyncio.sleep(END_S)  # the grants must not count the bare net's load and memory
-        jobs = BenchmarkJobs(self._host, launcher, lambda: tuple(map(self._load.latest_reading, gpus)))
+        jobs = BenchmarkJobRunner(self._host, launcher, lambda: tuple(map(self._load.latest_reading, gpus)))
         try:
             return await self._measure_jobs(jobs, sha256)
         finally:
             await jobs.close()
 
-    async def _measure_jobs(self, jobs: BenchmarkJobs, sha256: str) -> "ResultsByGpu":
+    async def _measure_jobs(self, jobs: BenchmarkJobRunner, sha256: str) -> "ResultsByGpu":
         """As on a node, training starts while selfplay fills the GPUs; it is measured alone at the end."""
         plan, nets = self._plan, (self._folder.net(sha256), self._random_net_path)
         meter = WorkloadMeter(jobs, self._load, self._batch_size, self._decisions_per_game, plan.start_s, plan.limit_s)
         self._announce("3 of 5: measuring selfplay")
         await jobs.start_selfplay(self._selfplay_task(sha256), self._cores)
-        await jobs.wait_until("selfplay", lambda monitor: monitor.is_computing, time.monotonic() + plan.start_s)
+        await jobs.wait_until_jobs_satisfy(
+            "selfplay", lambda monitor: monitor.is_computing, time.monotonic() + plan.start_s
+        )
         await asyncio.sleep(plan.settle_s)
         await jobs.stop_idle_selfplay()
-        selfplay = await meter.measure_speed("selfplay", plan.measure_s)
+        selfplay = await meter.measure_job_throughput("selfplay", plan.measure_s)
         self._announce("4 of 5: measuring selfplay and training together, with changes of net")
         # also before training: a paused job does not evaluate with its new net, which hides some leaks
         growth = [await meter.measure_memory_growth(nets, plan.net_changes)]
         deadline = time.monotonic() + plan.start_s
         await jobs.start_training(self._training_task(sha256), plan.size, self._training_cores)
-        await jobs.wait_until("training", lambda monitor: monitor.is_computing, deadline)
+        await jobs.wait_until_jobs_satisfy("training", lambda monitor: monitor.is_computing, deadline)
         growth.append(await meter.measure_memory_growth(nets, plan.net_changes))
-        together = await asyncio.gather(*(meter.measure_speed(it, plan.measure_s) for it in ("selfplay", "training")))
+        together = await asyncio.gather(
+            *(meter.measure_job_throughput(it, plan.measure_s) for it in ("selfplay", "training"))
+        )
         self._announce("5 of 5: measuring training alone")
         await jobs.stop_selfplay()
-        training = await meter.measure_speed("training", plan.measure_s)
+        training = await meter.measure_job_throughput("training", plan.measure_s)
 
         def sharing(uuid: str) -> GpuSharingResult | None:
             if self._settings.uses_slurm:  # which gives each job its own GPUs
@@ -338,12 +346,12 @@ def build_gpu_measurement(
     ).model_copy(update=dict(found))
 
 
-def broken_gpu_result(gpu: Gpu) -> NetBenchmark:
+def broken_gpu_result(gpu: Gpu) -> NetBenchmarkResult:
     """What is known of a net on a GPU that the driver reports as broken."""
-    return NetBenchmark(trouble=f"it cannot be used ({gpu.trouble}); check dmesg and restart the machine")
+    return NetBenchmarkResult(trouble=f"it cannot be used ({gpu.trouble}); check dmesg and restart the machine")
 
 
-def count_running_jobs() -> int:
+def count_ringrift_jobs_on_host() -> int:
     """How many jobs of RingRift run on this machine, for any user."""
     found = psutil.process_iter(["cmdline"])
     return sum(any(arg.startswith("ringrift_core.jobs") for arg in it.info["cmdline"] or ()) for it in found)

@@ -1,4 +1,4 @@
-"""BenchmarkJobs: runs selfplay and training with a node's GPU grants and selfplay pool, and gives selfplay new nets."""
+"""BenchmarkJobRunner: runs selfplay and training with a node's GPU grants and selfplay pool, and gives selfplay new nets."""
 
 import asyncio
 import time
@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from managers.deciders.scheduling.job_resources import slots_per_device
+from managers.deciders.scheduling.job_resources import jobs_per_gpu_max
 from managers.jobs.gpu.allocator import POLL_S, GpuAllocator, cuda_device_id
 from managers.jobs.gpu.ledger import PROCESS_BYTES, TRAINING_BYTES_MIN
-from managers.jobs.gpu.selfplay_pool import SelfplayPool
-from managers.jobs.job_manager import JobHost
+from managers.jobs.gpu.selfplay_pool import SelfplayGpuPool
+from managers.jobs.job_manager import JobNodeContext
 from managers.jobs.memory_budget import selfplay_processes_max
 from managers.jobs.selfplay_net_updater import LINK_FILE, repoint_symlink
 from managers.machine.gpu_probe import Gpu
@@ -23,25 +23,25 @@ from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.system.capacity import usable_memory
 
 
-class BenchmarkJobs:
+class BenchmarkJobRunner:
     """The jobs of a GPU benchmark; call `close` at the end."""
 
-    def __init__(self, host: JobHost, launcher: Launcher, gpus: Callable[[], tuple[Gpu, ...]]) -> None:
+    def __init__(self, host: JobNodeContext, launcher: Launcher, gpus: Callable[[], tuple[Gpu, ...]]) -> None:
         """`gpus()` returns the GPUs to use, as last probed."""
         self.gpus = gpus
         self._host, self._launcher = host, launcher
         self._host_bytes = usable_memory().total_bytes
         self._grants = GpuAllocator.of(host.live_settings, gpus, lambda: self._host_bytes)
-        self._pool = SelfplayPool(self._grants, launcher, lambda: 0.0)
+        self._pool = SelfplayGpuPool(self._grants, launcher, lambda: 0.0)
         self._monitors: list[JobMonitor] = []
         self._readers: list[asyncio.Task[None]] = []
 
     async def start_selfplay(self, task: SelfplayTask, cores: int) -> None:
         """Offer the pool a process for each core with a GPU slot; it launches as many as it has use for."""
         gpus = len(self.gpus())
-        for number in range(min(cores, gpus * slots_per_device(cores, gpus, self._host.settings))):
+        for number in range(min(cores, gpus * jobs_per_gpu_max(cores, gpus, self._host.settings))):
             job = build_benchmark_job(f"selfplay-{number}", task)
-            launch = await self._host.prepare_launch(job, 1, cuda_device_id(self.gpus()[0]))
+            launch = await self._host.prepare_launch_request(job, 1, cuda_device_id(self.gpus()[0]))
             # compiling would stall the job and change its memory in the middle of a measurement
             spec = SelfplaySpec.model_validate_json(launch.spec).model_copy(update={"may_compile": False})
             child = await self._pool.start(replace(launch, spec=spec.model_dump_json().encode()), task.game)
@@ -53,7 +53,7 @@ class BenchmarkJobs:
         async def start(name: str) -> None:
             if granted := await self._grants.acquire(name, task, size, devices=1):
                 job = build_benchmark_job(name, task)
-                launch = await self._host.prepare_launch(job, cores, cuda_device_id(granted[0]))
+                launch = await self._host.prepare_launch_request(job, cores, cuda_device_id(granted[0]))
                 self._start_monitor(task.kind, await self._launcher.start(launch))
 
         await asyncio.gather(*(start(f"training-{gpu.index}") for gpu in self.gpus()))
@@ -62,7 +62,9 @@ class BenchmarkJobs:
         """The jobs of a kind that have a GPU, or had one when they failed."""
         return [it for it in self._monitors if it.kind == kind and it.gpu_uuid]
 
-    async def wait_until(self, kind: str, condition: Callable[[JobMonitor], bool], deadline: float) -> bool:
+    async def wait_until_jobs_satisfy(
+        self, kind: str, condition: Callable[[JobMonitor], bool], deadline: float
+    ) -> bool:
         """Wait until all running jobs of a kind meet a condition; False if the monotonic deadline comes first."""
         while not all(it.ending is not None or condition(it) for it in self.jobs_on_gpu(kind)):
             if time.monotonic() >= deadline:
@@ -82,7 +84,7 @@ class BenchmarkJobs:
             if not it.gpu_uuid or (it.gpu_uuid in computing and not it.is_computing and it.ending is None)
         )
 
-    def selfplay_bottleneck(self, gpu: Gpu) -> JobLimit:
+    def selfplay_job_limit_cause(self, gpu: Gpu) -> JobLimit:
         """What keeps the pool from starting another process on a GPU, apart from the cores and the settings."""
         if gpu.exclusive:
             return "exclusive"
@@ -96,7 +98,9 @@ class BenchmarkJobs:
         changes = {it.child.name: it.net_changes + 1 for it in self.jobs_on_gpu("selfplay")}
         for name, number in changes.items():
             await asyncio.to_thread(repoint_symlink, self._host.folder.job(name) / LINK_FILE, nets[number % len(nets)])
-        return await self.wait_until("selfplay", lambda it: it.net_changes >= changes.get(it.child.name, 0), deadline)
+        return await self.wait_until_jobs_satisfy(
+            "selfplay", lambda it: it.net_changes >= changes.get(it.child.name, 0), deadline
+        )
 
     async def stop_selfplay(self) -> None:
         """End all selfplay, including that on standby."""

@@ -28,11 +28,11 @@ REPORT_BUG = "rerun the test with --json, and include the output in a bug report
 GB = 1e9
 
 
-def check_all_gpus(found: GpuBenchmarkReport) -> tuple[Condition, ...]:
+def assess_gpu_benchmark(found: GpuBenchmarkReport) -> tuple[Condition, ...]:
     """A line for each check and for each cause."""
     if found.trouble or not found.gpus:
         return (fail("gpu", found.trouble or "this machine has no NVIDIA GPU; see nvidia-smi"),)
-    return tuple(line for gpu in found.gpus for line in check_gpu(gpu, found))
+    return tuple(line for gpu in found.gpus for line in assess_gpu_measurement(gpu, found))
 
 
 def has_usable_gpu(found: GpuBenchmarkReport) -> bool:
@@ -40,20 +40,20 @@ def has_usable_gpu(found: GpuBenchmarkReport) -> bool:
     return any(not gpu.net.trouble for gpu in found.gpus)
 
 
-def check_gpu(gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Iterator[Condition]:
+def assess_gpu_measurement(gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Iterator[Condition]:
     """The lines about one GPU."""
     name = f"GPU {gpu.index}"
-    yield check_net_accuracy(f"{name} net", gpu)
-    yield from check_other_programs(f"{name} programs", gpu)
+    yield assess_gpu_matches_cpu(f"{name} net", gpu)
+    yield from report_foreign_gpu_use(f"{name} programs", gpu)
     if gpu.net.trouble:
         return
-    yield from check_precision(f"{name} precision", gpu, found)
+    yield from warn_if_fp32_is_slower(f"{name} precision", gpu, found)
     busy = estimate_utilization(gpu.selfplay, gpu.net.best_positions_per_s)
-    yield check_selfplay_load(f"{name} selfplay", gpu, busy)
+    yield assess_selfplay_gpu_use(f"{name} selfplay", gpu, busy)
     if busy < SELFPLAY_BUSY and not gpu.selfplay.trouble:
-        yield explain_idle_selfplay(f"{name} cause", gpu, busy, found)
-    yield check_training_load(f"{name} training", gpu, found)
-    yield from check_gpu_sharing(name, gpu)
+        yield explain_gpu_underuse(f"{name} cause", gpu, busy, found)
+    yield assess_training_gpu_use(f"{name} training", gpu, found)
+    yield from assess_gpu_sharing(name, gpu)
     if gpu.heat.slowed_share >= HOT_SHARE:
         degrees = "overheated" if gpu.heat.celsius is None else f"reached {gpu.heat.celsius} °C"
         text = f"it {degrees} and was thermally throttled {gpu.heat.slowed_share:.0%} of the time"
@@ -67,7 +67,7 @@ def estimate_utilization(work: JobThroughput, bare_per_s: float) -> float:
     return min(1.0, work.per_s / bare_per_s) if bare_per_s else 0.0
 
 
-def check_net_accuracy(name: str, gpu: GpuMeasurement) -> Condition:
+def assess_gpu_matches_cpu(name: str, gpu: GpuMeasurement) -> Condition:
     """Whether the net computes there, with the results of the CPU."""
     if gpu.net.trouble:
         return fail(name, f"{gpu.name}: {gpu.net.trouble}")
@@ -80,13 +80,13 @@ def check_net_accuracy(name: str, gpu: GpuMeasurement) -> Condition:
     return ok(name, f"{gpu.name}: same results as the CPU (largest difference: {most})")
 
 
-def check_selfplay_load(name: str, gpu: GpuMeasurement, busy: float) -> Condition:
+def assess_selfplay_gpu_use(name: str, gpu: GpuMeasurement, busy: float) -> Condition:
     """Whether selfplay keeps the GPU busy."""
     work = gpu.selfplay
     if work.trouble:
         return fail(name, work.trouble, "selfplay could not be measured; fix this error and rerun the test")
     text = (
-        f"{format_utilization(work, busy)} with {format_jobs(work.jobs)}: {work.per_s:,.0f} positions/s, "
+        f"{format_utilization(work, busy)} with {format_job_count(work.jobs)}: {work.per_s:,.0f} positions/s, "
         f"{work.games_per_h or 0:,.0f} games/h (the net alone: {gpu.net.best_positions_per_s:,.0f} positions/s)"
     )
     if busy < SELFPLAY_BUSY:
@@ -94,13 +94,13 @@ def check_selfplay_load(name: str, gpu: GpuMeasurement, busy: float) -> Conditio
     return ok(name, text)
 
 
-def explain_idle_selfplay(name: str, gpu: GpuMeasurement, busy: float, found: GpuBenchmarkReport) -> Condition:
+def explain_gpu_underuse(name: str, gpu: GpuMeasurement, busy: float, found: GpuBenchmarkReport) -> Condition:
     """The cause for a GPU that waits for selfplay."""
     work, possible = gpu.selfplay, max(1, found.cores // sum(not it.net.trouble for it in found.gpus))
     wanted = possible if found.slots is None else min(found.slots, possible)
-    jobs = format_jobs(work.jobs)
+    jobs = format_job_count(work.jobs)
     if work.jobs < wanted and work.limit != "load":
-        return explain_few_jobs(name, gpu, wanted)
+        return explain_few_selfplay_jobs(name, gpu, wanted)
     if wanted < possible:
         limit = f"only {jobs} may use the GPU (jobs.gpu_slots_per_device is {found.slots})"
         text = f"{limit}, but {possible} cores are free"
@@ -119,9 +119,9 @@ def explain_idle_selfplay(name: str, gpu: GpuMeasurement, busy: float, found: Gp
     return fail(name, text, "use more cores per GPU, or a larger net: `ringrift net new` can grow your current one")
 
 
-def explain_few_jobs(name: str, gpu: GpuMeasurement, wanted: int) -> Condition:
+def explain_few_selfplay_jobs(name: str, gpu: GpuMeasurement, wanted: int) -> Condition:
     """The cause for fewer selfplay jobs than the cores and the settings allow."""
-    enough = f"is enough for {format_jobs(gpu.selfplay.jobs)}, not for {wanted}"
+    enough = f"is enough for {format_job_count(gpu.selfplay.jobs)}, not for {wanted}"
     if gpu.selfplay.limit == "exclusive":
         text = "the GPU's compute mode allows only one process"
         return fail(name, text, f"run `sudo nvidia-smi -i {gpu.index} -c DEFAULT`")
@@ -131,7 +131,7 @@ def explain_few_jobs(name: str, gpu: GpuMeasurement, wanted: int) -> Condition:
     return fail(name, f"free GPU memory ({free}) {enough}", "stop other programs that use GPU memory")
 
 
-def check_training_load(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Condition:
+def assess_training_gpu_use(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Condition:
     """Whether training keeps the GPU busy."""
     work, bare = gpu.training, gpu.net.best_samples_per_s
     if work.trouble:
@@ -146,7 +146,7 @@ def check_training_load(name: str, gpu: GpuMeasurement, found: GpuBenchmarkRepor
     return ok(name, text)
 
 
-def check_precision(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Iterator[Condition]:
+def warn_if_fp32_is_slower(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Iterator[Condition]:
     """Lines for jobs that compute in fp32 although bf16 or fp16 is faster there."""
     retune = f"delete the folder {found.choices} to rerun the precision benchmark"
     for what, used, speeds, advice in (
@@ -162,14 +162,14 @@ def check_precision(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -
             yield fail(name, f"{what} uses fp32 ({fp32:,.0f} {unit}/s), but {faster}", advice)
 
 
-def check_gpu_sharing(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
+def assess_gpu_sharing(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
     """The lines about a GPU on which both kinds of job ran."""
     if gpu.sharing is not None and not gpu.selfplay.trouble and not gpu.training.trouble:
-        yield _check_shared_speed(f"{name} sharing", gpu, gpu.sharing)
-        yield _check_memory_leak(f"{name} memory", gpu, gpu.sharing)
+        yield _assess_shared_gpu_speed(f"{name} sharing", gpu, gpu.sharing)
+        yield _assess_memory_growth(f"{name} memory", gpu, gpu.sharing)
 
 
-def _check_shared_speed(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
+def _assess_shared_gpu_speed(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
     share, busy = sharing.training_share, sharing.training.busy_share
     if sharing.selfplay.trouble:
         return fail(name, f"selfplay failed after a new net or beside training: {sharing.selfplay.trouble}", REPORT_BUG)
@@ -191,7 +191,7 @@ def _check_shared_speed(name: str, gpu: GpuMeasurement, sharing: GpuSharingResul
     return ok(name, text)
 
 
-def _check_memory_leak(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
+def _assess_memory_growth(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
     growth = sharing.growth_per_net_bytes
     if gpu.memory_free_bytes is None:
         return ok(name, "not measured: the driver does not report this GPU's memory")
@@ -204,7 +204,7 @@ def _check_memory_leak(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult
     return ok(name, text)
 
 
-def check_other_programs(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
+def report_foreign_gpu_use(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
     """A line if other programs use the GPU."""
     load = gpu.load_before or 0.0
     large = [it for it in gpu.programs if (it.memory_bytes or 0) >= FOREIGN_BYTES or load >= FOREIGN_LOAD]
@@ -225,6 +225,6 @@ def format_utilization(work: JobThroughput, busy: float) -> str:
     return f"{busy:.0%} busy" if work.busy_share is not None else f"about {busy:.0%} busy, judging by its speed,"
 
 
-def format_jobs(count: int) -> str:
+def format_job_count(count: int) -> str:
     """A number of jobs in words."""
     return f"{count} job{'' if count == 1 else 's'}"

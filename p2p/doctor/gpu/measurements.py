@@ -21,7 +21,7 @@ class NetBenchmarkSpec(FactModel):
     only_make: bool = False  # write the net, and measure nothing
 
 
-class NetBenchmark(FactModel):
+class NetBenchmarkResult(FactModel):
     """A net that computes alone on a GPU, on positions and samples that are ready; figures are by precision."""
 
     trouble: str = ""  # why it cannot, and what to do
@@ -90,7 +90,7 @@ class GpuMeasurement(FactModel):
     memory_free_bytes: int | None = None  # before the measurement
     load_before: float | None = None  # share of the time in which it computed before the measurement
     programs: tuple[ForeignGpuProcess, ...] = ()
-    net: NetBenchmark = NetBenchmark()
+    net: NetBenchmarkResult = NetBenchmarkResult()
     selfplay: JobThroughput = JobThroughput()
     training: JobThroughput = JobThroughput()
     sharing: GpuSharingResult | None = None

@@ -35,7 +35,7 @@ class JobMonitor:
         async for report in self.child.reports():
             self.last = report
             if self.grants is not None:
-                self.grants.handle_job_report(self.child.name, report)
+                self.grants.check_device_report(self.child.name, report)
             match report:
                 case {"standby": 1}:
                     self.device, self.reports, self._last_uuid = "", [], ""
@@ -62,7 +62,7 @@ class JobMonitor:
 
     def has_batch_grown(self, since: float) -> bool:
         """Whether its batches may have reached a new size since then; they do so after the report that announces it."""
-        slots = [get_report_count(report, "slots") for _, report in self.reports]
+        slots = [read_report_counter(report, "slots") for _, report in self.reports]
         earlier = slots[: sum(at < since for at, _ in self.reports)][:-1]
         return not earlier or max(slots) > max(earlier)
 
@@ -77,12 +77,12 @@ class JobMonitor:
             return dict.fromkeys(COUNTS[self.kind], 0.0)
         (began, first), (ended, last) = within[0], within[-1]
         return {
-            name: (get_report_count(last, name) - get_report_count(first, name)) / (ended - began)
+            name: (read_report_counter(last, name) - read_report_counter(first, name)) / (ended - began)
             for name in COUNTS[self.kind]
         }
 
 
-def get_report_count(report: JobMessage, name: str) -> float:
+def read_report_counter(report: JobMessage, name: str) -> float:
     """A count in a report."""
     value = report.get(name)
     return float(value) if isinstance(value, int | float) else 0.0

@@ -10,10 +10,10 @@ from statistics import median_low
 
 from managers.jobs.gpu.allocator import cuda_device_id, describe_device_mismatch
 from managers.machine.gpu_probe import Gpu
-from p2p.doctor.gpu.benchmark_jobs import BenchmarkJobs
+from p2p.doctor.gpu.benchmark_jobs import BenchmarkJobRunner
 from p2p.doctor.gpu.measurements import JobThroughput
 from p2p.doctor.gpu.monitors import GpuLoadMonitor, JobMonitor
-from ringrift_core.system.capacity import CpuMeter
+from ringrift_core.system.capacity import CpuUtilizationMeter
 
 NO_GPU_MEMORY = "no run could start: the GPU has too little free memory"
 
@@ -22,7 +22,7 @@ NO_GPU_MEMORY = "no run could start: the GPU has too little free memory"
 class WorkloadMeter:
     """All results are by UUID of the GPU."""
 
-    jobs: BenchmarkJobs
+    jobs: BenchmarkJobRunner
     load: GpuLoadMonitor
     batch: int  # samples in a training step
     decisions_per_game: float
@@ -30,13 +30,13 @@ class WorkloadMeter:
     limit_s: float  # for one measurement
     net_changes: int = field(init=False, default=0)
 
-    async def measure_speed(self, kind: str, seconds: float) -> dict[str, JobThroughput]:
+    async def measure_job_throughput(self, kind: str, seconds: float) -> dict[str, JobThroughput]:
         """Measure the jobs of a kind for `seconds`, or longer if they report too rarely."""
-        meter = CpuMeter()
+        meter = CpuUtilizationMeter()
         meter.busy_percent()
         since, before_s = time.monotonic(), {it: it.child.usage().cpu_s for it in self.jobs.jobs_on_gpu(kind)}
         await asyncio.sleep(seconds)
-        await self.jobs.wait_until(kind, lambda it: it.can_compute_rates(since), since + self.limit_s)
+        await self.jobs.wait_until_jobs_satisfy(kind, lambda it: it.can_compute_rates(since), since + self.limit_s)
         until, machine_busy = time.monotonic(), round(meter.busy_percent() / 100, 3)
         is_selfplay, work = kind == "selfplay", {}
         for gpu in self.jobs.gpus():
@@ -51,7 +51,7 @@ class WorkloadMeter:
                 busy_share=self.load.utilization(gpu.uuid, since, until),
                 cores_busy=round(used_s / (until - since), 2),
                 machine_busy_share=machine_busy,
-                limit=self.jobs.selfplay_bottleneck(gpu) if is_selfplay else None,
+                limit=self.jobs.selfplay_job_limit_cause(gpu) if is_selfplay else None,
                 trouble=describe_job_failure(gpu, monitors, self.start_s) if monitors or is_selfplay else NO_GPU_MEMORY,
             )
         return work
@@ -75,10 +75,10 @@ class WorkloadMeter:
             for gpu in self.jobs.gpus():
                 free_bytes[gpu.uuid].append(gpu.memory_free_bytes)
         self.net_changes += done
-        return {uuid: memory_growth_per_net(readings, skipped) for uuid, readings in free_bytes.items()}
+        return {uuid: memory_growth_per_net_swap(readings, skipped) for uuid, readings in free_bytes.items()}
 
 
-def memory_growth_per_net(free_bytes: Sequence[int | None], skipped: int = 0) -> int | None:
+def memory_growth_per_net_swap(free_bytes: Sequence[int | None], skipped: int = 0) -> int | None:
     """The median rise of the peak usage after the first `skipped` changes; None with too few readings.
 
     The median ignores single allocations. The peak ignores paused jobs, which return their cached memory with each net

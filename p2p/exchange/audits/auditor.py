@@ -17,14 +17,14 @@ from managers.files.file_ref import FileRef
 from managers.files.shard_table import remove_shard
 from managers.jobs.gpu.allocator import cuda_visible_devices
 from p2p.exchange.audits.guest_shards import GuestShardSource
-from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.node_files import FileExchangeContext
 from p2p.exchange.shard_reader_process import RESPONSE_S, ShardReaderProcess
-from p2p.exchange.transfer.download_installer import validate_manifest
+from p2p.exchange.transfer.download_installer import validate_shard_manifest
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.audit.shard_verdict import LAST_SAMPLES, AuditCounts, CheatingTest
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reader_protocol import ShardReadRequest
+from ringrift_core.selfplay.reader_protocol import ShardCheckRequest
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
 from ringrift_core.storage import make_folder, write_atomic
 
@@ -36,7 +36,7 @@ SHARDS_MAX = 64  # of one audit
 class Auditor:
     """Carries out one audit at a time."""
 
-    def __init__(self, files: NodeFiles, shards: GuestShardSource) -> None:
+    def __init__(self, files: FileExchangeContext, shards: GuestShardSource) -> None:
         self._files, self._node = files, files.node
         self._shards = shards
         self._lock = asyncio.Lock()
@@ -60,7 +60,7 @@ class Auditor:
                 await reader.close()
 
     async def _audit_shard_sample(self, request: AuditRequest, reader: ShardReaderProcess) -> AuditResult:
-        listed = await self._shards.list_remote(request.guest, f"/cluster/shards?after={int(request.after)}")
+        listed = await self._shards.fetch_shard_listing(request.guest, f"/cluster/shards?after={int(request.after)}")
         refs = [ref for ref in listed if ref.own and ref.rows]
         games = min(request.games_max, ceil(request.share * sum(ref.games for ref in refs)))
         compared, error, deadline = AuditCounts(), "", monotonic() + request.time_limit_s
@@ -83,21 +83,23 @@ class Auditor:
         self, guest: str, ref: FileRef, games: int, deadline: float, reader: ShardReaderProcess
     ) -> AuditResult:
         content = await self._download_blob(guest, ref.manifest or "", MANIFEST_BYTES_MAX)
-        validate_manifest(content, ref.sha256, ref.game)
+        validate_shard_manifest(content, ref.sha256, ref.game)
         manifest = ShardManifest.parse(content)
-        if problem := self._shards.find_mismatch(ref, manifest):
+        if problem := self._shards.find_manifest_mismatch(ref, manifest):
             # Right after a new net or job, this node's state may be behind, or the guest may have been cut off.
             jobs = self._node.state.jobs.on(guest)
             is_settled = any(job.started_at is not None and job.started_at + JOB_LAG_S < ref.at for job in jobs)
             is_settled &= ref.at < self._node.state.now
             return AuditResult(invalid=problem, shard=ref.sha256) if is_settled else AuditResult(error=problem)
-        player = await self._files.fetch_shard_player(manifest)
+        player = await self._files.fetch_shard_player_net(manifest)
         path = self._node.folder.audited_shards / f"{ref.stem}{ARRAYS_SUFFIX}"
         arrays = await self._download_blob(guest, ref.sha256, SHARD_BYTES_MAX)
         try:
             await asyncio.to_thread(_store_shard, path, arrays, content)
             left_s = deadline - monotonic()
-            query = ShardReadRequest(shard=path, replay=True, player=player, share=1.0, games_max=games, limit_s=left_s)
+            query = ShardCheckRequest(
+                shard=path, replay=True, player=player, share=1.0, games_max=games, limit_s=left_s
+            )
             response = await reader.query(query)
         finally:
             await asyncio.to_thread(remove_shard, path)
@@ -118,7 +120,7 @@ class Auditor:
 def _sort_shards_for_audit(refs: Sequence[FileRef], request: AuditRequest) -> list[FileRef]:
     """Newest first for a confirmation, because a fault may be recent; else at random, weighted by samples."""
     if request.is_confirmation:
-        return sorted(refs, key=lambda ref: (ref.sha256 != request.shard, ref.sort_key))
+        return sorted(refs, key=lambda ref: (ref.sha256 != request.shard, ref.newest_first_key))
     return sorted(refs, key=lambda ref: secrets.SystemRandom().expovariate(ref.rows))
 
 

@@ -12,15 +12,15 @@ from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from managers.state.records.learners import DataCount
+from managers.state.records.learners import SelfplayCount
 from p2p.exchange.audits.auditor import AUDIT_S, Auditor
-from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.node_files import FileExchangeContext
 from p2p.transport.client.signed_calls import CallError
 
 PASS_S = 5.0
 CALL_S = AUDIT_S + 30
 RESULT_BYTES_MAX = 10_000
-NO_GAMES = DataCount()
+NO_GAMES = SelfplayCount()
 DEADLINE_S = 1500.0  # without any audit that checks games; less than the schedule allows a single guest
 VERIFICATION = DutySpec(
     "verification",
@@ -32,10 +32,10 @@ VERIFICATION = DutySpec(
 logger = logging.getLogger(__name__)
 
 
-class AuditCoordinator:
+class AuditDispatcher:
     """Drives the schedule. A new leader starts with an empty one, and finds the same faults again."""
 
-    def __init__(self, files: NodeFiles, auditor: Auditor) -> None:
+    def __init__(self, files: FileExchangeContext, auditor: Auditor) -> None:
         self._files, self._node = files, files.node
         self._auditor = auditor
         self._schedule = AuditSchedule(np.random.default_rng())
@@ -58,7 +58,7 @@ class AuditCoordinator:
         return self._node.is_leader and any(
             state.learner(job.game).data.get(job.node, NO_GAMES).newest_at > self._verified_at
             for job in state.jobs.active.values()
-            if job.kind == "selfplay" and job.node is not None and self._files.policy.may_report_games(job.node)
+            if job.kind == "selfplay" and job.node is not None and self._files.policy.may_report_game_count(job.node)
         )
 
     def start_due_audits(self, tasks: asyncio.TaskGroup) -> None:
@@ -67,9 +67,9 @@ class AuditCoordinator:
         alive, audited = frozenset[str](), set[str]()
         if self._node.is_leader:
             alive = self._files.live_nodes().nodes
-            audited = set(filter(self._files.policy.may_report_games, alive))
+            audited = set(filter(self._files.policy.may_report_game_count, alive))
         for audit in self._schedule.start_due_audits(self._node.state, alive, audited, self._node.clock()):
-            tasks.create_task(self._run_audit(audit))
+            tasks.create_task(self._run_and_record_audit(audit))
 
     async def _run(self, beat: Beat) -> None:
         async def run_pass() -> None:
@@ -79,7 +79,7 @@ class AuditCoordinator:
         async with asyncio.TaskGroup() as tasks:
             await every(PASS_S, run_pass, timeout_s=CALL_S, beat=beat)
 
-    async def _run_audit(self, audit: AuditAssignment) -> None:
+    async def _run_and_record_audit(self, audit: AuditAssignment) -> None:
         guest, result = audit.request.guest, AuditResult(error="its audit was interrupted")
         try:
             result = await self._request_audit(audit)

@@ -1,13 +1,13 @@
-"""GuestHandover: what HANDOVER copies from audited guests, and what such a guest must hand over before it leaves."""
+"""GuestResultHandover: what HANDOVER copies from audited guests, and what such a guest must hand over before it leaves."""
 
 from itertools import takewhile
 
-from managers.deciders.audit.trust import trainer_node
+from managers.deciders.audit.trust import node_that_trained_net
 from managers.files.file_ref import FileKind, FileRef
 from managers.state.cluster_state import ClusterState
 from p2p.exchange.audits.guest_replicator import GuestReplicator
 from p2p.exchange.audits.guest_shards import GuestShardSource
-from p2p.exchange.node_files import NodeFiles, current_leader
+from p2p.exchange.node_files import FileExchangeContext, current_leader
 from p2p.exchange.replication.placement import LiveNodes, holder_names
 from p2p.transport.client.signed_calls import CallError
 
@@ -15,10 +15,10 @@ RESULTS_S = 300.0  # after a job, for which the leader reads the list of an audi
 RESULTS: tuple[FileKind, ...] = ("match", "gauntlet")
 
 
-class GuestHandover:
+class GuestResultHandover:
     """Reads the manifests of only the few guests that have just made a result or a net."""
 
-    def __init__(self, files: NodeFiles, guest_shards: GuestShardSource, replicator: GuestReplicator) -> None:
+    def __init__(self, files: FileExchangeContext, guest_shards: GuestShardSource, replicator: GuestReplicator) -> None:
         self._guest_shards, self._replicator = guest_shards, replicator
         self._files, self._node = files, files.node
 
@@ -28,7 +28,7 @@ class GuestHandover:
         if current_leader(state) != alive.me or not (guests := alive.audited & _recent_gauntlet_nodes(state)):
             return []
         await self._files.peers.refresh(guests)
-        mine = {ref.sha256 for ref in (await self._files.catalogue.contents()).refs}
+        mine = {ref.sha256 for ref in (await self._files.catalogue.current_snapshot()).refs}
         listed = (it for kind in RESULTS for it in self._files.peers.holders_by_digest(kind, among=guests).values())
         return [(found[0][1], holder_names(found)) for found in listed if found[0][1].sha256 not in mine]
 
@@ -40,17 +40,17 @@ class GuestHandover:
             if guest == self._node.name:
                 shards = await self._replicator.flush_before_leaving()
             else:
-                shards = await self._guest_shards.list_remote(guest, "/cluster/handover", "POST")
+                shards = await self._guest_shards.fetch_shard_listing(guest, "/cluster/handover", "POST")
         except CallError:
             return None
         state, peers = self._node.state, self._files.peers
         needed = ((it.game, net) for it in state.learners.values() for net in (it.current, it.champion) if net)
-        nets = {net for game, net in needed if trainer_node(state, game, net) == guest}
+        nets = {net for game, net in needed if node_that_trained_net(state, game, net) == guest}
         kinds = RESULTS if guest in _recent_gauntlet_nodes(state) else ()
         if (leader := current_leader(state)) is None or not (nets or kinds):
             return tuple(shards)
         await peers.refresh([guest, leader])
-        mine = {ref.sha256: ref for ref in (await self._files.catalogue.contents()).refs}
+        mine = {ref.sha256: ref for ref in (await self._files.catalogue.current_snapshot()).refs}
         theirs, leaders = (mine if it == self._node.name else peers.files_on_node(it) for it in (guest, leader))
         wanted = (ref for ref in theirs.values() if ref.kind in kinds or ref.sha256 in nets)
         return (*shards, *(ref for ref in wanted if ref.sha256 not in leaders))

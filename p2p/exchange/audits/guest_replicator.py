@@ -11,13 +11,13 @@ from math import inf
 
 from managers.audit.guest_shard_rules import is_auditable, replay_window_start
 from managers.files.file_ref import FileRef
-from managers.jobs.game_counter import GameCounter
+from managers.jobs.game_counter import GameCountReporter
 from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
-from managers.state.records.learners import DataCount
+from managers.state.records.learners import SelfplayCount
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
-from p2p.exchange.node_files import NodeFiles, current_leader
+from p2p.exchange.node_files import FileExchangeContext, current_leader
 from p2p.exchange.replication.placement import LiveNodes
 
 OFFER_S = 60.0
@@ -40,7 +40,7 @@ logger = logging.getLogger(__name__)
 class GuestReplicator:
     """Knows where the second copies of this node's shards are."""
 
-    def __init__(self, files: NodeFiles, counter: GameCounter) -> None:
+    def __init__(self, files: FileExchangeContext, counter: GameCountReporter) -> None:
         self._counter = counter
         self._files, self._node = files, files.node
         self._copied_to: dict[str, str] = {}  # a guest, by digest
@@ -54,31 +54,33 @@ class GuestReplicator:
         self._duty = self._node.duties.register(
             GUEST_REPLICATION,
             DEADLINE_S + period_s,
-            is_pending=lambda: files.policy.may_report_games(self._node.name),
-            is_blocked=self._node.is_cut_off,
+            is_pending=lambda: files.policy.may_report_game_count(self._node.name),
+            is_blocked=self._node.is_write_blocked,
         )
         self.service = periodic_service("GUEST_REPLICATION", period_s, self.replicate, timeout_s=pass_s, wake=self.wake)
 
     async def flush_before_leaving(self) -> list[FileRef]:
         """Have all shards copied and counted, because this node is about to leave; return those that still wait."""
-        alive, refs = self._files.live_nodes(), await self._list_own_shards()
+        alive, refs = self._files.live_nodes(), await self._own_shards_in_window()
         self._is_handing_over = True
         self.wake.set()
-        self._files.table.announce(ref.stem for ref in refs)
-        self._counter.report_next_at_once()
+        self._files.table.mark_replicated(ref.stem for ref in refs)
+        self._counter.skip_report_delay()
         if (peer := _find_replica_peer(alive)) is not None:
             waiting = self._find_uncopied(refs, peer, alive)
         else:
             waiting = [] if self._is_archive_full else [ref for ref in refs if ref.sha256 not in self._archived]
         learner = self._node.state.learner
-        return waiting or [ref for ref in refs if ref.at > learner(ref.game).data.get(alive.me, DataCount()).newest_at]
+        return waiting or [
+            ref for ref in refs if ref.at > learner(ref.game).data.get(alive.me, SelfplayCount()).newest_at
+        ]
 
     async def replicate(self) -> None:
         """Make the offers that are due."""
         is_leaving, self._is_handing_over = self._is_handing_over, False
-        if not self._files.policy.may_report_games(self._node.name):
+        if not self._files.policy.may_report_game_count(self._node.name):
             return
-        alive, refs = self._files.live_nodes(), await self._list_own_shards()
+        alive, refs = self._files.live_nodes(), await self._own_shards_in_window()
         digests = {ref.sha256 for ref in refs}
         self._archived &= digests
         self._copied_to = {sha256: node for sha256, node in self._copied_to.items() if sha256 in digests}
@@ -95,8 +97,8 @@ class GuestReplicator:
         elif self._node.clock() >= self._archive_at:
             await self._archive_on_leader(unarchived[:1], len(alive.audited))
 
-    async def _list_own_shards(self) -> list[FileRef]:
-        if not self._files.policy.may_report_games(self._node.name):
+    async def _own_shards_in_window(self) -> list[FileRef]:
+        if not self._files.policy.may_report_game_count(self._node.name):
             return []
         own = [ref for ref in await self._files.table.list_shards(at_once=True) if ref.own]
         starts = {game: replay_window_start(self._node.state, game) for game in {ref.game for ref in own}}

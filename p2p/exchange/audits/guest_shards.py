@@ -13,10 +13,10 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from managers.audit.guest_shard_rules import is_auditable, matches_listing, replay_window_start
-from managers.files.file_ref import FileRef, PeerMessage
+from managers.audit.guest_shard_rules import is_auditable, matches_advertised_ref, replay_window_start
+from managers.files.file_ref import BasePeerMessage, FileRef
 from managers.runtime.token_bucket import TokenBucket
-from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.node_files import FileExchangeContext
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.errors import StorageError
@@ -35,7 +35,7 @@ ARCHIVE_FILE_BYTES = 250_000  # that a shard counts at least, which limits the n
 logger = logging.getLogger(__name__)
 
 
-class ShardListing(PeerMessage):
+class ShardListing(BasePeerMessage):
     """Shards of an audited guest, newest first: its own, and its copies of those whose producers are gone."""
 
     refs: Annotated[tuple[FileRef, ...], Field(max_length=LISTED_MAX)] = ()
@@ -44,7 +44,7 @@ class ShardListing(PeerMessage):
 class GuestShardSource:
     """Audited guests as a source of shards."""
 
-    def __init__(self, files: NodeFiles) -> None:
+    def __init__(self, files: FileExchangeContext) -> None:
         self._files, self._node = files, files.node
         self._archive = TokenBucket(ARCHIVE_BYTES_S, ARCHIVE_BURST_BYTES)
 
@@ -54,7 +54,7 @@ class GuestShardSource:
         recent = (ref for ref in await self._files.table.list_shards() if ref.at >= after and game in {None, ref.game})
         return [ref for ref in recent if ref.own or (ref.guest is not None and ref.guest not in alive)]
 
-    async def list_remote(self, guest: str, path: str, method: str = "GET") -> list[FileRef]:
+    async def fetch_shard_listing(self, guest: str, path: str, method: str = "GET") -> list[FileRef]:
         """Return the usable shards that a guest lists, with their producers in `guest`; CallError if it does not."""
         content = await self._files.calls.request(guest, method, path, timeout_s=LIST_S, bytes_max=LIST_BYTES_MAX)
         try:
@@ -68,7 +68,7 @@ class GuestShardSource:
         """Return the shards of the other audited guests that a training may read, with their holders, by digest."""
         alive, state, withdrawn = self._files.live_nodes(), self._node.state, self._files.withdrawn
         pending = {guest for guest in alive.audited - {alive.me} if guest not in withdrawn}
-        departed = set(filter(self._files.policy.may_report_games, state.learner(game).data.keys() - alive.nodes))
+        departed = set(filter(self._files.policy.may_report_game_count, state.learner(game).data.keys() - alive.nodes))
         path = f"/cluster/shards?game={game}&after={int(replay_window_start(state, game))}"
         slots = asyncio.Semaphore(LISTS_AT_ONCE)
         holders: dict[str, list[tuple[str, FileRef]]] = {}
@@ -76,7 +76,7 @@ class GuestShardSource:
         async def add(guest: str) -> None:
             async with slots:
                 with suppress(CallError):  # it stays pending
-                    for ref in await self.list_remote(guest, path):
+                    for ref in await self.fetch_shard_listing(guest, path):
                         if ref.game == game and (ref.own or ref.guest in departed):
                             holders.setdefault(ref.sha256, []).append((guest, ref))
                     pending.remove(guest)
@@ -93,14 +93,14 @@ class GuestShardSource:
         """Fetch a shard whose `guest` names its producer; FetchError or StorageError if it is not here after that."""
 
         async def validate(_path: Path, manifest: bytes) -> None:
-            if problem := self.find_mismatch(ref, ShardManifest.parse(manifest)):
+            if problem := self.find_manifest_mismatch(ref, ShardManifest.parse(manifest)):
                 raise FetchError(f"shard {ref.stem} of {ref.guest} was discarded: {problem}")
 
         await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, holders, ref, read=validate)
 
-    def find_mismatch(self, ref: FileRef, manifest: ShardManifest) -> str:
+    def find_manifest_mismatch(self, ref: FileRef, manifest: ShardManifest) -> str:
         """Why a shard matches either no job or not its listing; "" if it does."""
-        if not matches_listing(ref, manifest):
+        if not matches_advertised_ref(ref, manifest):
             return "it does not match its node's file list"
         return self._files.requested_selfplay().mismatch_reason(ref.guest or "", manifest)
 
@@ -109,8 +109,8 @@ class GuestShardSource:
         now = self._node.clock()
         if guest in self._files.withdrawn or not is_auditable(ref, now):
             return False
-        if not self._files.policy.is_audited(self._node.name):
-            if not self._archive.fill_level(now):
+        if not self._files.policy.is_audited_guest(self._node.name):
+            if not self._archive.fill_fraction(now):
                 return False
             self._archive.spend(max(ARCHIVE_FILE_BYTES, ref.size_bytes), now)
         try:

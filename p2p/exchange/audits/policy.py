@@ -12,13 +12,13 @@ from math import inf
 
 from pydantic import Field, ValidationError
 
-from managers.deciders.audit.trust import TrustPolicy, is_audited
-from managers.files.file_ref import PeerMessage
+from managers.deciders.audit.trust import TrustPolicy, is_guest_audited_later
+from managers.files.file_ref import BasePeerMessage
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import periodic_service
-from managers.state.records.members import LEADER, NodeOrigin
-from p2p.exchange.audits.withdrawn_guests import BYTES_MAX, WithdrawnGuests
+from managers.state.records.members import LEADER, NodeTrustOrigin
+from p2p.exchange.audits.withdrawn_guests import BYTES_MAX, GuestGameBlocklist
 from p2p.exchange.messages import Withdrawals
 from p2p.transport.client.signed_calls import CallError, SignedClient
 
@@ -31,35 +31,35 @@ RETRY_S = 60.0  # after a probe without a response
 logger = logging.getLogger(__name__)
 
 
-class AuditPolicy(PeerMessage):
+class AuditPolicy(BasePeerMessage):
     """Whose games are used."""
 
-    audited_from: NodeOrigin  # the least trusted guests whose games count before they are checked; `own`: none
+    audited_from: NodeTrustOrigin  # the least trusted guests whose games count before they are checked; `own`: none
     withdrawn: Withdrawals = Field(default_factory=dict)
 
 
 class AuditPolicySync:
     """The policy as one node knows it; until it has heard from a leader, that of its own settings."""
 
-    def __init__(self, node: LocalNode, calls: SignedClient, withdrawn: WithdrawnGuests) -> None:
+    def __init__(self, node: LocalNode, calls: SignedClient, withdrawn: GuestGameBlocklist) -> None:
         self._node, self._calls, self._withdrawn = node, calls, withdrawn
-        self._leader_choice: NodeOrigin | None = None  # matters only while the state has no settings
+        self._leader_choice: NodeTrustOrigin | None = None  # matters only while the state has no settings
         self._polled_at = -inf
         self._outdated_epoch: int | None = None  # of a leader that has no policy, and logs every request for one
         self._probe_at: dict[tuple[str, int], float] = {}  # by member and session; never again once it has responded
         self._outdated: set[tuple[str, int]] = set()
-        self.service = periodic_service("AUDIT_POLICY", PASS_S, self.update, timeout_s=12 * CALL_S)
+        self.service = periodic_service("AUDIT_POLICY", PASS_S, self.decide_or_poll_policy, timeout_s=12 * CALL_S)
 
     @property
-    def audited_from(self) -> NodeOrigin:
+    def audited_from(self) -> NodeTrustOrigin:
         """The least trusted guests whose games count before they are checked."""
         if self._node.state.settings is None and self._leader_choice is not None:
             return self._leader_choice
-        return self._trust.trained_by
+        return self._trust_policy.trained_by
 
     @property
-    def _trust(self) -> TrustPolicy:
-        return self._node.live_settings.derive(TrustPolicy.from_settings)
+    def _trust_policy(self) -> TrustPolicy:
+        return self._node.live_settings.derive_cached(TrustPolicy.from_settings)
 
     @property
     def current(self) -> AuditPolicy:
@@ -78,24 +78,26 @@ class AuditPolicySync:
             )
             yield Condition(type=ConditionType.GAMES_UNVERIFIED, message=text, remedy=remedy, node=node)
 
-    def is_audited(self, node: str) -> bool:
+    def is_audited_guest(self, node: str) -> bool:
         """Whether a node is an audited guest."""
-        return is_audited(self._node.state, node, self.audited_from)
+        return is_guest_audited_later(self._node.state, node, self.audited_from)
 
     def is_audit_suspended(self, node: str) -> bool:
         """Whether a guest would be audited by this node's settings, but is not: it may have counted games itself."""
-        return is_audited(self._node.state, node, self._trust.trained_by) and not self.is_audited(node)
+        return is_guest_audited_later(
+            self._node.state, node, self._trust_policy.trained_by
+        ) and not self.is_audited_guest(node)
 
-    def may_report_games(self, node: str) -> bool:
+    def may_report_game_count(self, node: str) -> bool:
         """Whether a guest may report its own count of games."""
-        return self.is_audited(node) and node not in self._withdrawn
+        return self.is_audited_guest(node) and node not in self._withdrawn
 
-    async def update(self) -> None:
+    async def decide_or_poll_policy(self) -> None:
         """Decide the policy as the leader, or else poll the leader when that is due."""
         members = self._node.state.members
         if self._node.is_leader and self._node.state.settings is None:
             await self._find_outdated_members()
-            self._leader_choice = NodeOrigin.OWN if self._outdated else self._trust.trained_by
+            self._leader_choice = NodeTrustOrigin.OWN if self._outdated else self._trust_policy.trained_by
             return
         self._probe_at, self._outdated = {}, set()
         if self._node.clock() - self._polled_at >= len(members) / POLLS_PER_S:
@@ -116,7 +118,7 @@ class AuditPolicySync:
             logger.info("cannot fetch the audit policy from %s: %s", leader.node, error)
             return
         if policy is None:
-            self._outdated_epoch, policy = leader.seq, AuditPolicy(audited_from=NodeOrigin.OWN)
+            self._outdated_epoch, policy = leader.seq, AuditPolicy(audited_from=NodeTrustOrigin.OWN)
         self._leader_choice = policy.audited_from
         await asyncio.to_thread(self._withdrawn.merge, policy.withdrawn)
 
@@ -124,7 +126,7 @@ class AuditPolicySync:
         """Find out which of the nodes that may train run an earlier release, if a guest is among them."""
         absent, now = {self._node.name, *self._node.silent_nodes}, self._node.clock()
         trainers = [it for it in self._node.state.members.values()
-                    if it.node not in absent and not self._trust.refusal_reason(it.origin, "training")]  # fmt: skip
+                    if it.node not in absent and not self._trust_policy.refusal_reason(it.origin, "training")]  # fmt: skip
         sessions = [(it.node, it.session) for it in trainers] if any(it.is_guest for it in trainers) else []
         self._probe_at = {key: self._probe_at.get(key, now) for key in sessions}
         self._outdated.intersection_update(sessions)

@@ -17,20 +17,20 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from managers.audit.guest_shard_rules import matches_listing
+from managers.audit.guest_shard_rules import matches_advertised_ref
 from managers.deciders.audit.schedule import OWN_DUTY, SCREENED_GAMES
 from managers.files.file_ref import FileRef
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.token_bucket import TokenBucket
-from managers.state.records.learners import DataCount
-from p2p.exchange.node_files import NodeFiles
+from managers.state.records.learners import SelfplayCount
+from p2p.exchange.node_files import FileExchangeContext
 from p2p.exchange.replication.placement import Holders
 from p2p.exchange.shard_reader_process import ShardReaderProcess
 from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError, Throttle, no_throttle
-from ringrift_core.audit.shard_verdict import LOW_COVERAGE, AuditCounts, AuditCoverage, CheatingTest
+from ringrift_core.audit.shard_verdict import LOW_COVERAGE, AuditCounts, CheatingTest, LowCoverageDetector
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reader_protocol import ShardReadRequest, ShardReadResponse
+from ringrift_core.selfplay.reader_protocol import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.selfplay.shard_manifest import ShardManifest
 
 INVALID_BLOCK_S = 3600.0  # for which a guest is blocked after an invalid shard
@@ -44,11 +44,11 @@ REJECTED_MAX = 100_000  # shards that are remembered
 class VerifyingShardFetcher:
     """The other nodes as a source of shards."""
 
-    def __init__(self, files: NodeFiles, reader: ShardReaderProcess) -> None:
+    def __init__(self, files: FileExchangeContext, reader: ShardReaderProcess) -> None:
         self._files, self._node = files, files.node
         self._reader = reader
         self._compared: dict[str, AuditCounts] = defaultdict(AuditCounts)  # results of audit searches, by guest
-        self._coverage: dict[str, AuditCoverage] = defaultdict(AuditCoverage)  # by guest
+        self._coverage: dict[str, LowCoverageDetector] = defaultdict(LowCoverageDetector)  # by guest
         self._budgets: dict[str, TokenBucket] = {}  # seconds of searches, by guest
         self._rejections: dict[str, str] = {}  # why the latest shard of a guest was rejected, if it was
         self._blocked_until: dict[str, float] = {}  # by guest
@@ -59,7 +59,7 @@ class VerifyingShardFetcher:
         """The guests of which no shard is fetched now."""
         now = self._node.clock()
         blocked = frozenset(guest for guest, until in self._blocked_until.items() if until > now)
-        return blocked | self._files.withdrawn.member_reasons.keys()
+        return blocked | self._files.withdrawn.withdrawn_member_reasons.keys()
 
     @property
     def conditions(self) -> Iterator[Condition]:
@@ -127,7 +127,7 @@ class VerifyingShardFetcher:
         guest, ref = next(((node, it) for node, it in holdings if it.own), holdings[0])
         try:
             await self._fetch_merge_parts(ref, holders, guests)
-            read = partial(self._verify_and_count, guest, ref)
+            read = partial(self._verify_and_count_games, guest, ref)
             return await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle, read)
         except (FetchError, StorageError):
             if ref.sha256 not in self._files.table.rejected:
@@ -146,13 +146,13 @@ class VerifyingShardFetcher:
         paths = (find_local_file(self._node.folder, stem, "shard", merged.game) for stem in merged.parts)
         return tuple(path for path in paths if path is not None)
 
-    async def _verify_and_count(self, guest: str, ref: FileRef, path: Path, manifest: bytes) -> None:
+    async def _verify_and_count_games(self, guest: str, ref: FileRef, path: Path, manifest: bytes) -> None:
         """Read a shard that has come from a guest, and count its games; FetchError if it must not be kept.
 
         `path` is that of its arrays, with the manifest beside them.
         """
         parsed = ShardManifest.parse(manifest)
-        result = ShardReadResponse(problem=self._find_manifest_mismatch(ref, parsed))
+        result = ShardCheckResponse(problem=self._find_manifest_mismatch(ref, parsed))
         if not result.problem and ref.parts:
             result = await self._verify_merged_shard(guest, ref, path)
         elif not result.problem:
@@ -165,46 +165,48 @@ class VerifyingShardFetcher:
                 f"shard {ref.stem} of {guest} was discarded, and its other shards are ignored for an hour: "
                 f"{result.problem}"
             )
-        made = DataCount()  # the games of a merged shard have counted
+        made = SelfplayCount()  # the games of a merged shard have counted
         if not ref.parts:
             found = self._compared[guest] + result.compared
             if fault := CheatingTest().find_violation(found):
                 await self._withdraw_guest(guest, ref, fault)
-            self._compared[guest] = CheatingTest().reset_cleared_counts(found)
+            self._compared[guest] = CheatingTest().reset_if_proved_honest(found)
             newest_at = min(ref.at, self._node.clock())
-            made = DataCount(games=result.games, rows=result.rows, evaluations=result.evaluations, newest_at=newest_at)
+            made = SelfplayCount(
+                games=result.games, rows=result.rows, evaluations=result.evaluations, newest_at=newest_at
+            )
         self._rejections.pop(guest, None)
-        known = self._node.state.learner(ref.game).data.get(guest, DataCount())
-        await asyncio.to_thread(self._files.table.guests.record_shard, ref, guest, made, known)
+        known = self._node.state.learner(ref.game).data.get(guest, SelfplayCount())
+        await asyncio.to_thread(self._files.table.guests.count_guest_shard, ref, guest, made, known)
 
     async def _withdraw_guest(self, guest: str, ref: FileRef, fault: str) -> NoReturn:
         self._compared.pop(guest, None)
         await asyncio.to_thread(self._files.withdrawn.set_withdrawal, guest, fault)
         raise FetchError(f"discarded shard {ref.stem} and all other shards from {guest}: {fault}")
 
-    async def _replay_and_audit(self, guest: str, manifest: ShardManifest, path: Path) -> ShardReadResponse:
+    async def _replay_and_audit(self, guest: str, manifest: ShardManifest, path: Path) -> ShardCheckResponse:
         """Replay a shard, and audit some of its games: fewer as the guest's part of the budget runs out."""
         if problem := self._files.requested_selfplay().mismatch_reason(guest, manifest):
             self._reject_shard(guest, manifest.blob.sha256, problem)
-        player = await self._files.fetch_shard_player(manifest)
+        player = await self._files.fetch_shard_player_net(manifest)
         self._budgets = {name: it for name, it in self._budgets.items() if name in self._node.state.members}
         budget = self._budgets.setdefault(guest, TokenBucket(OWN_DUTY, SEARCH_BURST_S))
         budget.per_s = OWN_DUTY / len(self._budgets)
-        share = self._compared[guest].next_audit_share * budget.fill_level(self._node.clock())
-        query = ShardReadRequest(shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES,
+        share = self._compared[guest].next_audit_share * budget.fill_fraction(self._node.clock())
+        query = ShardCheckRequest(shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES,
                             limit_s=SEARCH_S)  # fmt: skip
         result = await self._reader.query(query)
-        self._coverage[guest] = self._coverage[guest].add(result.games, result.auditable)
+        self._coverage[guest] = self._coverage[guest].with_games(result.games, result.auditable)
         budget.spend(result.searched_s, self._node.clock())
         return result
 
-    async def _verify_merged_shard(self, guest: str, ref: FileRef, path: Path) -> ShardReadResponse:
+    async def _verify_merged_shard(self, guest: str, ref: FileRef, path: Path) -> ShardCheckResponse:
         parts = await asyncio.to_thread(self._local_merge_parts, ref)
         if len(set(parts)) < len(ref.parts):
             self._reject_shard(guest, ref.sha256, "it was merged from shards that no node has checked")
-        result = await self._reader.query(ShardReadRequest(shard=path, replay=True, parts=parts))
+        result = await self._reader.query(ShardCheckRequest(shard=path, replay=True, parts=parts))
         if not result.problem and len(result.found) < len(parts):
-            return ShardReadResponse(problem="it is missing games from the shards that it was merged from")
+            return ShardCheckResponse(problem="it is missing games from the shards that it was merged from")
         return result
 
     def _reject_shard(self, guest: str, sha256: str, reason: str) -> NoReturn:
@@ -217,7 +219,7 @@ class VerifyingShardFetcher:
 
     def _find_manifest_mismatch(self, ref: FileRef, manifest: ShardManifest) -> str:
         """What is wrong with the manifest of a guest's shard; "" if nothing."""
-        if not matches_listing(ref, manifest):
+        if not matches_advertised_ref(ref, manifest):
             return "it does not match its node's file list"
         return "its date is in the future" if ref.at > self._node.clock() + AHEAD_S else ""
 

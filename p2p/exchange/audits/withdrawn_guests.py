@@ -1,4 +1,4 @@
-"""WithdrawnGuests: the guests whose games are no longer used, as known to all nodes except guests.
+"""GuestGameBlocklist: the guests whose games are no longer used, as known to all nodes except guests.
 
 A guest is withdrawn when a node finds that its games do not match its net, or when a person removes it with its
 results. Each node deletes what it has copied of that guest's games. When a person restores such a guest, its games are
@@ -24,7 +24,7 @@ FILE_ADAPTER = TypeAdapter[dict[str, GuestWithdrawal]](Withdrawals)
 logger = logging.getLogger(__name__)
 
 
-class WithdrawnGuests:
+class GuestGameBlocklist:
     """The withdrawals that one node knows, kept in a file."""
 
     def __init__(self, node: LocalNode) -> None:
@@ -44,7 +44,7 @@ class WithdrawnGuests:
         return {guest: it.at for guest, it in self.known.items() if it.why}
 
     @property
-    def member_reasons(self) -> dict[str, str]:
+    def withdrawn_member_reasons(self) -> dict[str, str]:
         """The withdrawn guests that are still members, and why."""
         members = self._node.state.members
         return {guest: it.why for guest, it in self.known.items() if it.why and guest in members}
@@ -76,7 +76,7 @@ class WithdrawnGuests:
     def reinstate_restored(self) -> None:
         """Use the games of withdrawn guests again once a person has restored them."""
         now, members = self._node.clock(), self._node.state.members
-        for guest in self.member_reasons:
+        for guest in self.withdrawn_member_reasons:
             if not members[guest].draining and now - self.known[guest].at > DRAIN_S:
                 self.set_withdrawal(guest, "")
 

@@ -15,9 +15,9 @@ from managers.deciders.audit.trust import TrustPolicy
 from managers.files.file_ref import KINDS, FileRef
 from managers.files.scanned_folder import SCAN_S
 from managers.runtime.every import periodic_service
-from p2p.exchange.audits.guest_handover import GuestHandover
-from p2p.exchange.node_files import NodeFiles
-from p2p.exchange.replication.placement import LiveNodes, holder_names, shards_to_replicate
+from p2p.exchange.audits.guest_handover import GuestResultHandover
+from p2p.exchange.node_files import FileExchangeContext
+from p2p.exchange.replication.placement import LiveNodes, holder_names, missing_assigned_shards
 from p2p.exchange.retention.net_eviction import unneeded_nets
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 class DrainHandover:
     """Fetches files that only such nodes hold, and finds what only one node has."""
 
-    def __init__(self, files: NodeFiles, guests: GuestHandover) -> None:
+    def __init__(self, files: FileExchangeContext, guests: GuestResultHandover) -> None:
         self._guests = guests
         self._files, self._node = files, files.node
         self._failed: dict[str, None] = {}  # files that could not be fetched; they are tried again after all others
@@ -42,7 +42,7 @@ class DrainHandover:
     async def copy_at_risk_files(self) -> int:
         """Fetch what this node should copy, by the manifests that SHARD_SYNC has read; return how many arrived."""
         alive = self._files.live_nodes()
-        wanted = await self._find_at_risk_files(alive.without_audited)
+        wanted = await self._find_at_risk_files(alive.without_audited_guests)
         if alive.audited:
             wanted += await self._guests.find_uncopied_results(alive)
         wanted.sort(key=lambda it: it[0].sha256 in self._failed)
@@ -52,30 +52,34 @@ class DrainHandover:
         leaving = (alive.draining | alive.spot) - {alive.me}
         if not leaving or alive.me not in alive.non_draining:
             return []
-        mine = {ref.sha256 for ref in (await self._files.catalogue.contents()).refs} | unneeded_nets(self._node.state)
+        mine = {ref.sha256 for ref in (await self._files.catalogue.current_snapshot()).refs} | unneeded_nets(
+            self._node.state
+        )
         wanted = list[tuple[FileRef, list[str]]]()
         for kind in (it for it in KINDS if it != "shard"):
-            holders = self._files.peers.holders_by_digest(kind, among=alive.neighbours)
+            holders = self._files.peers.holders_by_digest(kind, among=alive.polled_neighbours)
             at_risk = {
                 sha256: found
                 for sha256, found in holders.items()
-                if leaving.issuperset(holder_names(found)) and any(self._is_plausible_holder(*it) for it in found)
+                if leaving.issuperset(holder_names(found)) and any(self._may_node_supply_file(*it) for it in found)
             }
-            wanted += ((ref, holder_names(holders[ref.sha256])) for ref in shards_to_replicate(at_risk, mine, alive))
+            wanted += (
+                (ref, holder_names(holders[ref.sha256])) for ref in missing_assigned_shards(at_risk, mine, alive)
+            )
         return wanted
 
     async def list_unreplicated(self, node: str) -> tuple[FileRef, ...] | None:
         """The files of a node of which no other node has a lasting copy; None if their list is not known."""
-        if self._files.policy.is_audited(node):
+        if self._files.policy.is_audited_guest(node):
             return await self._guests.list_unreplicated(node)
         found: tuple[FileRef, ...] = ()
         for pause_s in (0.0, SCAN_S):  # a manifest may be that old: then the next one has a file that is new
             await asyncio.sleep(pause_s)
-            alive = self._files.live_nodes().without_audited
+            alive = self._files.live_nodes().without_audited_guests
             await self._files.peers.refresh(alive.nodes)
-            if node != alive.me and node not in self._files.peers.champions:
+            if node != alive.me and node not in self._files.peers.installed_champions:
                 return None
-            mine = (await self._files.catalogue.contents()).refs
+            mine = (await self._files.catalogue.current_snapshot()).refs
             if found := tuple(self._find_sole_copies(node, mine, alive)):
                 break
         return found
@@ -94,7 +98,7 @@ class DrainHandover:
             if node in refs
             and sha256 not in unneeded
             and not others & refs.keys()
-            and self._is_plausible_holder(node, refs[node])
+            and self._may_node_supply_file(node, refs[node])
         )
 
     async def _try_fetch(self, ref: FileRef, holders: list[str]) -> bool:
@@ -108,7 +112,7 @@ class DrainHandover:
             return False
         return True
 
-    def _is_plausible_holder(self, node: str, ref: FileRef) -> bool:
+    def _may_node_supply_file(self, node: str, ref: FileRef) -> bool:
         """Whether a node may hold a file: a guest only nets of the cluster, and results if it may play gauntlets."""
         if not self._node.state.is_guest(node) or ref.kind == "shard":
             return True

@@ -9,16 +9,21 @@ import logging
 from collections.abc import Iterator
 from pathlib import Path
 
-from managers.deciders.scheduling.gauntlet_parts import find_parts
+from managers.deciders.scheduling.gauntlet_parts import find_gauntlet_part_jobs
 from managers.runtime.every import periodic_service
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import ASSIGNED, Job
 from managers.state.records.tasks import GauntletPartOutcome, GauntletPartTask
-from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.node_files import FileExchangeContext
 from p2p.exchange.transfer.download_installer import destination_path
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.gate.part_offer import PARTS_MAX, OfferedPart, PartOffer, write_offer
+from ringrift_core.evaluation.gate.part_offer import (
+    PARTS_MAX,
+    DelegatedChunk,
+    DelegatedChunkList,
+    write_delegated_chunks,
+)
 from ringrift_core.game.config_key import CONFIG_KEYS
 
 PASS_S = 1.0
@@ -33,9 +38,9 @@ logger = logging.getLogger(__name__)
 class GauntletPartFetcher:
     """Fetches finished parts from other nodes, and tells this node's gauntlets which parts they need not play."""
 
-    def __init__(self, files: NodeFiles) -> None:
+    def __init__(self, files: FileExchangeContext) -> None:
         self._files, self._node = files, files.node
-        self._offers: dict[str, PartOffer] = {}  # as last written, by gauntlet
+        self._offers: dict[str, DelegatedChunkList] = {}  # as last written, by gauntlet
         self._tries: dict[str, int] = {}  # failed fetches, by digest
         self._passes = 0
         self.service = periodic_service("PART_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S)
@@ -45,10 +50,10 @@ class GauntletPartFetcher:
         state, fetched = self._node.state, 0
         mine = [job for job in state.jobs.on(self._node.name) if job.kind == "gauntlet"]
         self._offers = {job.id: self._offers[job.id] for job in mine if job.id in self._offers}
-        needed = {_part_digest(part) for job in mine for part in find_parts(state, job)}
+        needed = {_part_digest(part) for job in mine for part in find_gauntlet_part_jobs(state, job)}
         self._tries = {digest: tries for digest, tries in self._tries.items() if digest in needed}
         for job in mine:
-            parts = find_parts(state, job)
+            parts = find_gauntlet_part_jobs(state, job)
             await self._write_part_list(job, parts)
             missing = [part for part in parts if await asyncio.to_thread(self._is_missing, part)]
             arrived = await asyncio.gather(*map(self._try_fetch, missing))
@@ -65,7 +70,7 @@ class GauntletPartFetcher:
         if any(job.kind == "part" for job in state.jobs.on(self._node.name)):
             return 0  # a part may have been written that is not in the state yet
         active = (job for job in state.jobs.active.values() if job.kind == "gauntlet")
-        needed = {self._part_path(part) for job in active for part in find_parts(state, job)}
+        needed = {self._part_path(part) for job in active for part in find_gauntlet_part_jobs(state, job)}
         stored = (path for game in CONFIG_KEYS for path in self._node.folder.parts(str(game)).glob("*"))
         stale = [path for path in stored if path not in needed]
         for path in stale:
@@ -74,12 +79,14 @@ class GauntletPartFetcher:
 
     async def _write_part_list(self, job: Job, parts: tuple[Job, ...]) -> None:
         """Write the file that lists a gauntlet's parts at other nodes, if the list has changed."""
-        offer = await asyncio.to_thread(lambda: PartOffer(parts=tuple(self._list_available_parts(parts))[-PARTS_MAX:]))
+        offer = await asyncio.to_thread(
+            lambda: DelegatedChunkList(parts=tuple(self._list_delegated_parts(parts))[-PARTS_MAX:])
+        )
         path = self._node.folder.offered_parts(job.id)
         if offer == self._offers.get(job.id) or not await asyncio.to_thread(path.parent.exists):
             return
         try:
-            await asyncio.to_thread(write_offer, path, offer)
+            await asyncio.to_thread(write_delegated_chunks, path, offer)
         except StorageError as error:
             logger.warning(
                 "PART_SYNC: %s cannot share its games with other nodes and is playing them all itself: %s",
@@ -89,14 +96,14 @@ class GauntletPartFetcher:
             return
         self._offers[job.id] = offer
 
-    def _list_available_parts(self, parts: tuple[Job, ...]) -> Iterator[OfferedPart]:
+    def _list_delegated_parts(self, parts: tuple[Job, ...]) -> Iterator[DelegatedChunk]:
         for part in parts:
             assert isinstance(part.task, GauntletPartTask), "they are parts"
             path = self._part_path(part)
             is_here = path is not None and path.exists()
             if is_here or part.status in ASSIGNED or self._can_fetch(part):
                 task, file = part.task, str(path) if is_here else None
-                yield OfferedPart(row=task.row, first=task.first, last=task.last, file=file)
+                yield DelegatedChunk(row=task.row, first=task.first, last=task.last, file=file)
 
     def _part_path(self, part: Job) -> Path | None:
         digest = _part_digest(part)

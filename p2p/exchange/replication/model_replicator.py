@@ -5,7 +5,7 @@ files exist. A net that no node can send for LOST_S is lost, and the leader cont
 progress, or waits for its turn, does not count. Rented machines skip large champions (learning/transfer_budgets.py).
 Voters also fetch the nets that users have named, so that these outlive any one machine.
 
-A node that lacks a champion fetches it as its sync strategy says (`NodeFiles.fetch_net`); every strategy also
+A node that lacks a champion fetches it as its sync strategy says (`FileExchangeContext.fetch_net`); every strategy also
 works without a leader. The daemon MODEL_DISTRIBUTION (managers/promotion/model_installer.py) installs the files, and
 AUTO_PROMOTION reads the gauntlets; both wait for what is not here.
 """
@@ -19,7 +19,7 @@ from itertools import chain
 from time import monotonic
 
 from managers.cluster.net_reports import PendingNetDownload
-from managers.deciders.audit.trust import trainer_node
+from managers.deciders.audit.trust import node_that_trained_net
 from managers.deciders.learning.promotion_controller import newest_passed_net
 from managers.deciders.learning.transfer_budgets import should_install_champions
 from managers.files.file_ref import FileKind
@@ -30,8 +30,8 @@ from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
 from managers.state.cluster_state import ClusterState, is_large_cluster
 from managers.state.records.tasks import GauntletOutcome
-from p2p.exchange.node_files import NodeFiles, champion_digests, current_leader
-from p2p.exchange.replication.sync_progress import PlannedFile, SyncPassTracker
+from p2p.exchange.node_files import FileExchangeContext, champion_digests, current_leader
+from p2p.exchange.replication.sync_progress import PlannedDownload, SyncPassTracker
 from p2p.exchange.retention.net_eviction import experiment_nets
 from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError
@@ -82,7 +82,7 @@ class ModelReplicator:
 
     what = "models"
 
-    def __init__(self, files: NodeFiles) -> None:
+    def __init__(self, files: FileExchangeContext) -> None:
         self._files, self._node = files, files.node
         self._paused: dict[MissingFile, int] = {}
         self._problems: dict[MissingFile, str] = {}  # why the latest attempt to fetch a file failed
@@ -96,14 +96,14 @@ class ModelReplicator:
             "MODEL_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S, wake=self.passes.wake, min_interval_s=0.2
         )
 
-    def on_state_change(self, before: ClusterState, after: ClusterState) -> None:
+    def wake_on_new_champion(self, before: ClusterState, after: ClusterState) -> None:
         """Fetch a new champion without waiting for the next pass, if its strategy is ephemeral."""
         if before.learners is not after.learners:
             promoted = champion_digests(after).items() - champion_digests(before).items()
-            if any(self._is_ephemeral(game, sha256) for game, sha256 in promoted):
+            if any(self._uses_ephemeral_strategy(game, sha256) for game, sha256 in promoted):
                 self.passes.wake.set()
 
-    def _is_ephemeral(self, game: str, sha256: str) -> bool:
+    def _uses_ephemeral_strategy(self, game: str, sha256: str) -> bool:
         return self._files.choose_sync_strategy(game, sha256) == "ephemeral"
 
     async def fetch_missing(self) -> int:
@@ -135,28 +135,28 @@ class ModelReplicator:
         return file.is_archival, file.kind == "net", self._served_at.get(file.game, 0.0)
 
     @property
-    def lost_nets(self) -> frozenset[str]:
+    def unfetchable_nets(self) -> frozenset[str]:
         """The nets that this node has tried to fetch for LOST_S in vain."""
         return frozenset(net for net, failed in self._failures.items() if failed.last_at - failed.first_at >= LOST_S)
 
     def _record_failure(self, sha256: str) -> None:
         now, before, file = monotonic(), self._failures.get(sha256), self._files.fetcher.incoming.get(sha256)
-        share = 0.0 if file is None else file.received_share
+        share = 0.0 if file is None else file.received_fraction
         failed = FetchFailureStreak(now, now, share)
         if before is not None and share <= before.share:
             failed = replace(before, last_at=now)
         self._failures = {**self._failures, sha256: failed}  # a new dict, because deciders read it in a thread
 
-    def planned_fetches(self) -> Iterator[PlannedFile]:
+    def planned_fetches(self) -> Iterator[PlannedDownload]:
         """Yield the files that the next passes will fetch; works on the disk."""
         for file in self._list_missing_files(self._node.state):
-            nodes = self._files.peers.holders_by_stem(file.name) or ((file.maker,) if file.maker else ())
-            yield PlannedFile(kind=file.kind, game=file.game, name=file.name, nodes=nodes)
+            nodes = self._files.peers.holders_of_digest_prefix(file.name) or ((file.maker,) if file.maker else ())
+            yield PlannedDownload(kind=file.kind, game=file.game, name=file.name, nodes=nodes)
 
     def download_progress(self, sha256: str) -> PendingNetDownload:
         """How much of a champion's net is here, and why the latest attempt to fetch it failed."""
         file = self._files.fetcher.incoming.get(sha256)
-        share = 1.0 if sha256 in self._here else 0.0 if file is None else file.received_share
+        share = 1.0 if sha256 in self._here else 0.0 if file is None else file.received_fraction
         problem = next((problem for file, problem in self._problems.items() if file.name == sha256), "")
         return PendingNetDownload(share=share, problem=problem)
 
@@ -182,7 +182,7 @@ class ModelReplicator:
             else:
                 await self._fetch_result_file(file, others)
         except (FetchError, StorageError) as error:
-            pause = EPHEMERAL_PAUSE_PASSES if self._is_ephemeral(file.game, file.name) else PAUSE_PASSES
+            pause = EPHEMERAL_PAUSE_PASSES if self._uses_ephemeral_strategy(file.game, file.name) else PAUSE_PASSES
             self._paused[file] = ARCHIVE_PAUSE_PASSES if file.is_archival and file in self._problems else pause
             self._problems[file] = str(error)
             if file.kind == "net" and isinstance(error, FetchError):  # else the fault is this node's
@@ -199,17 +199,17 @@ class ModelReplicator:
         if file in self._problems and current_leader(self._node.state) == self._node.name:
             alive = self._files.live_nodes()
             # A fleet's lists would fill the leader's link; `fetch_net` tries the players among them anyway.
-            await self._files.peers.refresh(alive.without_audited.nodes - {alive.me})
+            await self._files.peers.refresh(alive.without_audited_guests.nodes - {alive.me})
         await self._files.fetch_net(file.game, file.name)
-        if self._is_ephemeral(file.game, file.name):
+        if self._uses_ephemeral_strategy(file.game, file.name):
             self.wake_installer()
 
     async def _fetch_result_file(self, file: MissingFile, others: frozenset[str]) -> None:
-        found = self._files.peers.find_by_stem(file.kind, file.game, file.name)
+        found = self._files.peers.find_by_digest_prefix(file.kind, file.game, file.name)
         for nodes in (others & {file.maker}, others):
             if found is None:
                 await self._files.peers.refresh(nodes)
-                found = self._files.peers.find_by_stem(file.kind, file.game, file.name)
+                found = self._files.peers.find_by_digest_prefix(file.kind, file.game, file.name)
         if found is None:
             raise FetchError(f"{file.kind} {file.name} of {file.game} was not found on {', '.join(sorted(others))}")
         ref, holders = found
@@ -229,7 +229,7 @@ class ChampionInstallMonitor:
             DISTRIBUTION,
             lambda: max(DEADLINE_MIN_S, node.settings.promotion.distribution_timeout_seconds),
             is_pending=lambda: bool(self._shares),
-            is_blocked=node.is_cut_off,
+            is_blocked=node.is_write_blocked,
         )
 
     def record_progress(self) -> None:
@@ -251,7 +251,7 @@ def files_all_nodes_need(state: ClusterState) -> Iterator[MissingFile]:
     """Yield the files that every node should have. Pure."""
     for learner in state.learners.values():
         if (champion := learner.champion) is not None:
-            yield MissingFile("net", learner.game, champion, trainer_node(state, learner.game, champion))
+            yield MissingFile("net", learner.game, champion, node_that_trained_net(state, learner.game, champion))
         net = newest_passed_net(learner)
         if net is not None and net.gauntlet is not None:
             yield MissingFile("gauntlet", learner.game, net.gauntlet, _find_gauntlet_node(state, net.gauntlet))
@@ -262,18 +262,22 @@ def user_named_nets(state: ClusterState) -> Iterator[MissingFile]:
     for game, learner in state.learners.items():
         for net in learner.nets.values():
             if net.name:
-                yield MissingFile("net", game, net.sha256, trainer_node(state, game, net.sha256), is_archival=True)
+                yield MissingFile(
+                    "net", game, net.sha256, node_that_trained_net(state, game, net.sha256), is_archival=True
+                )
 
 
 def files_leader_needs(state: ClusterState, folder: NodeFolder) -> Iterator[MissingFile]:
     """Yield the files that the leader should have besides; reads the gauntlets that are here."""
     for learner in state.learners.values():
         if learner.current is not None:
-            yield MissingFile("net", learner.game, learner.current, trainer_node(state, learner.game, learner.current))
+            yield MissingFile(
+                "net", learner.game, learner.current, node_that_trained_net(state, learner.game, learner.current)
+            )
         net = newest_passed_net(learner)
         if net is None or net.gauntlet is None:
             continue
-        yield MissingFile("net", learner.game, net.sha256, trainer_node(state, learner.game, net.sha256))
+        yield MissingFile("net", learner.game, net.sha256, node_that_trained_net(state, learner.game, net.sha256))
         with suppress(StorageError):  # it is not here yet
             for matchup in read_gauntlet(folder.gauntlet(learner.game, net.gauntlet)).rows:
                 yield MissingFile("match", learner.game, matchup.match, _find_gauntlet_node(state, net.gauntlet))

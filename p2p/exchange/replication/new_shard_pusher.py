@@ -6,11 +6,11 @@ GUEST_REPLICATION instead.
 
 import asyncio
 
-from managers.deciders.sync_strategy import is_ephemeral
+from managers.deciders.sync_strategy import needs_urgent_game_copies
 from managers.runtime.every import periodic_service
 from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
-from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.node_files import FileExchangeContext
 from p2p.exchange.replication.placement import choose_copy_targets
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX
 
@@ -20,10 +20,10 @@ OFFER_S = 20.0  # for one shard to be copied
 WAITING_MAX = 100  # shards; what is beyond is left to SHARD_SYNC
 
 
-class NewShardPusher:
+class SpotNodeShardPusher:
     """The shards of this node that no other node knows yet."""
 
-    def __init__(self, files: NodeFiles, guest_replication: asyncio.Event) -> None:
+    def __init__(self, files: FileExchangeContext, guest_replication: asyncio.Event) -> None:
         """Setting `guest_replication` starts a pass of that service."""
         self._guest_replication = guest_replication
         self._files = files
@@ -31,13 +31,13 @@ class NewShardPusher:
         self._wake = asyncio.Event()
         self.service = periodic_service("NEW_SHARDS", IDLE_S, self.push_pending, timeout_s=STEP_S, wake=self._wake)
 
-    def on_report(self, _job: Job, report: JobMessage) -> None:
+    def queue_reported_shard(self, _job: Job, report: JobMessage) -> None:
         """Offer the shard that a job reports, if it does."""
         if report.get("event") != "shard":
             return
         node = self._files.node
-        is_urgent = is_ephemeral(node.live_settings.current, node.state, node.name)
-        if self._files.policy.is_audited(node.name):
+        is_urgent = needs_urgent_game_copies(node.live_settings.current, node.state, node.name)
+        if self._files.policy.is_audited_guest(node.name):
             if is_urgent:
                 self._guest_replication.set()
         elif is_urgent or node.settings.node.spot:
@@ -48,7 +48,7 @@ class NewShardPusher:
         """Have the nodes that should store the waiting shards copy them now."""
         waiting, self._waiting = set(self._waiting), []
         refs = await self._files.table.list_shards(at_once=True) if waiting else ()
-        alive = self._files.live_nodes().without_audited
+        alive = self._files.live_nodes().without_audited_guests
         async with asyncio.TaskGroup() as group:
             for ref in (it for it in refs if it.stem in waiting):
                 for node in {*choose_copy_targets(ref, [(alive.me, ref)], alive)} - {alive.me}:

@@ -1,6 +1,6 @@
 """Where replicas of shards go (rendezvous hashing, or a ring in large clusters), and which are missing. Pure.
 
-A shard is stored on `replica_count` nodes: its producer, and the first nodes of an order that every node computes from
+A shard is stored on `target_replica_count` nodes: its producer, and the first nodes of an order that every node computes from
 the names of the producer and of the live nodes. So no coordination is needed, and the death of a node moves only what
 it held. What a node produces on one day goes to the same node, which thus holds a merged shard with its parts.
 
@@ -76,7 +76,7 @@ class LiveNodes:
     audited: frozenset[str] = frozenset()  # guests that keep their shards among themselves (guest_replicator.py)
 
     @cached_property
-    def without_audited(self) -> "LiveNodes":
+    def without_audited_guests(self) -> "LiveNodes":
         """The nodes with which this one shares shards by the rules of this file: none, if it is an audited guest."""
         nodes = frozenset({self.me}) if self.me in self.audited else self.nodes - self.audited
         return replace(self, nodes=nodes, guests=self.guests & nodes, audited=frozenset())
@@ -93,7 +93,7 @@ class LiveNodes:
         return ReplicaRing(self.nodes, (nodes - self.guests, nodes), self.spot) if len(nodes) >= REPLICAS else None
 
     @cached_property
-    def neighbours(self) -> frozenset[str]:
+    def polled_neighbours(self) -> frozenset[str]:
         """The other nodes whose manifests this one polls all the time."""
         if self.ring is None:
             return self.nodes - {self.me}
@@ -105,25 +105,25 @@ class LiveNodes:
         return self.nodes - self.draining or self.nodes
 
     @property
-    def replica_count(self) -> int:
+    def target_replica_count(self) -> int:
         """The number of nodes that should hold a shard."""
         return min(REPLICAS, len(self.non_draining))
 
     @cached_property
-    def trusted(self) -> frozenset[str]:
+    def non_guest_nodes(self) -> frozenset[str]:
         """Those of them that are not guests."""
         return self.non_draining - self.guests
 
     def is_fully_replicated(self, holders: Collection[str]) -> bool:
         """Return whether a shard needs no further copy: enough nodes hold it, and it is `is_durable`."""
-        return len(self.non_draining & frozenset(holders)) >= self.replica_count and self.is_durable(holders)
+        return len(self.non_draining & frozenset(holders)) >= self.target_replica_count and self.is_durable(holders)
 
     def is_durable(self, holders: Collection[str]) -> bool:
         """Return whether enough live nodes hold a shard, one of them not a spot instance where possible.
 
         Guests do not count, unless there are no others: so no guest can keep the games of others from counting.
         """
-        holding, counting = self.non_draining & frozenset(holders), self.trusted or self.non_draining
+        holding, counting = self.non_draining & frozenset(holders), self.non_guest_nodes or self.non_draining
         return len(holding & counting) >= min(REPLICAS, len(counting)) and self._has_non_spot_holder(holding)
 
     def _has_non_spot_holder(self, chosen: frozenset[str]) -> bool:
@@ -140,12 +140,12 @@ def choose_replica_nodes(key: str, producers: Collection[str], alive: LiveNodes)
 
     Guests are among them only where there are too few other nodes.
     """
-    eligible = alive.trusted if len(alive.trusted) >= alive.replica_count else alive.non_draining
+    eligible = alive.non_guest_nodes if len(alive.non_guest_nodes) >= alive.target_replica_count else alive.non_draining
     living = eligible & frozenset(producers)
-    chosen = sorted(living)[: alive.replica_count]
+    chosen = sorted(living)[: alive.target_replica_count]
     others = list(eligible - set(chosen))
     others.sort(key=lambda node: (node not in alive.guests, _rendezvous_hash(key, node)), reverse=True)
-    chosen += others[: alive.replica_count - len(chosen)]
+    chosen += others[: alive.target_replica_count - len(chosen)]
     steady = [node for node in others if node not in alive.spot]
     if len(chosen) > len(living) and steady and not set(chosen) - alive.spot:
         chosen[-1] = steady[0]
@@ -160,18 +160,18 @@ def choose_copy_targets(ref: FileRef, holdings: Sequence[tuple[str, FileRef]], a
     if alive.ring is not None:
         found = alive.ring.successors(holder_names(holdings))
         is_unread = alive.guests.issuperset(holder_names(holdings))
-        return tuple(found - alive.guests if is_unread and alive.trusted else found)
+        return tuple(found - alive.guests if is_unread and alive.non_guest_nodes else found)
     producers = [node for node, it in holdings if it.own]
     if own := [node for node in producers if node not in alive.guests]:
         key = f"{min(own)} {ref.at // DAY_S}"
     else:  # one node counts all games of a guest, whatever it says of them
         key = min(producers, default=ref.sha256)
-    if alive.trusted and alive.guests.issuperset(holder_names(holdings)):
-        return (max(alive.trusted, key=lambda node: _rendezvous_hash(key, node)),)
+    if alive.non_guest_nodes and alive.guests.issuperset(holder_names(holdings)):
+        return (max(alive.non_guest_nodes, key=lambda node: _rendezvous_hash(key, node)),)
     return choose_replica_nodes(key, producers, alive)
 
 
-def shards_to_replicate(known: Holders, mine: Collection[str], alive: LiveNodes) -> list[FileRef]:
+def missing_assigned_shards(known: Holders, mine: Collection[str], alive: LiveNodes) -> list[FileRef]:
     """Return the shards that this node should hold and does not, newest first.
 
     `known`: the live nodes that hold a shard, without this one, by digest; `mine`: the digests that are here.
@@ -183,7 +183,7 @@ def shards_to_replicate(known: Holders, mine: Collection[str], alive: LiveNodes)
         ref = holdings[0][1]
         if alive.me in choose_copy_targets(ref, holdings, alive):
             found.append(ref)
-    return sorted(found, key=lambda ref: ref.sort_key)
+    return sorted(found, key=lambda ref: ref.newest_first_key)
 
 
 def durable_merged_shards(
@@ -215,7 +215,7 @@ def fit_shards_to_quota(
     held = list(held)
     here = {ref.sha256 for ref in held}
     left, fetch, drop = quota_bytes, [], []
-    for ref in sorted([*held, *wanted], key=lambda ref: ref.sort_key):
+    for ref in sorted([*held, *wanted], key=lambda ref: ref.newest_first_key):
         left -= ref.size_bytes
         if left >= 0 and ref.sha256 not in here:
             fetch.append(ref)

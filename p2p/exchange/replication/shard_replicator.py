@@ -17,7 +17,7 @@ from managers.runtime.every import periodic_service
 from managers.state.cluster_state import is_large_cluster
 from p2p.exchange.audits.guest_shards import GuestShardSource
 from p2p.exchange.audits.verifying_fetcher import VerifyingShardFetcher
-from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.node_files import FileExchangeContext
 from p2p.exchange.replication.placement import (
     Holders,
     LiveNodes,
@@ -25,10 +25,10 @@ from p2p.exchange.replication.placement import (
     find_unavailable_shards,
     fit_shards_to_quota,
     holder_names,
-    shards_to_replicate,
+    missing_assigned_shards,
     superseded_shards,
 )
-from p2p.exchange.replication.sync_progress import PlannedFile, SyncPassTracker
+from p2p.exchange.replication.sync_progress import PlannedDownload, SyncPassTracker
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
 
@@ -57,7 +57,9 @@ class ShardReplicator:
 
     what = "games"
 
-    def __init__(self, files: NodeFiles, source: VerifyingShardFetcher, guest_shards: GuestShardSource) -> None:
+    def __init__(
+        self, files: FileExchangeContext, source: VerifyingShardFetcher, guest_shards: GuestShardSource
+    ) -> None:
         self._files, self._node = files, files.node
         self._table = files.table
         self._source, self._guest_shards = source, guest_shards
@@ -71,7 +73,7 @@ class ShardReplicator:
         self._is_outbound_stalled = False  # none of those of the pass before had been copied
         self._fetch_errors: dict[str, str] = {}  # of shards that are still wanted, by digest
         self._duty = self._node.duties.register(
-            REPLICATION, max(PASS_MAX_S, DEADLINE_PASSES * interval_s), is_blocked=self._node.is_cut_off
+            REPLICATION, max(PASS_MAX_S, DEADLINE_PASSES * interval_s), is_blocked=self._node.is_write_blocked
         )
         self.service = periodic_service(
             "SHARD_SYNC", interval_s, self._run_pass, timeout_s=PASS_MAX_S, wake=wake, min_interval_s=0.2
@@ -80,7 +82,7 @@ class ShardReplicator:
     async def fetch_missing(self) -> int:
         """Compare manifests with the other nodes and fetch shards, once; return how many arrived."""
         self.passes.start_pass()
-        with self._duty.attempt():
+        with self._duty.track_attempt():
             fetched = await self._sync_shards()
             await self._detect_outbound_stall()
             if self._fetch_errors and not fetched:
@@ -100,10 +102,10 @@ class ShardReplicator:
             self._duty.record_failure(f"no other node has copied {len(self._uncopied)} of this node's shards")
 
     async def _sync_shards(self) -> int:
-        alive = self._files.live_nodes().without_audited
-        polled = alive.neighbours if is_large_cluster(self._node.state) else self._files.live_peers()
+        alive = self._files.live_nodes().without_audited_guests
+        polled = alive.polled_neighbours if is_large_cluster(self._node.state) else self._files.live_peers()
         if polled:
-            await self._files.catalogue.contents()  # others request this manifest when gossip reports a change
+            await self._files.catalogue.current_snapshot()  # others request this manifest when gossip reports a change
         await self._files.peers.poll_neighbours(polled)
         await asyncio.to_thread(self._files.withdrawn.reinstate_restored)
         here, withdrawn = await self._table.list_shards(), self._files.withdrawn
@@ -113,11 +115,11 @@ class ShardReplicator:
         mine = await self._files.purge_withdrawn_shards()
         unused = len(mine) != len(here)
         holders = await asyncio.to_thread(self._find_shard_holders, alive)
-        await asyncio.to_thread(self._announce_durable_shards, mine, holders, alive)
+        await asyncio.to_thread(self._mark_durable_shards, mine, holders, alive)
         available = {*(holders.keys() - self._paused.keys()), *(ref.sha256 for ref in mine)}
         self._replaced = self._superseded_shards(mine, holders, alive)
         silent = self._files.peers.files_on_silent_nodes(self._node.state.members)
-        is_audited = self._files.policy.is_audited  # their copies are not listed, so nothing is known of them
+        is_audited = self._files.policy.is_audited_guest  # their copies are not listed, so nothing is known of them
         silent = {
             node: refs
             for node, refs in silent.items()
@@ -139,9 +141,9 @@ class ShardReplicator:
 
     async def accept_shard_offer(self, ref: FileRef, holder: str) -> bool:
         """Fetch a shard that another node has just written; return whether it is here."""
-        if self._files.policy.is_audited(holder):
+        if self._files.policy.is_audited_guest(holder):
             return await self._guest_shards.accept_shard_offer(ref, holder)
-        holdings, alive = [(holder, ref)], self._files.live_nodes().without_audited
+        holdings, alive = [(holder, ref)], self._files.live_nodes().without_audited_guests
         if holder in self._files.withdrawn:
             return False
         if holder in alive.guests:
@@ -150,17 +152,19 @@ class ShardReplicator:
                 return False  # its games have counted, or another node takes it and counts them
         return await self._fetch_all([ref], {ref.sha256: holdings}) == 1
 
-    def planned_fetches(self) -> Iterator[PlannedFile]:
+    def planned_fetches(self) -> Iterator[PlannedDownload]:
         """Yield the shards that the next passes will fetch, as of the last poll of other nodes."""
-        alive = self._files.live_nodes().without_audited
+        alive = self._files.live_nodes().without_audited_guests
         mine, holders = self._table.list_shards_blocking(), self._find_shard_holders(alive)
         fetch, _ = self._fit_to_quota(mine, self._shards_to_fetch(mine, holders, alive), holders, alive)
         for ref in fetch:
             nodes = tuple(holder_names(holders[ref.sha256]))
-            yield PlannedFile(kind="shard", game=ref.game, name=ref.sha256, size_bytes=ref.size_bytes, nodes=nodes)
+            yield PlannedDownload(kind="shard", game=ref.game, name=ref.sha256, size_bytes=ref.size_bytes, nodes=nodes)
 
     def _find_shard_holders(self, alive: LiveNodes) -> Holders:
-        holders = self._source.without_withdrawn(self._files.peers.holders_by_digest("shard", among=alive.neighbours))
+        holders = self._source.without_withdrawn(
+            self._files.peers.holders_by_digest("shard", among=alive.polled_neighbours)
+        )
         counted_elsewhere = set(filter(self._files.policy.is_audit_suspended, alive.guests))
         if alive.ring is not None:
             counted_elsewhere |= alive.guests & alive.ring.predecessors({alive.me})
@@ -178,7 +182,7 @@ class ShardReplicator:
 
     def _shards_to_fetch(self, mine: Collection[FileRef], holders: Holders, alive: LiveNodes) -> list[FileRef]:
         merged = self._superseded_shards(mine, holders, alive)
-        wanted = shards_to_replicate(holders, {ref.sha256 for ref in mine}, alive)
+        wanted = missing_assigned_shards(holders, {ref.sha256 for ref in mine}, alive)
         usable = self._drop_blocked_guests(holders)
         wanted = [ref for ref in wanted if ref.stem not in merged and ref.sha256 in usable]
         wanted = [ref for ref in wanted if ref.sha256 not in self._table.rejected]
@@ -200,9 +204,9 @@ class ShardReplicator:
         if self.passes.started < SOON_PASSES and not self._table.announced and self._files.live_nodes().ring is None:
             asyncio.get_running_loop().call_later(SOON_S, self.passes.wake.set)
 
-    def _announce_durable_shards(self, mine: Iterable[FileRef], holders: Holders, alive: LiveNodes) -> None:
+    def _mark_durable_shards(self, mine: Iterable[FileRef], holders: Holders, alive: LiveNodes) -> None:
         pending = (ref for ref in mine if ref.own and ref.stem not in self._table.announced)
-        self._table.announce(
+        self._table.mark_replicated(
             it.stem for it in pending if alive.is_durable([alive.me, *holder_names(holders.get(it.sha256, ()))])
         )
 

@@ -36,7 +36,7 @@ class SyncPassTracker:
         self._over = asyncio.Event()
         return fetched
 
-    async def request_pass(self, timeout_s: float) -> bool:
+    async def trigger_and_await_pass(self, timeout_s: float) -> bool:
         """Request a pass and wait for the end of one that began after this call; False when it takes longer."""
         wanted = self.started + 1
         self.wake.set()
@@ -49,7 +49,7 @@ class SyncPassTracker:
         return True
 
 
-class PlannedFile(StateRecord):
+class PlannedDownload(StateRecord):
     """A file that is not here yet."""
 
     kind: str  # net, shard or gauntlet

@@ -6,7 +6,7 @@ Nets that the state does not know are never chosen, because a person may have pu
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from managers.deciders.audit.trust import trainer_node
+from managers.deciders.audit.trust import node_that_trained_net
 from managers.deciders.learning.promotion_controller import passed_nets
 from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner, NetStatus
@@ -52,7 +52,7 @@ def unneeded_nets(state: ClusterState) -> frozenset[str]:
 def experiment_nets(state: ClusterState) -> dict[str, str]:
     """The nets that running experiments need, each with its configuration."""
     designs = (experiment.plan.design for experiment in state.experiments.values() if experiment.is_running)
-    return {net: design.game for design in designs for net in design.nets}
+    return {net: design.game for design in designs for net in design.required_net_digests}
 
 
 def _pinned_nets_on_rented(state: ClusterState, node: str) -> Iterator[str | None]:
@@ -61,7 +61,9 @@ def _pinned_nets_on_rented(state: ClusterState, node: str) -> Iterator[str | Non
     for job in state.jobs.on(node):
         yield from (*required_nets(job.task), state.learner(job.game).player)
     for game, learner in state.learners.items():
-        yield from (net for net in _current_and_pending_nets(learner) if net and trainer_node(state, game, net) == node)
+        yield from (
+            net for net in _current_and_pending_nets(learner) if net and node_that_trained_net(state, game, net) == node
+        )
 
 
 def _current_and_pending_nets(learner: Learner) -> Iterator[str | None]:

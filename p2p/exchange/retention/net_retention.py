@@ -39,7 +39,7 @@ class NetRetention:
         self.service = periodic_service("NET_RETENTION", POLL_S, self._run_pass, timeout_s=PASS_S)
 
     async def _run_pass(self) -> None:
-        with self._duty.attempt():
+        with self._duty.track_attempt():
             await asyncio.to_thread(self.delete_unneeded)
 
     def delete_unneeded(self) -> int:
@@ -53,7 +53,7 @@ class NetRetention:
         if deleted := sum(map(self._registry.remove, chosen)):
             logger.info("NET_RETENTION: deleted %d old nets that are no longer needed", deleted)
         if node.state.is_rented(node.name) and disk_shortage_bytes(node) > (SPARE_GB - LAST_RESORT_GB) * GB:
-            deleted += self._delete_rival_nets()
+            deleted += self._delete_losing_larger_nets()
         return deleted
 
     def _list_deletable_nets(self) -> dict[str, int]:
@@ -62,7 +62,7 @@ class NetRetention:
         ordered = sorted(versions, key=lambda net: net.registered_at)
         return {net.sha256: net.size_bytes for net in ordered if net.stage is not Stage.PRODUCTION}
 
-    def _delete_rival_nets(self) -> int:
+    def _delete_losing_larger_nets(self) -> int:
         """Delete the larger nets that lost a contest here; the next contest enlarges the current net again."""
         idle = self._node.state.learners.keys() - {job.game for job in self._node.jobs.training_jobs}
         paths = [path for path in map(self._node.folder.rival, idle) if path.exists()]

@@ -20,14 +20,14 @@ from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
 from p2p.exchange.audits.verifying_fetcher import VerifyingShardFetcher
-from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.node_files import FileExchangeContext
 from p2p.exchange.replication.placement import durable_merged_shards
 from p2p.exchange.shard_reader_process import ShardReaderProcess
 from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.merge_limits import is_merge_due
-from ringrift_core.selfplay.reader_protocol import ShardReadRequest
+from ringrift_core.selfplay.reader_protocol import ShardCheckRequest
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay")
@@ -50,7 +50,7 @@ logger = logging.getLogger(__name__)
 class ShardMerger:
     """Keeps the number of shards on one node small."""
 
-    def __init__(self, files: NodeFiles, source: VerifyingShardFetcher, reader: ShardReaderProcess) -> None:
+    def __init__(self, files: FileExchangeContext, source: VerifyingShardFetcher, reader: ShardReaderProcess) -> None:
         self._files, self._node = files, files.node
         self._source = source
         self._reader = reader
@@ -61,16 +61,16 @@ class ShardMerger:
 
     async def run_pass(self) -> None:
         """Merge old shards where there are enough of them, and delete those that merged ones have replaced."""
-        with self._duty.attempt():
+        with self._duty.track_attempt():
             await self._merge_old_shards()
 
     async def _merge_old_shards(self) -> None:
-        if self._files.policy.is_audited(self._node.name):  # its shards are packed when written, and soon deleted
+        if self._files.policy.is_audited_guest(self._node.name):  # its shards are packed when written, and soon deleted
             return
         mine = await self._files.table.list_shards()
         before = self._node.clock() - AGE_S
-        alive = self._files.live_nodes().without_audited
-        holders = self._files.peers.holders_by_digest("shard", among=alive.neighbours)
+        alive = self._files.live_nodes().without_audited_guests
+        holders = self._files.peers.holders_by_digest("shard", among=alive.polled_neighbours)
         merged = durable_merged_shards(mine, holders, alive, self._files.table.false_merges)
         replaced = {stem for ref, _ in merged for stem in ref.parts}
         for game in sorted({ref.game for ref in mine}):
@@ -83,18 +83,20 @@ class ShardMerger:
                 self._left[game] = count - PARTS_MAX * written
         now = self._node.clock()
         self._replaced_at = {stem: self._replaced_at.get(stem, now) for stem in replaced}
-        old = {it.stem: it for it in mine if self._replaced_at.get(it.stem, inf) < self._oldest_training_time(it.game)}
+        old = {
+            it.stem: it for it in mine if self._replaced_at.get(it.stem, inf) < self._oldest_active_training_at(it.game)
+        }
         found = list[FileRef]()
         for ref, nodes in [it for it in merged if not old.keys().isdisjoint(it[0].parts)][:READ_MAX]:
-            found += await self._verify_merged_parts(ref, nodes, [old[stem] for stem in ref.parts if stem in old])
+            found += await self._find_parts_in_merged(ref, nodes, [old[stem] for stem in ref.parts if stem in old])
         await asyncio.to_thread(self._files.table.delete, found)
 
-    def _oldest_training_time(self, game: str) -> float:
+    def _oldest_active_training_at(self, game: str) -> float:
         """When the oldest training that has not ended was queued; infinity if there is none."""
-        jobs = (*self._node.state.jobs.for_game(game, "training"), *self._node.jobs.training_jobs)
+        jobs = (*self._node.state.jobs.active_for_game(game, "training"), *self._node.jobs.training_jobs)
         return min((job.queued_at for job in jobs if job.game == game), default=inf)
 
-    async def _verify_merged_parts(
+    async def _find_parts_in_merged(
         self, merged: FileRef, nodes: list[str], parts: Sequence[FileRef]
     ) -> Sequence[FileRef]:
         """Return the parts whose games are all in a merged shard, which is fetched from `nodes` if it is not here."""
@@ -102,7 +104,7 @@ class ShardMerger:
         paths = tuple(path for it in parts if (path := self._files.table.find_path(it.sha256)) is not None)
         try:
             path = await self._source.fetch(merged, {merged.sha256: [(node, merged) for node in nodes]}, ())
-            response = await self._reader.query(ShardReadRequest(shard=path, parts=paths))
+            response = await self._reader.query(ShardCheckRequest(shard=path, parts=paths))
         except (FetchError, StorageError) as error:
             logger.info("SHARD_MERGER: keeping the parts of merged shard %s for now: %s", merged.stem, error)
             return ()

@@ -16,7 +16,7 @@ from managers.local_node import LocalNode
 from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
-from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.node_files import FileExchangeContext
 from ringrift_core.training.replay_window.window_size import replay_window_size
 
 POLL_S = 60.0
@@ -39,20 +39,20 @@ logger = logging.getLogger(__name__)
 class ShardRetention:
     """Keeps some space on the disk of one node."""
 
-    def __init__(self, files: NodeFiles) -> None:
+    def __init__(self, files: FileExchangeContext) -> None:
         self._files, self._node = files, files.node
         self._duty = self._node.duties.register(GAME_RETENTION, DEADLINE_S)
         self.service = periodic_service("SHARD_RETENTION", POLL_S, self.run_pass, timeout_s=POLL_TIMEOUT_S)
 
     async def run_pass(self) -> None:
         """Delete old games if the disk has too little space."""
-        with self._duty.attempt():
+        with self._duty.track_attempt():
             await self._delete_old_shards()
 
     async def _delete_old_shards(self) -> None:
         shortage = await asyncio.to_thread(disk_shortage_bytes, self._node)
-        if self._files.policy.is_audited(self._node.name):
-            await self._evict_on_guest(shortage)
+        if self._files.policy.is_audited_guest(self._node.name):
+            await self._evict_shards_as_guest(shortage)
             return
         if shortage <= 0:
             return
@@ -74,7 +74,7 @@ class ShardRetention:
             if not freed:
                 self._duty.record_failure("the disk is nearly full, and no old shard could be deleted")
 
-    async def _evict_on_guest(self, shortage: int) -> None:
+    async def _evict_shards_as_guest(self, shortage: int) -> None:
         table, state = self._files.table, self._node.state
         # A training may have fetched shards that its window does not name yet.
         training = {job.game for job in self._node.jobs.training_jobs}
@@ -113,7 +113,7 @@ def find_expired_shards(
     `elsewhere`: digests that other nodes hold; `samples_made`: by configuration, by the whole cluster.
     """
     left = {game: WINDOWS * replay_window_size(samples) for game, samples in samples_made.items()}
-    newest_first, old = sorted(mine, key=lambda it: it.sort_key), list[FileRef]()
+    newest_first, old = sorted(mine, key=lambda it: it.newest_first_key), list[FileRef]()
     merged = {stem for ref in newest_first for stem in ref.parts}
     for ref in newest_first:
         if left[ref.game] <= 0:

@@ -58,7 +58,7 @@ class UploadSpeedMeter:
             self._measured.append(max(1, min(MBIT_MAX, int(size_bytes * 8 / 1e6 / max(writing_s, 1e-6)))))
 
     @property
-    def mbit(self) -> int:
+    def peak_mbit_s(self) -> int:
         """Megabits per second."""
         return max(self._measured, default=DEFAULT_MBIT)
 
@@ -82,13 +82,13 @@ class TransferSlots:
         else:
             await self._wait_for_slot(urgency)
         try:
-            with self.prioritize(kind):
+            with self.hold_back_less_urgent(kind):
                 yield
         finally:
             self._release()
 
     @contextmanager
-    def prioritize(self, kind: FileKind) -> Iterator[None]:
+    def hold_back_less_urgent(self, kind: FileKind) -> Iterator[None]:
         """Make less urgent transfers give way within the block, without taking a slot."""
         urgency = URGENCY[kind]
         self._active[urgency] += 1

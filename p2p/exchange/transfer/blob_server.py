@@ -18,9 +18,9 @@ from aiohttp import web
 from managers.cluster.net_reports import PendingNetDownload, Receipts
 from managers.files.file_ref import KINDS, FileKind
 from p2p.exchange.file_catalogue import FileCatalogue
-from p2p.exchange.messages import CHUNK_BYTES_MIN, ChunkList, GuestWithdrawal, ManifestPage, paginate_refs
+from p2p.exchange.messages import CHUNK_BYTES_MIN, ChunkDigestList, GuestWithdrawal, ManifestPage, paginate_refs
 from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
-from p2p.exchange.transfer.incoming_files import IncomingFile, IncomingFiles
+from p2p.exchange.transfer.incoming_files import ActiveDownload, ActiveDownloads
 from p2p.exchange.transfer.weight_compression import ENCODING, encode_frame
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, get_query_param, parse_int_param, raw_json_response
@@ -45,7 +45,7 @@ def blob_handlers(
     champions: Callable[[], Mapping[str, str]],
     awaited: Callable[[], Mapping[str, PendingNetDownload]],
     withdrawn: Callable[[], Mapping[str, GuestWithdrawal]],
-    incoming: IncomingFiles,
+    incoming: ActiveDownloads,
     speed: UploadSpeedMeter,
     get_receipts: Callable[[], Receipts] = dict,
 ) -> Handlers:
@@ -58,7 +58,7 @@ def blob_handlers(
 
     async def manifest(request: web.Request) -> web.Response:
         kind, game = _parse_kind(get_query_param(request, "kind")), _parse_game(get_query_param(request, "game"))
-        contents = await catalogue.contents()
+        contents = await catalogue.current_snapshot()
         refs, cursor = contents.filter_refs(kind, game), get_query_param(request, "cursor")
         unchanged = request.query.get("unless") == contents.root
         change = None if unchanged or kind or game else catalogue.changes.delta_since(request.query.get("since", ""))
@@ -81,19 +81,19 @@ def blob_handlers(
         return raw_json_response(await asyncio.to_thread(response.model_dump_json))
 
     async def chunks(request: web.Request) -> web.Response:
-        await catalogue.contents()
+        await catalogue.current_snapshot()
         sha256, chunk_bytes = parse_path_digest(request), _parse_chunk_bytes(request)
         found = await asyncio.to_thread(catalogue.read_chunk_digests, sha256, chunk_bytes)
         if found is None:
             raise _blob_not_found_error(request)
-        chunk_list = ChunkList(size_bytes=found[0], chunks=found[1], chunk_bytes=chunk_bytes)
+        chunk_list = ChunkDigestList(size_bytes=found[0], chunks=found[1], chunk_bytes=chunk_bytes)
         return raw_json_response(chunk_list.model_dump_json())
 
     async def blob(request: web.Request) -> web.StreamResponse:
         sha256, wait_s = parse_path_digest(request), _parse_prefer_wait_s(request)
         if wait_s and (file := incoming.get(sha256)) is not None:
-            return await _relay_incoming_file(request, file, wait_s, speed)
-        await catalogue.contents()
+            return await _stream_partial_download(request, file, wait_s, speed)
+        await catalogue.current_snapshot()
         path = await asyncio.to_thread(catalogue.find_path, sha256)
         if path is None:
             raise _blob_not_found_error(request)
@@ -157,8 +157,8 @@ def parse_range_header(header: str | None, size: int) -> range | None:
     return range(int(first), min(int(last) + 1, size) if last else size)
 
 
-async def _relay_incoming_file(
-    request: web.Request, file: IncomingFile, wait_s: float, speed: UploadSpeedMeter
+async def _stream_partial_download(
+    request: web.Request, file: ActiveDownload, wait_s: float, speed: UploadSpeedMeter
 ) -> web.StreamResponse:
     """Send the requested chunks of a file that is being fetched, each as soon as it is here.
 

@@ -1,4 +1,4 @@
-"""ChainDownload: fetches a file from a node that may still be fetching it itself, as the plan says (relay_chain.py).
+"""RelayChainDownload: fetches a file from a node that may still be fetching it itself, as the plan says (relay_chain.py).
 
 That node sends each chunk as soon as it has it. If it fails, the plan names another one, which continues with the next
 chunk.
@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from p2p.exchange.transfer import parallel_download
 from p2p.exchange.transfer.bandwidth import TransferSlots
 from p2p.exchange.transfer.blob_server import NOT_HERE_YET
-from p2p.exchange.transfer.incoming_files import IncomingFile
+from p2p.exchange.transfer.incoming_files import ActiveDownload
 from p2p.exchange.transfer.weight_compression import InvalidFrameError
 from p2p.transport.client.signed_calls import CallError, CallRefusedError, SignedClient
 
@@ -23,13 +23,13 @@ logger = logging.getLogger(__name__)
 RequestParent = Callable[[Sequence[str]], Awaitable[str | None]]  # from the nodes that failed to the one to fetch from
 
 
-class ChainDownload:
+class RelayChainDownload:
     """Fetches the missing chunks of a file."""
 
     def __init__(
         self,
         calls: SignedClient,
-        incoming: IncomingFile,
+        incoming: ActiveDownload,
         limits: parallel_download.DownloadTimeouts,
         request_parent: RequestParent,
         slots: TransferSlots,
@@ -90,7 +90,7 @@ class ChainDownload:
             ) as parts,
         ):
             deadline.reschedule(None)
-            with self._slots.prioritize("net"):
+            with self._slots.hold_back_less_urgent("net"):
                 async for _ in parallel_download.verify_and_store_chunks(
                     parent, parts, run.start, self._incoming, parallel_download.no_throttle
                 ):

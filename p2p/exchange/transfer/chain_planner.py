@@ -13,7 +13,7 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from managers.files.file_ref import PeerMessage
+from managers.files.file_ref import BasePeerMessage
 from managers.state.cluster_state import ClusterState
 from managers.state.records.base import Name
 from managers.state.records.members import LEADER
@@ -29,7 +29,7 @@ LOST_MAX = 64
 PLANS_MAX = 256  # the least recently used ones are forgotten
 
 
-class ChainParentRequest(PeerMessage):
+class ChainParentRequest(BasePeerMessage):
     """A request for the node from which to fetch a file."""
 
     chunks: Annotated[int, Field(ge=1, le=CHUNKS_MAX)]  # of the file
@@ -39,7 +39,7 @@ class ChainParentRequest(PeerMessage):
     is_ephemeral: bool = False
 
 
-class ChainParentResponse(PeerMessage):
+class ChainParentResponse(BasePeerMessage):
     """The node from which to fetch a file; None if all have failed."""
 
     parent: Name | None
@@ -76,7 +76,7 @@ class RelayChainPlanner:
             chunks=chunks,
             sources=tuple(sources[:SOURCES_MAX]),
             lost=tuple(lost[-LOST_MAX:]),
-            mbit=self._speed.mbit,
+            mbit=self._speed.peak_mbit_s,
             is_ephemeral=is_ephemeral,
         )
         leadership = self._state().roles.get(LEADER)

@@ -1,4 +1,4 @@
-"""ChunkQueue: decides which chunks of a file to request from which holder. Pure.
+"""ChunkRequestScheduler: decides which chunks of a file to request from which holder. Pure.
 
 Chunks are handed out in runs, from the front of the file. When none is left, an idle holder also gets chunks that a
 busy one has not delivered yet, so that the slowest does not delay the end; the second copy is of no use. Chunks of a
@@ -8,7 +8,7 @@ holder that fails are handed out again, so none is lost.
 from collections.abc import Collection
 
 
-class ChunkQueue:
+class ChunkRequestScheduler:
     """The chunks 0 to count - 1 of a file, without those that are here already."""
 
     def __init__(self, count: int, have: Collection[int], run_max: int) -> None:

@@ -104,7 +104,7 @@ class DownloadInstaller:
         file.move_to(staged)
         try:
             with _as_fetch_errors(sha256, kind):
-                found = _read_config_key(staged, kind)
+                found = _read_file_game_key(staged, kind)
                 if found != game:
                     raise StorageError(f"it belongs to {found}")
             make_folder(target.parent)
@@ -134,7 +134,7 @@ def destination_path(folder: NodeFolder, sha256: str, kind: FileKind, game: str)
             return folder.gauntlet(game, stem)
 
 
-def _read_config_key(path: Path, kind: FileKind) -> str:
+def _read_file_game_key(path: Path, kind: FileKind) -> str:
     """Return the configuration of a file that is neither a net nor a shard; StorageError when it is invalid."""
     match kind:
         case "run":
@@ -152,7 +152,7 @@ def find_local_file(folder: NodeFolder, sha256: str, kind: FileKind, game: str) 
     return path if complete else None
 
 
-def validate_manifest(content: bytes, sha256: str, game: str) -> None:
+def validate_shard_manifest(content: bytes, sha256: str, game: str) -> None:
     """Raise FetchError when a manifest describes another shard, or one that this node would not train on."""
     with _as_fetch_errors(sha256, "shard"):
         manifest = ShardManifest.parse(content)

@@ -30,12 +30,12 @@ from managers.files.file_ref import SIZE_MAX, FileKind, FileRef
 from managers.machine.throttling import wall_time
 from managers.state.records.base import append_bounded
 from p2p.exchange.file_catalogue import FileCatalogue
-from p2p.exchange.messages import CHUNKS_MAX, NET_CHUNK_BYTES, ChunkList
+from p2p.exchange.messages import CHUNKS_MAX, NET_CHUNK_BYTES, ChunkDigestList
 from p2p.exchange.transfer import download_installer
 from p2p.exchange.transfer.bandwidth import TransferSlots
-from p2p.exchange.transfer.chain_download import ChainDownload
+from p2p.exchange.transfer.chain_download import RelayChainDownload
 from p2p.exchange.transfer.chain_planner import RelayChainPlanner
-from p2p.exchange.transfer.incoming_files import IncomingFile, IncomingFiles, PartialFile
+from p2p.exchange.transfer.incoming_files import ActiveDownload, ActiveDownloads, PartialFile
 from p2p.exchange.transfer.parallel_download import (
     DownloadTimeouts,
     FetchError,
@@ -93,7 +93,7 @@ class FileFetcher:
         self._installer = download_installer.DownloadInstaller(catalogue.folder, admit)
         self._limits = limits
         self._plans = plans
-        self.incoming = IncomingFiles()
+        self.incoming = ActiveDownloads()
         self.receipts: dict[str, NetDownloadReceipt] = {}  # by digest
         self._slots = TransferSlots(FETCHES_MAX)
         self._shard_slots = TransferSlots(SHARD_FETCHES_MAX)
@@ -133,7 +133,7 @@ class FileFetcher:
             async with slots.acquire(kind):
                 manifest = await self._fetch_shard_manifest(wanted, holders)
         problems: dict[str, str] = {}  # what was wrong, by holder
-        async for content, group in self._group_by_chunk_list(wanted, holders, problems):
+        async for content, group in self._group_holders_by_chunks(wanted, holders, problems):
             folder = self._folder.incoming_nets if kind == "net" else self._folder.incoming
             file = PartialFile(folder, sha256, content)
             async with self.incoming.track_download(file, lingers=kind == "net") as incoming:
@@ -141,19 +141,21 @@ class FileFetcher:
                     ephemeral = wanted.strategy == "ephemeral"
                     plans, chunks = self._plans, len(content.chunks)
                     parent = partial(plans.request_parent, sha256, group, chunks, is_ephemeral=ephemeral)
-                    chain = ChainDownload(self._calls, incoming, self._limits, parent, slots, is_ephemeral=ephemeral)
+                    chain = RelayChainDownload(
+                        self._calls, incoming, self._limits, parent, slots, is_ephemeral=ephemeral
+                    )
                     await chain.run()
                 download = ParallelDownload(self._calls, incoming, self._limits, self._build_throttle(kind, throttle))
-                if not (complete := incoming.received_share == 1):
+                if not (complete := incoming.received_fraction == 1):
                     async with slots.acquire(kind):
                         complete = await download.run(group)
                 problems |= download.failed
                 if complete and await asyncio.to_thread(file.verify_or_delete):
                     if kind == "net":
                         self._catalogue.cache_verified_chunks(sha256, content)
-                        self._record_receipt(wanted, incoming)
+                        self._record_download_sources(wanted, incoming)
                     if kind == "shard" and wanted.ref is not None:
-                        await asyncio.to_thread(self._catalogue.shards.guests.record_copy, wanted.ref)
+                        await asyncio.to_thread(self._catalogue.shards.guests.record_uncounted_copy, wanted.ref)
                     return await self._installer.install(file, sha256, kind, game, manifest, wanted.validate)
             for holder in group if complete else ():
                 problems[holder] = "it reports chunk digests that do not match the file"
@@ -161,7 +163,7 @@ class FileFetcher:
         reasons = "; ".join(dict.fromkeys(problems.values()))
         raise FetchError(f"{wanted} cannot be fetched: {reasons}")
 
-    def _record_receipt(self, wanted: _FetchRequest, incoming: IncomingFile) -> None:
+    def _record_download_sources(self, wanted: _FetchRequest, incoming: ActiveDownload) -> None:
         bytes_from = dict(incoming.bytes_from.most_common(SENDERS_MAX))
         receipt = NetDownloadReceipt(strategy=wanted.strategy, at=round(wall_time(), 2), bytes_from=bytes_from)
         self.receipts = append_bounded(self.receipts, wanted.sha256, receipt, RECEIPTS_MAX)
@@ -175,15 +177,15 @@ class FileFetcher:
 
         return pace
 
-    async def _group_by_chunk_list(
+    async def _group_holders_by_chunks(
         self, wanted: _FetchRequest, holders: Sequence[str], problems: dict[str, str]
-    ) -> AsyncIterator[tuple[ChunkList, Sequence[str]]]:
+    ) -> AsyncIterator[tuple[ChunkDigestList, Sequence[str]]]:
         """Yield the reported chunk lists with their holders: the one that fits `ref` first, then the largest group."""
         sha256, ref = wanted.sha256, wanted.ref
         if ref is not None and ref.sha256 == sha256 and ref.size_bytes <= CHUNK_BYTES:
-            yield ChunkList(size_bytes=ref.size_bytes, chunks=(sha256,)), holders  # if `ref` has the right size
+            yield ChunkDigestList(size_bytes=ref.size_bytes, chunks=(sha256,)), holders  # if `ref` has the right size
         queried = holders[:HOLDERS_MAX]
-        groups: dict[ChunkList, list[str]] = {}
+        groups: dict[ChunkDigestList, list[str]] = {}
         for holder, content in (await self._fetch_chunk_lists(wanted, queried, problems)).items():
             groups.setdefault(content, []).append(holder)
         fits = None if ref is None else ref.chunks
@@ -192,10 +194,10 @@ class FileFetcher:
 
     async def _fetch_chunk_lists(
         self, wanted: _FetchRequest, holders: Sequence[str], problems: dict[str, str]
-    ) -> dict[str, ChunkList]:
+    ) -> dict[str, ChunkDigestList]:
         """Return the chunk lists that holders report; after the first one, stop when no other comes within OTHERS_S."""
         tasks = {asyncio.ensure_future(self._fetch_chunk_list(wanted, holder, problems)): holder for holder in holders}
-        late, found = set(tasks), dict[str, ChunkList]()
+        late, found = set(tasks), dict[str, ChunkDigestList]()
         try:
             while late:
                 done, late = await asyncio.wait(
@@ -211,14 +213,16 @@ class FileFetcher:
             await asyncio.gather(*late, return_exceptions=True)
         return {holder: found[holder] for holder in holders if holder in found}
 
-    async def _fetch_chunk_list(self, wanted: _FetchRequest, holder: str, problems: dict[str, str]) -> ChunkList | None:
+    async def _fetch_chunk_list(
+        self, wanted: _FetchRequest, holder: str, problems: dict[str, str]
+    ) -> ChunkDigestList | None:
         """Return the chunk list that a holder reports; None, with the reason in `problems`, if it has no valid one."""
         path = f"/blobs/{wanted.sha256}/chunks"
         if wanted.kind == "net":
             path += f"?bytes={NET_CHUNK_BYTES}"
         try:
             response = await self._calls.request(holder, "GET", path, timeout_s=LIST_S, bytes_max=LIST_BYTES_MAX)
-            content = await asyncio.to_thread(ChunkList.model_validate_json, response)
+            content = await asyncio.to_thread(ChunkDigestList.model_validate_json, response)
         except CallError as error:
             problems[holder] = str(error)
             if isinstance(error, CallRefusedError) and error.status == HTTPStatus.NOT_FOUND:  # callers guess at holders
@@ -226,7 +230,7 @@ class FileFetcher:
         except ValidationError:
             problems[holder] = f"{holder}: sent no chunk list"
         else:
-            if content.is_consistent and content.size_bytes <= SIZE_MAX:
+            if content.chunk_count_fits_size and content.size_bytes <= SIZE_MAX:
                 return content
             problems[holder] = f"{holder}: its chunk list does not match the file size"
         logger.warning("blob %s: no longer asking %s: %s", wanted.sha256[:16], holder, problems[holder])
@@ -246,7 +250,7 @@ class FileFetcher:
                 done, queried = await asyncio.wait(queried, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
                 for content in (task.result() for task in done):
                     if hashlib.sha256(content).hexdigest() == sha256:
-                        download_installer.validate_manifest(content, wanted.sha256, wanted.game)
+                        download_installer.validate_shard_manifest(content, wanted.sha256, wanted.game)
                         return content
         finally:
             for task in queried:

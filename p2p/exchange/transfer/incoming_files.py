@@ -3,7 +3,7 @@
 PartialFile is for threads other than the event loop's. No record of progress is kept: opening the file checks which
 chunks have the right digest. Every failure of the disk is a StorageError that says what to do.
 
-IncomingFiles is for the event loop's thread. The entry of a net outlives its download by LINGER_S, because the
+ActiveDownloads is for the event loop's thread. The entry of a net outlives its download by LINGER_S, because the
 catalogue only lists it after a process has checked it. Files are read through open handles, so they may be moved.
 """
 
@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 
-from p2p.exchange.messages import ChunkList
+from p2p.exchange.messages import ChunkDigestList
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import ADVICE, FLUSHED_BYTES, fsync_file, make_folder, move_atomic
 
@@ -28,7 +28,7 @@ LINGER_S = 10.0
 class PartialFile:
     """The file `<folder>/<sha256>.part`."""
 
-    def __init__(self, folder: Path, sha256: str, content: ChunkList) -> None:
+    def __init__(self, folder: Path, sha256: str, content: ChunkDigestList) -> None:
         self.path = folder / f"{sha256}{SUFFIX}"
         self.sha256 = sha256
         self.content = content
@@ -86,7 +86,7 @@ class PartialFile:
             )
 
 
-class IncomingFile:
+class ActiveDownload:
     """A file of which some chunks are here and verified."""
 
     def __init__(self, file: PartialFile, here: Collection[int]) -> None:
@@ -99,7 +99,7 @@ class IncomingFile:
         self._changed = asyncio.Event()  # set when the next chunk arrives
 
     @property
-    def received_share(self) -> float:
+    def received_fraction(self) -> float:
         """The share of the chunks that are here."""
         return len(self.received) / len(self.content.chunks)
 
@@ -128,24 +128,24 @@ class IncomingFile:
         os.close(self._handle)
 
 
-class IncomingFiles:
+class ActiveDownloads:
     """The files that are being fetched, by digest."""
 
     def __init__(self) -> None:
-        self._files: dict[str, IncomingFile] = {}
+        self._files: dict[str, ActiveDownload] = {}
 
-    def get(self, sha256: str) -> IncomingFile | None:
+    def get(self, sha256: str) -> ActiveDownload | None:
         """Return a file that is being fetched, or has just been."""
         return self._files.get(sha256)
 
     @asynccontextmanager
-    async def track_download(self, file: PartialFile, *, lingers: bool) -> AsyncIterator[IncomingFile]:
+    async def track_download(self, file: PartialFile, *, lingers: bool) -> AsyncIterator[ActiveDownload]:
         """Offer the chunks of a file that the block fetches, and with `lingers` for a while longer.
 
         StorageError when there is no space for it.
         """
         received = await asyncio.to_thread(file.create_or_resume)
-        incoming = self._files[file.sha256] = IncomingFile(file, received)
+        incoming = self._files[file.sha256] = ActiveDownload(file, received)
         try:
             yield incoming
         finally:
@@ -154,7 +154,7 @@ class IncomingFiles:
             else:  # thousands of shards may come one after the other, and each has a file open
                 self._remove(incoming)
 
-    def _remove(self, incoming: IncomingFile) -> None:
+    def _remove(self, incoming: ActiveDownload) -> None:
         if self._files.get(incoming.file.sha256) is incoming:
             del self._files[incoming.file.sha256]
         incoming.close()

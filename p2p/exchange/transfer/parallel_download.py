@@ -10,14 +10,14 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-from p2p.exchange.transfer.chunk_queue import ChunkQueue
-from p2p.exchange.transfer.incoming_files import IncomingFile
+from p2p.exchange.transfer.chunk_queue import ChunkRequestScheduler
+from p2p.exchange.transfer.incoming_files import ActiveDownload
 from p2p.exchange.transfer.weight_compression import ENCODING, InvalidFrameError, decode_frames
-from p2p.transport.client.signed_calls import CallError, ContentEncoding, SignedClient
+from p2p.transport.client.signed_calls import CallError, DownloadEncoding, SignedClient
 from ringrift_core.blob_digest import CHUNK_BYTES
 from ringrift_core.errors import RingriftError
 
-BYTE_PLANES = ContentEncoding(ENCODING, decode_frames)
+BYTE_PLANES = DownloadEncoding(ENCODING, decode_frames)
 HOLDERS_AT_ONCE = 4
 
 logger = logging.getLogger(__name__)
@@ -54,7 +54,7 @@ class ParallelDownload:
     """Fetches the missing chunks of a file."""
 
     def __init__(
-        self, calls: SignedClient, incoming: IncomingFile, limits: DownloadTimeouts, throttle: Throttle
+        self, calls: SignedClient, incoming: ActiveDownload, limits: DownloadTimeouts, throttle: Throttle
     ) -> None:
         """`incoming` knows which chunks are here, and learns of each that comes."""
         self._calls = calls
@@ -63,7 +63,7 @@ class ParallelDownload:
         self._incoming = incoming
         self._limits = limits
         self._throttle = throttle
-        self._queue = ChunkQueue(0, (), 1)
+        self._queue = ChunkRequestScheduler(0, (), 1)
         self._holders = 1
         self._progress = asyncio.Condition()
         self.failed: dict[str, str] = {}  # holders that were dropped, and why
@@ -71,7 +71,7 @@ class ParallelDownload:
     async def run(self, holders: Sequence[str]) -> bool:
         """Fetch what is missing; False when all holders failed before that. StorageError when the disk fails."""
         run_max = self._limits.run_chunks * CHUNK_BYTES // self._content.chunk_bytes
-        self._queue = ChunkQueue(len(self._content.chunks), self._incoming.received, run_max)
+        self._queue = ChunkRequestScheduler(len(self._content.chunks), self._incoming.received, run_max)
         waiting = [*dict.fromkeys(holders)]
         self._holders = min(HOLDERS_AT_ONCE, len(waiting))
         workers = [asyncio.ensure_future(self._run_worker(waiting)) for _ in range(self._holders)]
@@ -108,11 +108,11 @@ class ParallelDownload:
                     self._progress.notify_all()
 
     async def _download_from(self, holder: str) -> None:
-        while (run := await self._wait_for_assignment(holder)) is not None:
+        while (run := await self._wait_for_chunk_range(holder)) is not None:
             await self._download_range(holder, run)
             self._queue.requeue_undelivered(holder)
 
-    async def _wait_for_assignment(self, holder: str) -> range | None:
+    async def _wait_for_chunk_range(self, holder: str) -> range | None:
         """Wait until there is a run for a holder and return it; None when the file is complete."""
         async with self._progress:
             while not self._queue.is_complete:
@@ -141,14 +141,14 @@ class ParallelDownload:
 
 
 async def verify_and_store_chunks(
-    sender: str, parts: AsyncIterator[bytes], first: int, incoming: IncomingFile, throttle: Throttle
+    sender: str, parts: AsyncIterator[bytes], first: int, incoming: ActiveDownload, throttle: Throttle
 ) -> AsyncIterator[int]:
     """Verify and store the chunks that come, from number `first` on; yield the number of each.
 
     BadChunkError when one does not match its digest.
     """
     index = first
-    async for chunk in assemble_chunks(parts, incoming.content.chunk_bytes, throttle):
+    async for chunk in rechunk_stream(parts, incoming.content.chunk_bytes, throttle):
         if not await asyncio.to_thread(incoming.file.write_chunk, index, chunk):
             raise BadChunkError(f"chunk {index} does not match its digest")
         incoming.mark_received(index)
@@ -157,7 +157,7 @@ async def verify_and_store_chunks(
         index += 1
 
 
-async def assemble_chunks(parts: AsyncIterator[bytes], chunk_bytes: int, throttle: Throttle) -> AsyncIterator[bytes]:
+async def rechunk_stream(parts: AsyncIterator[bytes], chunk_bytes: int, throttle: Throttle) -> AsyncIterator[bytes]:
     """Join pieces of data into chunks; the last one may be shorter."""
     buffer = bytearray()
     async for part in parts:

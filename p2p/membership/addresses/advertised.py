@@ -11,7 +11,7 @@ LOOPBACK = ("localhost", "127.0.0.1", "[::1]")
 PUBLISHED_MAX = 8  # as many as a member record holds
 
 
-def own_addresses(node: NodeSettings) -> frozenset[str]:
+def own_address_aliases(node: NodeSettings) -> frozenset[str]:
     """The addresses by which a list of peers may name this node.
 
     A node at 127.0.0.2 is not the one at 127.0.0.1: several may have equal ports on one machine.
@@ -43,7 +43,7 @@ def candidate_addresses(node: NodeSettings, own: Iterable[str]) -> tuple[str, ..
     `own` are entries of its list of peers that were found to be the node itself. The address in the settings comes
     first.
     """
-    known = {*own_addresses(node), *own}
+    known = {*own_address_aliases(node), *own}
     listed = [peer for peer in node.peers if peer in known]
     configured = [it for it in (configured_address(node), provider_public_address(node.port)) if it is not None]
     return tuple(dict.fromkeys([*configured, *listed]))[:PUBLISHED_MAX]

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from managers.machine.node_store import Json
-from p2p.membership.addresses.reachability import OWN_NONCE_PREFIX, KeyProver, find_proven_addresses
+from p2p.membership.addresses.reachability import OWN_NONCE_PREFIX, KeyProofRequester, find_proven_addresses
 from ringrift_core.errors import RingriftError
 
 ADDRESSES_FACT = "addresses"  # at which others reached the node in its last run
@@ -25,7 +25,7 @@ def last_run_addresses(facts: Mapping[str, Json]) -> list[str]:
 
 
 async def require_no_running_clone(
-    addresses: Iterable[str], public_key: str, prover: KeyProver, data_dir: Path
+    addresses: Iterable[str], public_key: str, prover: KeyProofRequester, data_dir: Path
 ) -> None:
     """Raise a RingriftError if another process with the key of this node responds at one of these addresses."""
     if found := await find_proven_addresses(prover, public_key, addresses, OWN_NONCE_PREFIX):

@@ -1,4 +1,4 @@
-"""AddressMonitor: checks whether others reach a running node at the addresses in its member record.
+"""OwnAddressMonitor: checks whether others reach a running node at the addresses in its member record.
 
 A record is written when a session begins. If others reach the node only at different addresses (its machine has moved,
 or no node could try before), `moved` is set: the node then ends its session cleanly and begins one with these.
@@ -13,9 +13,9 @@ from pydantic import ValidationError
 
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.ports import StateSource
-from p2p.consensus.nonvoter.replica import NodeRequester
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.membership.addresses.advertised import candidate_addresses
-from p2p.membership.addresses.reachability import NAMED_MAX, DialBackRequest, DialBackResponse, gather_reached_addresses
+from p2p.membership.addresses.reachability import NAMED_MAX, DialBackRequest, DialBackResponse, merge_dial_back_results
 from p2p.transport.client.signed_calls import CallError
 from p2p.transport.relay_client import RelayClient
 from ringrift_core.config.node_section import NodeSettings
@@ -33,14 +33,14 @@ SaveAddresses = Callable[[tuple[str, ...]], Awaitable[None]]
 logger = logging.getLogger(__name__)
 
 
-class AddressMonitor:
-    """Checks the addresses of one node; call `check_addresses` every POLL_S."""
+class OwnAddressMonitor:
+    """Checks the addresses of one node; call `check_own_reachability` every POLL_S."""
 
     def __init__(
         self,
         node: NodeSettings,
         public_key: str,
-        calls: NodeRequester,
+        calls: SignedRequestSender,
         source: StateSource,
         save_addresses: SaveAddresses,
         relays: RelayClient,
@@ -59,14 +59,14 @@ class AddressMonitor:
         self._is_confirmed = False  # whether the latest response found nothing wrong
         self.moved = asyncio.Event()
         self._unreached = set[str]()  # members that could not reach this node when they last tried
-        self.conditions: tuple[Condition, ...] = ()
+        self.health_conditions: tuple[Condition, ...] = ()
 
     def needs_relays(self) -> bool:
         """Whether some members cannot dial this node."""
         own = self._source.state.members.get(self._node.node_id)
         return own is not None and (not own.addresses or bool(self._unreached & self._source.state.members.keys()))
 
-    async def check_addresses(self) -> None:
+    async def check_own_reachability(self) -> None:
         """Ask some members at which addresses they reach this node, and compare them with its record."""
         state, name = self._source.state, self._node.node_id
         own, others = state.members.get(name), sorted(state.members.keys() - {name})
@@ -75,14 +75,14 @@ class AddressMonitor:
             return
         names = tuple(dict.fromkeys((*own.addresses, *candidate_addresses(self._node, ()))))[:NAMED_MAX]
         request = DialBackRequest(public_key=self._public_key, port=self._node.port, addresses=names)
-        members = self._choose_members(others)
-        reached = await gather_reached_addresses(self._request_dial_back(member, request) for member in members)
+        members = self._choose_members_to_ask(others)
+        reached = await merge_dial_back_results(self._request_dial_back(member, request) for member in members)
         self._is_confirmed = bool(set(reached or ()) & set(own.addresses))
         if reached is None:  # they are starting, or of a version that cannot try: back off
             self._silence = self._skips_left = min(HEALTHY_SKIPS, self._silence + 1)
             return
         if self._is_confirmed:
-            self._mismatches, self._silence, self._skips_left, self.conditions = 0, 0, HEALTHY_SKIPS, ()
+            self._mismatches, self._silence, self._skips_left, self.health_conditions = 0, 0, HEALTHY_SKIPS, ()
             return
         self._mismatches += 1
         if self._mismatches >= FAILURES_NEEDED:
@@ -92,9 +92,9 @@ class AddressMonitor:
         if not reached:
             is_relayed = self._relays.parked > 0
             condition = unreachable_condition(self._node, names, is_relayed=is_relayed)
-            if condition not in self.conditions:
+            if condition not in self.health_conditions:
                 logger.warning("%s", condition.summary)
-            self.conditions = (condition,)
+            self.health_conditions = (condition,)
             self._skips_left = HEALTHY_SKIPS if is_relayed else 0
             return
         known = ", ".join(recorded) or "none"
@@ -107,7 +107,7 @@ class AddressMonitor:
         await self._save_addresses(reached)
         self.moved.set()
 
-    def _choose_members(self, others: Sequence[str]) -> list[str]:
+    def _choose_members_to_ask(self, others: Sequence[str]) -> list[str]:
         """Choose the members to ask, different ones each time."""
         count = 1 if self._is_confirmed else min(QUERIED_MAX, len(others))
         first = self._turn + bisect(others, self._node.node_id)  # so that not all nodes ask the same ones

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from managers.state.ports import StateSource
 from managers.state.records.members import Member
-from p2p.membership.addresses.reachability import NONCE_BYTES, KeyProofRequest, KeyProver, is_valid_proof
+from p2p.membership.addresses.reachability import NONCE_BYTES, KeyProofRequest, KeyProofRequester, is_valid_proof
 from ringrift_core.errors import RingriftError
 
 CONCURRENCY_MAX = 16  # addresses that are probed at once
@@ -19,7 +19,7 @@ CONCURRENCY_MAX = 16  # addresses that are probed at once
 class MovedVoterFinder:
     """Finds moved voters for one node; call `locate_voters` often."""
 
-    def __init__(self, peers: Sequence[str], prover: KeyProver, source: StateSource) -> None:
+    def __init__(self, peers: Sequence[str], prover: KeyProofRequester, source: StateSource) -> None:
         """`peers` are the addresses in the settings."""
         self._peers = peers
         self._prover = prover

@@ -60,7 +60,7 @@ class KeyProof(StateRecord):
     signature: Annotated[str, Field(max_length=86)]
 
 
-class KeyProver(Protocol):
+class KeyProofRequester(Protocol):
     """Calls by address without a credential (join/peer_client.py)."""
 
     async def request_key_proof(self, address: str, request: KeyProofRequest, public_key: str = "") -> KeyProof:
@@ -81,7 +81,7 @@ def is_valid_proof(public_key: str, request: KeyProofRequest, proof: KeyProof) -
         return False
 
 
-def list_dial_candidates(request: DialBackRequest, caller: str, known: Collection[str]) -> tuple[str, ...]:
+def list_dial_back_addresses(request: DialBackRequest, caller: str, known: Collection[str]) -> tuple[str, ...]:
     """The addresses to try for a request that comes from the host `caller`; `known` are those that may be dialled."""
     named = [it for it in request.addresses if it in known or _is_same_host(it, caller)]
     try:
@@ -96,7 +96,7 @@ class DialBackService:
     """Tries for other nodes at which addresses they can be reached."""
 
     def __init__(
-        self, prover: KeyProver, known: Callable[[str], Iterable[str]], monotonic: Callable[[], float]
+        self, prover: KeyProofRequester, known: Callable[[str], Iterable[str]], monotonic: Callable[[], float]
     ) -> None:
         """`known` returns addresses that this node may dial to look for the owner of a public key."""
         self._prover = prover
@@ -108,12 +108,12 @@ class DialBackService:
         """The addresses at which the caller proves its key; BusyError after too many requests."""
         if not self._budget.try_acquire(caller, self._monotonic()):
             raise BusyError("too many address checks; try again later")
-        tried = list_dial_candidates(request, caller, {*self._known(request.public_key)})
+        tried = list_dial_back_addresses(request, caller, {*self._known(request.public_key)})
         return DialBackResponse(addresses=await find_proven_addresses(self._prover, request.public_key, tried))
 
 
 async def find_proven_addresses(
-    prover: KeyProver, public_key: str, addresses: Iterable[str], nonce_prefix: str = ""
+    prover: KeyProofRequester, public_key: str, addresses: Iterable[str], nonce_prefix: str = ""
 ) -> tuple[str, ...]:
     """The addresses at which the node proves its key now; all are tried at once, each nonce with this prefix."""
 
@@ -129,7 +129,7 @@ async def find_proven_addresses(
     return tuple(address for address, it in zip(tried, found, strict=True) if it)
 
 
-async def is_member_at_address(prover: KeyProver, member: Member, address: str) -> bool:
+async def is_member_at_address(prover: KeyProofRequester, member: Member, address: str) -> bool:
     """Whether a member proves its key at an address, or is a node of 0.1.0, which signs no nonces."""
     request = KeyProofRequest(nonce=secrets.token_hex(NONCE_BYTES))
     try:
@@ -139,7 +139,7 @@ async def is_member_at_address(prover: KeyProver, member: Member, address: str) 
         return getattr(error, "code", "") in UNSUPPORTED_CODES and not member.is_guest
 
 
-async def gather_reached_addresses(requests: Iterable[Awaitable[DialBackResponse]]) -> tuple[str, ...] | None:
+async def merge_dial_back_results(requests: Iterable[Awaitable[DialBackResponse]]) -> tuple[str, ...] | None:
     """Combine the responses of several nodes, the address that most have reached first; None if no node could try."""
     responses = await asyncio.gather(*(_await_or_none(it) for it in requests))
     tried = [it.addresses for it in responses if it is not None]

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated
 from pydantic import Field, ValidationError
 
 from managers.cluster.machine_reports import PROTOCOL, PROTOCOL_OLDEST
-from managers.state.bounds import OUT_OF_BOUNDS, find_violation
+from managers.state.bounds import OUT_OF_BOUNDS, describe_out_of_bounds
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
 from managers.state.records.base import Address, ClusterId, Count, PublicKey, StateRecord, Text
@@ -133,7 +133,7 @@ class JoinAdmission:
         self._require_schema(record.node, schema)
         result = await self._node.proposer("ADMISSION").propose_once(record)
         if not result.accepted:
-            raise JoinRefusedError(self._check_conflicts(record) or Refusal("refused", 409, result.reason))
+            raise JoinRefusedError(self._check_name_conflicts(record) or Refusal("refused", 409, result.reason))
         state = self._node.state
         warning = f"{record.node} runs another version of the game rules, so it gets no jobs"
         return JoinResponse(
@@ -166,9 +166,9 @@ class JoinAdmission:
         if request.audience != self._node.name:
             text = f"this node is {self._node.name}, but the request is for {request.audience}"
             return Refusal("other_audience", 401, text)
-        if excess := find_violation(record):
+        if excess := describe_out_of_bounds(record):
             return Refusal(OUT_OF_BOUNDS, 403, f"the record of {record.node} is implausible: {excess}")
-        return self._check_replay(request) or _check_protocol_version(record) or self._check_conflicts(record)
+        return self._check_replay(request) or _check_protocol_version(record) or self._check_name_conflicts(record)
 
     def _require_schema(self, node: str, schema: int) -> None:
         """Refuse a node that is too old. Other voters send it on to the leader, whose `/advice` should name it."""
@@ -191,12 +191,12 @@ class JoinAdmission:
         self._nonces[request.nonce] = at + SKEW_S  # by the sender's clock it is valid for this long
         return None
 
-    def _check_conflicts(self, record: Join) -> Refusal | None:
+    def _check_name_conflicts(self, record: Join) -> Refusal | None:
         """The refusal if the state does not allow this record: the name has another key, or a later session."""
         state = self._node.state
         known = state.members.get(record.node)
         if known is None:
-            if state.used_name_count >= MEMBERS_MAX:
+            if state.member_and_token_count >= MEMBERS_MAX:
                 return Refusal("too_many_members", 503, f"the cluster already has the maximum of {MEMBERS_MAX} members")
             return None
         if known.public_key not in {"", record.public_key}:

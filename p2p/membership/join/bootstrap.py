@@ -60,7 +60,7 @@ class NodeInfo(StateRecord):
     contacts: Annotated[tuple[NodeContact, ...], Field(max_length=CONTACTS_MAX)] = ()  # of that cluster's voters
 
 
-class BootstrapRole(StrEnum):
+class FoundOrJoin(StrEnum):
     """Whether a node founds a cluster or joins one."""
 
     FOUNDER = "founder"
@@ -71,7 +71,7 @@ class BootstrapRole(StrEnum):
 class BootstrapResult:
     """The result of bootstrap: the cluster that the node founds or joins."""
 
-    kind: BootstrapRole
+    kind: FoundOrJoin
     cluster_id: str
     contacts: tuple[NodeContact, ...] = ()
     session: int = 0  # in which it was admitted; 0: it was not yet
@@ -102,7 +102,7 @@ class PeerQueryFailed:
 
 
 @dataclass(frozen=True, slots=True)
-class ProposalReceived:
+class ClusterIdProposed:
     """Another node proposes the cluster id that it has adopted; the response, `SendNodeInfo`, has the same `ticket`."""
 
     adoption: AdoptedClusterId
@@ -111,8 +111,8 @@ class ProposalReceived:
 
 
 @dataclass(frozen=True, slots=True)
-class AdoptionSaved:
-    """The adoption of a `SaveAdoption` is on the disk."""
+class AdoptedIdSaved:
+    """The adoption of a `SaveAdoptedId` is on the disk."""
 
     adoption: AdoptedClusterId
 
@@ -125,7 +125,7 @@ class ReachabilityChecked:
 
 
 BootstrapEvent = (
-    BootstrapTick | PeerResponded | PeerQueryFailed | ProposalReceived | AdoptionSaved | ReachabilityChecked
+    BootstrapTick | PeerResponded | PeerQueryFailed | ClusterIdProposed | AdoptedIdSaved | ReachabilityChecked
 )
 
 
@@ -141,8 +141,8 @@ class QueryPeer:
 
 
 @dataclass(frozen=True, slots=True)
-class SaveAdoption:
-    """Write the adoption to the disk, then send the event `AdoptionSaved`."""
+class SaveAdoptedId:
+    """Write the adoption to the disk, then send the event `AdoptedIdSaved`."""
 
     adoption: AdoptedClusterId
 
@@ -167,7 +167,7 @@ class FinishBootstrap:
     result: BootstrapResult
 
 
-BootstrapEffect = QueryPeer | SaveAdoption | SendNodeInfo | CheckReachability | FinishBootstrap
+BootstrapEffect = QueryPeer | SaveAdoptedId | SendNodeInfo | CheckReachability | FinishBootstrap
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,13 +260,13 @@ class ClusterBootstrap:
                 peer.info, peer.heard_s, peer.error = info, now, ""
             case PeerQueryFailed(address, reason) if (peer := self._peers.get(address)) is not None:
                 peer.error = reason
-            case ProposalReceived(adoption, ticket, address):
+            case ClusterIdProposed(adoption, ticket, address):
                 if adoption == self.adopted and address in self.inputs.peers:
                     self._adopters.add(address)
-                effects += self._handle_proposal(adoption, ticket)
+                effects += self._handle_id_proposal(adoption, ticket)
             case ReachabilityChecked(reached):
                 self.reached = reached
-            case AdoptionSaved(adoption) if adoption == self._saving:
+            case AdoptedIdSaved(adoption) if adoption == self._saving:
                 self.adopted, self._saving, self._adopters = adoption, None, set()
                 effects += [SendNodeInfo(ticket, self.node_info) for ticket in self._tickets]
                 self._tickets = []
@@ -276,7 +276,7 @@ class ClusterBootstrap:
             effects += self._decide_next_step(now)
         return effects
 
-    def _handle_proposal(self, adoption: AdoptedClusterId, ticket: int) -> list[BootstrapEffect]:
+    def _handle_id_proposal(self, adoption: AdoptedClusterId, ticket: int) -> list[BootstrapEffect]:
         """Adopt a proposed id if this node has none yet; respond once the adoption is on the disk."""
         if self._saving is not None:
             self._tickets.append(ticket)
@@ -284,11 +284,11 @@ class ClusterBootstrap:
         if self.adopted is not None or self.result is not None or self.quorum == 0:
             return [SendNodeInfo(ticket, self.node_info)]
         self._tickets.append(ticket)
-        return self._save_adoption(adoption)
+        return self._request_id_save(adoption)
 
-    def _save_adoption(self, adoption: AdoptedClusterId) -> list[BootstrapEffect]:
+    def _request_id_save(self, adoption: AdoptedClusterId) -> list[BootstrapEffect]:
         self._saving = adoption
-        return [SaveAdoption(adoption)]
+        return [SaveAdoptedId(adoption)]
 
     # ---- what to do ----
 
@@ -298,11 +298,11 @@ class ClusterBootstrap:
         if clusters:
             return self._try_join(clusters, infos, now) or self._query_due_peers(now, None)
         if self.adopted is not None and self.adopted.proposer == self.inputs.node:
-            effects = self._try_found_cluster(self.adopted) or self._yield_to_proposer(infos)
+            effects = self._try_create_cluster(self.adopted) or self._yield_to_proposer(infos)
             return effects or self._query_due_peers(now, self.adopted)
-        if self.adopted is not None and self._is_abandoned(self.adopted, infos):
+        if self.adopted is not None and self._is_adopted_id_abandoned(self.adopted, infos):
             theirs = infos[self.adopted.proposer].adopted
-            return self._query_due_peers(now, None) if theirs is None else self._save_adoption(theirs)
+            return self._query_due_peers(now, None) if theirs is None else self._request_id_save(theirs)
         if self.adopted is not None:
             self.waits_for = (
                 f"for {self.adopted.proposer} to create the cluster {self.adopted.cluster_id}, which this node "
@@ -338,9 +338,9 @@ class ClusterBootstrap:
         """Adopt the id of the proposer with the smallest name and give up the own one, unless this node is first."""
         theirs = [info.adopted for node, info in infos.items() if info.adopted and info.adopted.proposer == node]
         first = min(theirs, key=lambda it: it.proposer, default=None)
-        return [] if first is None or first.proposer > self.inputs.node else self._save_adoption(first)
+        return [] if first is None or first.proposer > self.inputs.node else self._request_id_save(first)
 
-    def _is_abandoned(self, adopted: AdoptedClusterId, infos: Mapping[str, NodeInfo]) -> bool:
+    def _is_adopted_id_abandoned(self, adopted: AdoptedClusterId, infos: Mapping[str, NodeInfo]) -> bool:
         """Whether the cluster of an adopted id will never be founded.
 
         So it is when this node proposed it and has not founded it, or when its proposer has adopted another id.
@@ -354,7 +354,7 @@ class ClusterBootstrap:
     def _try_join(self, clusters: set[str], infos: Mapping[str, NodeInfo], now: float) -> list[BootstrapEffect]:
         """Join the cluster of a peer, unless peers are in two, or this node's adopted id may still be founded."""
         adopted = self.adopted
-        free = adopted is None or (adopted.cluster_id not in clusters and self._is_abandoned(adopted, infos))
+        free = adopted is None or (adopted.cluster_id not in clusters and self._is_adopted_id_abandoned(adopted, infos))
         wanted = sorted(clusters) if free or adopted is None else [adopted.cluster_id]
         if len(wanted) > 1 or wanted[0] not in clusters:
             found = ", ".join(sorted(clusters))
@@ -366,7 +366,7 @@ class ClusterBootstrap:
             return []
         if free:
             member = next(node for node, info in infos.items() if info.cluster_id == wanted[0])
-            return self._save_adoption(AdoptedClusterId(cluster_id=wanted[0], proposer=member))
+            return self._request_id_save(AdoptedClusterId(cluster_id=wanted[0], proposer=member))
         contacts: dict[str, NodeContact] = {}
         for address, peer in self._peers.items():
             if peer.info is not None and peer.info.cluster_id == wanted[0] and peer.heard_s is not None:
@@ -374,15 +374,15 @@ class ClusterBootstrap:
                     contacts.setdefault(peer.info.node, NodeContact(node=peer.info.node, address=address))
                 for contact in peer.info.contacts:
                     contacts.setdefault(contact.node, contact)
-        return self._finish(BootstrapResult(BootstrapRole.FOLLOWER, wanted[0], tuple(contacts.values())[:CONTACTS_MAX]))
+        return self._finish(BootstrapResult(FoundOrJoin.FOLLOWER, wanted[0], tuple(contacts.values())[:CONTACTS_MAX]))
 
-    def _try_found_cluster(self, adopted: AdoptedClusterId) -> list[BootstrapEffect]:
+    def _try_create_cluster(self, adopted: AdoptedClusterId) -> list[BootstrapEffect]:
         """Found the cluster when enough nodes have adopted its id; those that are silent by now still count."""
         infos = (peer.info for peer in self._peers.values() if peer.info is not None)
         unreached = {it for it in self._adopters if (peer := self._peers.get(it)) is not None and peer.info is None}
         adopters = {self.inputs.node} | unreached | {info.node for info in infos if info.adopted == adopted}
         if 0 < self.quorum <= len(adopters):
-            return self._finish(BootstrapResult(BootstrapRole.FOUNDER, adopted.cluster_id))
+            return self._finish(BootstrapResult(FoundOrJoin.FOUNDER, adopted.cluster_id))
         self.waits_for = (
             f"for {self.quorum} nodes to adopt the cluster {adopted.cluster_id}; {len(adopters)} have: "
             f"{', '.join(sorted(adopters))}{self._describe_unreached()}"
@@ -419,7 +419,7 @@ class ClusterBootstrap:
             if not blank:
                 return []
             proposer = min(blank)
-        return self._save_adoption(AdoptedClusterId(cluster_id=self.inputs.new_id, proposer=proposer))
+        return self._request_id_save(AdoptedClusterId(cluster_id=self.inputs.new_id, proposer=proposer))
 
     @property
     def _has_pending_peers(self) -> bool:

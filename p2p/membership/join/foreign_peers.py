@@ -41,14 +41,14 @@ class ForeignPeerMonitor:
         self._node = node
         self._peers = tuple(peers)
         self._source = source
-        self.conditions: tuple[Condition, ...] = ()
+        self.health_conditions: tuple[Condition, ...] = ()
         self._skips_left: dict[str, int] = {}  # checks that skip a peer which is in this cluster, by address
 
     async def run(self, client: NodeInfoClient, beat: Beat) -> None:
         """Check all peers at intervals until cancelled."""
-        await every(POLL_S, lambda: self.check_peers(client), timeout_s=POLL_TIMEOUT_S, beat=beat)
+        await every(POLL_S, lambda: self.check_peer_cluster_ids(client), timeout_s=POLL_TIMEOUT_S, beat=beat)
 
-    async def check_peers(self, client: NodeInfoClient) -> None:
+    async def check_peer_cluster_ids(self, client: NodeInfoClient) -> None:
         """Ask peers for their cluster; one that does not respond causes no warning."""
         semaphore = asyncio.Semaphore(CONCURRENCY_MAX)
 
@@ -61,7 +61,7 @@ class ForeignPeerMonitor:
                     info = await client.fetch_node_info(address)
                     if info.cluster_id is not None and info.cluster_id == self._source.state.cluster_id:
                         self._skips_left[address] = SETTLED_POLLS - 1
-                    return self._describe_mismatch(address, info)
+                    return self._describe_other_cluster(address, info)
                 except PeerError as error:
                     return str(error) if error.code in TLS_ERROR_CODES else ""
 
@@ -73,11 +73,11 @@ class ForeignPeerMonitor:
             if message
         )
         for condition in conditions:
-            if condition not in self.conditions:
+            if condition not in self.health_conditions:
                 logger.error("%s", condition.summary)
-        self.conditions = conditions
+        self.health_conditions = conditions
 
-    def _describe_mismatch(self, address: str, info: NodeInfo) -> str:
+    def _describe_other_cluster(self, address: str, info: NodeInfo) -> str:
         """The warning about a peer that is in another cluster; "" if it is in this one, or in none yet."""
         own = self._source.state.cluster_id
         theirs = info.cluster_id or (None if info.adopted is None else info.adopted.cluster_id)

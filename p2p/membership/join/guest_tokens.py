@@ -18,7 +18,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.codec import new_guest_name
 from managers.state.commands import Invite
 from managers.state.records.base import ClusterId, Name, PublicKey, StateRecord, Text, Time
-from managers.state.records.members import NodeOrigin
+from managers.state.records.members import NodeTrustOrigin
 from managers.state.records.tokens import Expiry, GuestOrigin
 from p2p.auth import node_key
 from p2p.auth.cluster_tokens import VIEW_TOKEN_PREFIX
@@ -78,7 +78,7 @@ class JoinTokenContent(StateRecord):
     expires_at: Expiry | None = None
 
 
-def collect_pins(state: ClusterState, contacts: Iterable[NodeContact]) -> dict[str, str]:
+def collect_contact_keys(state: ClusterState, contacts: Iterable[NodeContact]) -> dict[str, str]:
     """The public keys of contacts, by node."""
     return {contact.node: state.members[contact.node].public_key for contact in contacts}
 
@@ -92,14 +92,14 @@ def create_join_token(
     contacts, and its node uses TLS without a configured certificate.
     """
     contacts = tuple(contacts)
-    origin: GuestOrigin = NodeOrigin.RENTED if rented else NodeOrigin.INVITED
+    origin: GuestOrigin = NodeTrustOrigin.RENTED if rented else NodeTrustOrigin.INVITED
     private, name = secrets.token_bytes(node_key.KEY_BYTES), new_guest_name(state, origin)
     content = JoinTokenContent(
         cluster_id=state.cluster_id or "",
         node=name,
         key=node_key.encode_base64url(private),
         contacts=contacts,
-        pins=collect_pins(state, contacts) if tls else None,
+        pins=collect_contact_keys(state, contacts) if tls else None,
         # Releases of state schema 1 refuse the field, and the clock of a machine that has just booted may be wrong.
         expires_at=None if rented or state.schema_version == 1 else int(until),
     )
@@ -129,7 +129,7 @@ def redeem_join_token(
     try:
         content = node_key.decode_base64url(token.strip().removeprefix(JOIN_TOKEN_PREFIX))
         found = JoinTokenContent.model_validate_json(content)
-        key = node_key.encode_key(node_key.decode_base64url(found.key))
+        key = node_key.encode_key_file(node_key.decode_base64url(found.key))
     except (ValidationError, ValueError):
         raise RingriftError(
             "this is not a valid token from `ringrift-p2p tokens create`, or part of it is missing"

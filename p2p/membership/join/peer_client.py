@@ -74,7 +74,7 @@ class PreJoinClient:
         """Ask a member to admit this node."""
         return await self._request("POST", address, "/cluster/join", request, JoinResponse, JOIN_S)
 
-    async def check_reachability(self, address: str, request: DialBackRequest) -> DialBackResponse:
+    async def request_dial_back(self, address: str, request: DialBackRequest) -> DialBackResponse:
         """Ask a peer at which addresses it reaches this node."""
         return await self._request("POST", address, "/cluster/reach", request, DialBackResponse, RESPONSE_S)
 
@@ -153,6 +153,6 @@ class KeyProofClient:
                     del self._tls_failures[next(iter(self._tls_failures))]
                 raise
 
-    def find_tls_failure(self, address: str) -> TlsFailure | None:
+    def last_tls_failure(self, address: str) -> TlsFailure | None:
         """Why the latest proof at an address failed, if TLS was the cause."""
         return self._tls_failures.get(address)

@@ -1,6 +1,6 @@
 """JoinService: runs the bootstrap of a node and its admission, and serves requests until the node is in a cluster.
 
-    async with open_listeners(ServerDependencies(service.handlers(), ...), ...):
+    async with serve_on_listeners(ServerDependencies(service.handlers(), ...), ...):
         result = await service.run()
 
 bootstrap.py decides; this module does the I/O: one queue of events, and a task for each request to a peer. An adopted
@@ -16,7 +16,7 @@ from typing import Protocol
 from aiohttp import web
 
 from managers.runtime.cancellation import exit_task_group
-from managers.state.codec import is_listed_as_guest
+from managers.state.codec import is_old_style_guest_name
 from managers.state.commands import Join
 from managers.state.ports import BusyError
 from managers.state.records.base import StateRecord
@@ -25,22 +25,22 @@ from p2p.membership.join.admission import TEMPORARY_CODES, JoinRequest, JoinResp
 from p2p.membership.join.bootstrap import (
     CONTACTS_MAX,
     AdoptedClusterId,
-    AdoptionSaved,
+    AdoptedIdSaved,
     BootstrapEvent,
     BootstrapResult,
-    BootstrapRole,
     BootstrapTick,
     CheckReachability,
     ClusterBootstrap,
+    ClusterIdProposed,
     FinishBootstrap,
+    FoundOrJoin,
     NodeContact,
     NodeInfo,
     PeerQueryFailed,
     PeerResponded,
-    ProposalReceived,
     QueryPeer,
     ReachabilityChecked,
-    SaveAdoption,
+    SaveAdoptedId,
     SendNodeInfo,
 )
 from p2p.membership.join.peer_client import PeerError
@@ -100,7 +100,7 @@ class JoiningStatus(StateRecord):
 
 
 @dataclass(frozen=True, slots=True)
-class JoiningNode:
+class JoinDependencies:
     """What the service needs of the node that joins."""
 
     key: NodeKey
@@ -119,7 +119,7 @@ class JoinService:
     """Joins a node to a cluster; `run` returns once it is a member."""
 
     def __init__(
-        self, core: ClusterBootstrap, peers: BootstrapClient, newcomer: JoiningNode, last_error: str = ""
+        self, core: ClusterBootstrap, peers: BootstrapClient, newcomer: JoinDependencies, last_error: str = ""
     ) -> None:
         """`last_error` is why the start after the last admission failed; `run` then waits RETRY_AFTER_FAILURE_S."""
         self._core = core
@@ -136,28 +136,30 @@ class JoinService:
         self._since_s = 0.0
 
     @property
-    def waits_for(self) -> str:
+    def wait_reason(self) -> str:
         """What this node is waiting for."""
         return self._admission_wait or self._core.waits_for
 
-    def handlers(self) -> Handlers:
+    def build_http_handlers(self) -> Handlers:
         """The handlers of a node that is waiting to join: health, status, node info, and cluster id proposals."""
         node, peers = self._core.inputs.node, self._core.inputs.peers
 
         async def health(_request: web.Request) -> web.Response:
             uptime_s = asyncio.get_running_loop().time() - self._since_s
-            return json_response(JoiningHealth(node_id=node, uptime_s=uptime_s, waits_for=self.waits_for))
+            return json_response(JoiningHealth(node_id=node, uptime_s=uptime_s, waits_for=self.wait_reason))
 
         async def status(_request: web.Request) -> web.Response:
             adopted = None if self._core.adopted is None else self._core.adopted.cluster_id
-            return json_response(JoiningStatus(node_id=node, cluster_id=adopted, waits_for=self.waits_for, peers=peers))
+            return json_response(
+                JoiningStatus(node_id=node, cluster_id=adopted, waits_for=self.wait_reason, peers=peers)
+            )
 
         async def who(_request: web.Request) -> web.Response:
             return json_response(self._core.node_info)
 
         async def adopt(request: web.Request) -> web.Response:
             adoption = await parse_request_body(request, AdoptedClusterId)
-            return json_response(await self.handle_proposal(adoption, request.query.get("from", "")))
+            return json_response(await self.handle_id_proposal(adoption, request.query.get("from", "")))
 
         return {
             "GET /health": health,
@@ -167,7 +169,7 @@ class JoinService:
             "POST /cluster/adopt": adopt,
         }
 
-    async def handle_proposal(self, adoption: AdoptedClusterId, address: str = "") -> NodeInfo:
+    async def handle_id_proposal(self, adoption: AdoptedClusterId, address: str = "") -> NodeInfo:
         """Process a cluster id that another node proposes; return this node's info once that is on the disk.
 
         `address` is that by which lists of peers name the other node; "" if it does not know.
@@ -179,7 +181,7 @@ class JoinService:
         response: asyncio.Future[NodeInfo] = asyncio.get_running_loop().create_future()
         self._tickets[ticket] = response
         try:
-            self._events.put_nowait(ProposalReceived(adoption, ticket, address))
+            self._events.put_nowait(ClusterIdProposed(adoption, ticket, address))
             async with asyncio.timeout(RESPONSE_S):
                 return await response
         finally:
@@ -203,8 +205,8 @@ class JoinService:
         try:
             result: BootstrapResult = await entered
             if self._core.reached is None:
-                await self._check_reachability()  # its record says so from the beginning
-            return result if result.kind is BootstrapRole.FOUNDER else await self._join_via_contacts(result)
+                await self._check_own_reachability()  # its record says so from the beginning
+            return result if result.kind is FoundOrJoin.FOUNDER else await self._join_via_contacts(result)
         except BaseException as raised:
             error = raised
             raise
@@ -232,19 +234,19 @@ class JoinService:
             while pending:
                 effect = pending.pop(0)
                 match effect:
-                    case SaveAdoption(adoption):
+                    case SaveAdoptedId(adoption):
                         try:
                             await self._newcomer.save_adoption(adoption)
                         except RingriftError as error:
                             entered.set_exception(error)
                             return
                         logger.info("adopted the cluster %s, proposed by %s", adoption.cluster_id, adoption.proposer)
-                        pending += self._core.step(loop.time(), AdoptionSaved(adoption))
+                        pending += self._core.step(loop.time(), AdoptedIdSaved(adoption))
                     case QueryPeer(address) if address not in self._querying:
                         self._querying.add(address)
                         self._spawn_task(self._query_peer(effect))
                     case CheckReachability():
-                        self._spawn_task(self._check_reachability())
+                        self._spawn_task(self._check_own_reachability())
                     case SendNodeInfo(ticket, info) if (response := self._tickets.get(ticket)) and not response.done():
                         response.set_result(info)
                     case FinishBootstrap(result):
@@ -266,12 +268,12 @@ class JoinService:
             self._querying.discard(query.address)
         await self._events.put(event)
 
-    async def _check_reachability(self) -> None:
+    async def _check_own_reachability(self) -> None:
         reached = await self._newcomer.check_reachability(self._core.own, self._core.responsive_peers)
         await self._events.put(ReachabilityChecked(reached))
 
     def _report_wait_reason(self) -> None:
-        text = self.waits_for
+        text = self.wait_reason
         if (namesake := self._core.name_conflict_address) is not None:
             node = self._core.inputs.node
             text = f"for you to rename this node: another node at {namesake} is also called {node}: use --node-id"
@@ -338,7 +340,7 @@ def _extract_contacts(admitted: JoinResponse, contacted: NodeContact) -> tuple[N
     """The contacts for later requests, voters first; that of the admitting member has the address that worked."""
     found = {contacted.node: contacted}
     # Earlier releases also list guests, which must not see the cluster token.
-    for member in (info for info in admitted.members if not is_listed_as_guest(info.node)):
+    for member in (info for info in admitted.members if not is_old_style_guest_name(info.node)):
         for address in member.addresses[:1]:
             found.setdefault(member.node, NodeContact(node=member.node, address=address))
     votes = {member.node for member in admitted.members if member.voter}

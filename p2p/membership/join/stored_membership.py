@@ -14,7 +14,7 @@ from managers.machine.node_folder import NodeFolder
 from managers.machine.node_store import Json
 from managers.machine.state_manager import StateManager
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.commands import FinalizeUpgrade, FoundCluster
+from managers.state.commands import FinalizeUpgrade, InitClusterId
 from managers.state.ports import Consensus
 from managers.state.proposer import Proposer
 from managers.state.records.base import Address, Count
@@ -35,7 +35,7 @@ _REACHED = TypeAdapter(tuple[Address, ...])
 logger = logging.getLogger(__name__)
 
 
-class FactStore(Protocol):
+class NodeFactStore(Protocol):
     """The facts of a node (managers/machine/state_manager.py)."""
 
     async def load_state(self) -> dict[str, Json]:
@@ -45,7 +45,7 @@ class FactStore(Protocol):
         """Store facts by name; None deletes one."""
 
 
-async def load_or_found_cluster(
+async def load_or_create_cluster_id(
     consensus: Consensus[ClusterState, CommandResult],
     store: StateManager,
     founder: Proposer,
@@ -68,7 +68,7 @@ async def load_or_found_cluster(
     if consensus.state.seq == 0 and schema > 1:  # a new cluster has no earlier release to go back to
         await founder.propose(FinalizeUpgrade(schema_version=schema))
     if not found:
-        result = await founder.propose(FoundCluster(cluster_id=new_id))
+        result = await founder.propose(InitClusterId(cluster_id=new_id))
         if not result.accepted:
             raise RingriftError(f"cannot create the cluster: {result.reason}")
         found = consensus.state.cluster_id
@@ -78,12 +78,12 @@ async def load_or_found_cluster(
     return found
 
 
-async def load_adoption(facts: FactStore) -> AdoptedClusterId | None:
+async def load_adopted_id(facts: NodeFactStore) -> AdoptedClusterId | None:
     """The cluster id that this node has adopted, if any; StorageError if the stored fact is invalid."""
-    return parse_adoption(await facts.load_state())
+    return parse_adopted_id(await facts.load_state())
 
 
-def parse_adoption(facts: Mapping[str, Json]) -> AdoptedClusterId | None:
+def parse_adopted_id(facts: Mapping[str, Json]) -> AdoptedClusterId | None:
     """The adopted cluster id among a node's facts, if any; StorageError if that fact is invalid."""
     found = facts.get(ADOPTED_FACT)
     try:
@@ -94,12 +94,12 @@ def parse_adoption(facts: Mapping[str, Json]) -> AdoptedClusterId | None:
         ) from None
 
 
-async def save_adoption(facts: FactStore, adoption: AdoptedClusterId) -> None:
+async def save_adopted_id(facts: NodeFactStore, adoption: AdoptedClusterId) -> None:
     """Store the adopted cluster id; it is on the disk when this returns."""
     await facts.save_state({ADOPTED_FACT: adoption.model_dump(mode="json")})
 
 
-async def load_contacts(facts: FactStore) -> tuple[NodeContact, ...]:
+async def load_contacts(facts: NodeFactStore) -> tuple[NodeContact, ...]:
     """The stored contacts: members to ask after a restart, the best first; empty if none is valid."""
     try:
         return _CONTACTS.validate_python((await facts.load_state()).get(CONTACTS_FACT) or ())
@@ -107,7 +107,7 @@ async def load_contacts(facts: FactStore) -> tuple[NodeContact, ...]:
         return ()
 
 
-async def load_last_session(facts: FactStore) -> int:
+async def load_last_session_number(facts: NodeFactStore) -> int:
     """The latest session in which this node was admitted; 0 before the first."""
     try:
         return _SESSION.validate_python((await facts.load_state()).get(SESSION_FACT) or 0)
@@ -115,13 +115,13 @@ async def load_last_session(facts: FactStore) -> int:
         return 0
 
 
-async def save_contacts(facts: FactStore, contacts: Iterable[NodeContact], session: int | None = None) -> None:
+async def save_contacts(facts: NodeFactStore, contacts: Iterable[NodeContact], session: int | None = None) -> None:
     """Store the contacts for the next start, the best first; with `session`, also the session of an admission."""
     values: dict[str, Json] = {CONTACTS_FACT: [it.model_dump(mode="json") for it in tuple(contacts)[:CONTACTS_MAX]]}
     await facts.save_state(values if session is None else {**values, SESSION_FACT: session})
 
 
-async def load_own_addresses(facts: FactStore) -> tuple[str, ...] | None:
+async def load_own_addresses(facts: NodeFactStore) -> tuple[str, ...] | None:
     """The stored addresses at which others have reached this node; None if none is valid."""
     try:
         return _REACHED.validate_python((await facts.load_state()).get(REACHED_FACT))
@@ -129,12 +129,12 @@ async def load_own_addresses(facts: FactStore) -> tuple[str, ...] | None:
         return None
 
 
-async def add_own_addresses(facts: FactStore, addresses: tuple[str, ...]) -> None:
+async def add_own_addresses(facts: NodeFactStore, addresses: tuple[str, ...]) -> None:
     """Store this node's addresses and a few earlier ones: some members may reach it only at those."""
     earlier = await load_own_addresses(facts) or ()
     await save_own_addresses(facts, tuple(dict.fromkeys((*addresses, *earlier)))[:REACHED_MAX])
 
 
-async def save_own_addresses(facts: FactStore, addresses: tuple[str, ...] | None) -> None:
+async def save_own_addresses(facts: NodeFactStore, addresses: tuple[str, ...] | None) -> None:
     """Store the addresses at which others have reached this node, for its member record."""
     await facts.save_state({REACHED_FACT: None if addresses is None else [*addresses]})

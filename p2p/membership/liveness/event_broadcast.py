@@ -16,7 +16,7 @@ from urllib.parse import quote
 
 from pydantic import ValidationError
 
-from managers.events.catalog import make_event
+from managers.events.catalog import make_event_by_name
 from managers.events.event import Event
 from managers.events.event_journal import EventRow
 from managers.events.event_router import EventRouter
@@ -24,7 +24,7 @@ from managers.events.transition_events import SOURCE
 from managers.runtime.service import Beat
 from managers.state.ports import BusyError, StateSource
 from managers.state.records.base import StateRecord
-from p2p.consensus.nonvoter.replica import NodeRequester
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.membership.liveness.event_signing import BroadcastEvent, EventSigner
 from p2p.membership.liveness.gossip_service import GossipService
 from p2p.transport.client.signed_calls import CallError
@@ -61,7 +61,7 @@ class EventBroadcaster:
     def __init__(
         self,
         router: EventRouter,
-        calls: NodeRequester,
+        calls: SignedRequestSender,
         gossip: GossipService,
         source: StateSource,
         signer: EventSigner,
@@ -106,7 +106,7 @@ class EventBroadcaster:
                 f"the event {shared.unsigned_id} from {shared.publisher} is too old or dated in the future; check that "
                 "node's clock"
             )
-        event = make_event(shared.type, shared.payload, shared.source, shared.at)
+        event = make_event_by_name(shared.type, shared.payload, shared.source, shared.at)
         if not self._budget.try_acquire(shared.publisher, time.monotonic()):
             raise BusyError(f"{shared.publisher} is publishing too many events")
         if not self._router.is_known(shared.unsigned_id):

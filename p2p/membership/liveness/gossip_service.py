@@ -32,7 +32,7 @@ from p2p.auth.node_key import NodeKey, encode_base64url, verify_signature
 from p2p.gossip import events
 from p2p.gossip.member_record import MemberStatus, NodeMetadata, RecordVersion, SignedRecord, sign_record
 from p2p.gossip.messages import FRAME_BYTES_MAX
-from p2p.gossip.protocol import GossipProtocol, RecordSigner
+from p2p.gossip.protocol import GossipProtocol, RecordSignerVerifier
 from p2p.gossip.timing_profile import LAN, GossipProfile
 from p2p.transport import member_websocket
 from p2p.transport.client.signed_calls import CallError, SignedClient
@@ -74,7 +74,7 @@ class GossipService:
 
     # ---- what it knows ----
 
-    def observations(self) -> Mapping[str, GossipObservation]:
+    def member_observations(self) -> Mapping[str, GossipObservation]:
         """Every member that this node has heard of, by name, itself left out."""
         return MappingProxyType(self._observed)
 
@@ -92,7 +92,7 @@ class GossipService:
         return self._core is not None and self._core.is_isolated
 
     @property
-    def conditions(self) -> Iterator[Condition]:
+    def health_conditions(self) -> Iterator[Condition]:
         """Whether this node runs twice or is isolated."""
         if self._duplicate is not None:
             yield self._duplicate
@@ -115,19 +115,19 @@ class GossipService:
         if self._core is None:
             self._core = self._create_protocol(describe())
         try:
-            self._dispatch_event(events.TimerTick())
-            await every(POLL_S, lambda: self._refresh_membership(describe()), timeout_s=10 * POLL_S, beat=beat)
+            self._step_protocol(events.TimerTick())
+            await every(POLL_S, lambda: self._reconcile_with_members(describe()), timeout_s=10 * POLL_S, beat=beat)
         finally:
             await self._leave_and_close()
 
     def _create_protocol(self, metadata: NodeMetadata) -> GossipProtocol:
         identity = RecordVersion(self._own.session, self._incarnation)
         own = sign_record(self._own.node, identity, metadata, self._sign_record)
-        signer = RecordSigner(self._sign_record, self._verify_record)
+        signer = RecordSignerVerifier(self._sign_record, self._verify_record)
         return GossipProtocol(own, signer, seconds_since_boot(), self._rng, self._profile)
 
     async def _leave_and_close(self) -> None:
-        self._dispatch_event(events.LeaveRequested())
+        self._step_protocol(events.LeaveRequested())
         if self._core is not None:
             self._incarnation = self._core.members[self._own.node].record.identity.incarnation + 1
         if self._timer is not None:
@@ -143,18 +143,18 @@ class GossipService:
         if self._tasks:
             await asyncio.wait(self._tasks)
 
-    async def _refresh_membership(self, metadata: NodeMetadata) -> None:
+    async def _reconcile_with_members(self, metadata: NodeMetadata) -> None:
         """Publish this node's metadata, disconnect removed members, and connect to a missing one."""
-        self._dispatch_event(events.MetadataChanged(metadata))
+        self._step_protocol(events.OwnMetadataChanged(metadata))
         for peer in [it for it in self._sockets if self._keys.known(it) is None]:
             self._execute_effect(events.DisconnectPeer(peer))
-        missing = self._find_missing_members()
+        missing = self._find_unheard_members()
         if self._rng.random() < dial_probability(len(missing), self._source.state):
             node = self._rng.choice(missing)
             self._try_at[node] = time.monotonic() + RETRY_S * self._rng.uniform(0.5, 1.5)
             self._spawn_task(self._dial_peer(node, wanted=False))
 
-    def _find_missing_members(self) -> list[str]:
+    def _find_unheard_members(self) -> list[str]:
         """Members of the replicated state that this node has not heard from in their current session."""
         assert self._core is not None
         known, now = self._core.members, time.monotonic()
@@ -172,25 +172,25 @@ class GossipService:
 
     # ---- events and effects ----
 
-    def _dispatch_event(self, event: events.GossipEvent) -> None:
+    def _step_protocol(self, event: events.GossipEvent) -> None:
         """Pass an event to the protocol, execute its effects, and set the timer."""
         if self._core is None:
             return
-        before = self._core.profile
+        before = self._core.timing_profile
         for effect in self._core.step(seconds_since_boot(), event):
             self._execute_effect(effect)
-        if self._core.profile is not before:
+        if self._core.timing_profile is not before:
             logger.info("gossip is now using its %s timings", "internet" if before is LAN else "lan")
         if self._timer is not None:
             self._timer.cancel()
-        due_s = max(0.0, self._core.due_at - seconds_since_boot())
-        self._timer = asyncio.get_running_loop().call_later(due_s, self._dispatch_event, events.TimerTick())
+        due_s = max(0.0, self._core.next_tick_at - seconds_since_boot())
+        self._timer = asyncio.get_running_loop().call_later(due_s, self._step_protocol, events.TimerTick())
 
     def _execute_effect(self, effect: events.GossipEffect) -> None:
         match effect:
             case events.SendFrame(peer, frame):
                 if sockets := self._sockets.get(peer):
-                    sockets[-1].send(frame)
+                    sockets[-1].queue_frame(frame)
             case events.DialPeer(peer):
                 self._spawn_task(self._dial_peer(peer, wanted=True))
             case events.DisconnectPeer(peer):
@@ -201,7 +201,7 @@ class GossipService:
                     logger.warning("this node has lost contact with many members at once")
                 else:
                     logger.warning("this node is in contact with the other members again")
-            case events.SessionSuperseded(epoch):
+            case events.OwnSessionSuperseded(epoch):
                 self._duplicate = Condition(
                     type=ConditionType.NODE_DUPLICATED,
                     message=f"another process is running as {self._own.node}, in session {epoch}",
@@ -231,7 +231,7 @@ class GossipService:
         except (CallError, member_websocket.MemberSocketError) as error:
             logger.debug("cannot gossip with %s: %s", peer, error)
             if wanted:
-                self._dispatch_event(events.DialFailed(peer))
+                self._step_protocol(events.DialFailed(peer))
             return
         await self._serve_socket(peer, found)
 
@@ -258,7 +258,7 @@ class GossipService:
         if len(sockets) > SOCKETS_PER_MEMBER_MAX:
             sockets[0].close()
         running = asyncio.ensure_future(socket.run(partial(self._on_frame, peer)))
-        self._dispatch_event(events.PeerConnected(peer))
+        self._step_protocol(events.PeerConnected(peer))
         try:
             await running
         finally:
@@ -267,10 +267,10 @@ class GossipService:
                 sockets.remove(socket)
             if not sockets and self._sockets.get(peer) is sockets:
                 del self._sockets[peer]
-                self._dispatch_event(events.PeerDisconnected(peer))
+                self._step_protocol(events.PeerDisconnected(peer))
 
     def _on_frame(self, peer: str, frame: bytes) -> None:
-        self._dispatch_event(events.FrameReceived(peer, frame))
+        self._step_protocol(events.FrameReceived(peer, frame))
 
     def _handshake_parties(self, caller: str, called: str) -> member_websocket.HandshakeParties:
         return member_websocket.HandshakeParties(self._source.state.cluster_id, caller, called)

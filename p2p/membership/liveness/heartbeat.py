@@ -23,11 +23,11 @@ from managers.cluster.leader_summary import LeaderSummary
 from managers.log.replica import Listener, SnapshotListener
 from managers.runtime.every import every
 from managers.runtime.service import Beat
-from managers.state.bounds import OUT_OF_BOUNDS, find_violation
+from managers.state.bounds import OUT_OF_BOUNDS, describe_out_of_bounds
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.records.base import Count, StateRecord
 from managers.state.records.members import LEADER, RoleLease
-from p2p.consensus.nonvoter.replica import NodeRequester
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 
 BEATS_PER_LEASE = 4
@@ -79,7 +79,7 @@ class Clocks:
 
 
 @dataclass(frozen=True, slots=True)
-class HeartbeatTimes:
+class RoundTripAndSkew:
     """Round trip to the leader and difference of the clocks, measured by the latest heartbeat."""
 
     round_trip_s: float | None = None
@@ -92,9 +92,9 @@ class HeartbeatSender:
     def __init__(
         self,
         node: str,
-        calls: NodeRequester,
+        calls: SignedRequestSender,
         consensus: ObservableState,
-        report: Callable[[HeartbeatTimes], NodeReport],
+        report: Callable[[RoundTripAndSkew], NodeReport],
         clocks: Clocks,
         lease_s: float | Callable[[], float],
         *,
@@ -115,7 +115,7 @@ class HeartbeatSender:
         self._is_idle = is_calm
         self._skips_left = 0  # heartbeats to skip while this node is idle
         self._get_lease_s = lease_s if callable(lease_s) else lambda: lease_s
-        self._measured = HeartbeatTimes()
+        self._measured = RoundTripAndSkew()
         self._wake = asyncio.Event()
         self._response: HeartbeatResponse | None = None
         self._minimal_leader = ("", 0)  # node and session of the leader that has refused a whole report
@@ -165,7 +165,7 @@ class HeartbeatSender:
             self._response, self.trouble, self.refusals = None, "", frozenset()
             return
         try:
-            response = await self._send_with_fallback(leadership)
+            response = await self._send_compatible_report(leadership)
         except (CallError, ValidationError) as error:
             if isinstance(error, CallRefusedError):  # it is online nevertheless
                 self._on_response(leadership.node, None, self._clocks.monotonic())
@@ -176,7 +176,7 @@ class HeartbeatSender:
         self._response, self.trouble, self.refusals = response, "", frozenset()
         self._on_response(leadership.node, response.word, self._clocks.monotonic())
 
-    async def _send_with_fallback(self, leader: RoleLease) -> HeartbeatResponse:
+    async def _send_compatible_report(self, leader: RoleLease) -> HeartbeatResponse:
         """Send the whole report, or one without the optional fields, which an older leader refuses."""
         session = (leader.node, leader.session)
         if self._minimal_leader != session:
@@ -200,7 +200,7 @@ class HeartbeatSender:
             leader, "POST", PATH, body, timeout_s=min(self._interval_s, CALL_MAX_S), bytes_max=RESPONSE_BYTES_MAX
         )
         response = HeartbeatResponse.model_validate_json(content)
-        if excess := find_violation(response):
+        if excess := describe_out_of_bounds(response):
             raise CallError(leader, excess)
         if response.reads_gauges:
             self._reads_gauges = session
@@ -208,7 +208,7 @@ class HeartbeatSender:
             self._reads_extended = session
         round_trip_s = self._clocks.monotonic() - began
         ahead_s = wall + round_trip_s / 2 - response.wall  # more than a report can say where a clock has no battery
-        self._measured = HeartbeatTimes(round_trip_s, max(-SECONDS_MAX, min(SECONDS_MAX, ahead_s)))
+        self._measured = RoundTripAndSkew(round_trip_s, max(-SECONDS_MAX, min(SECONDS_MAX, ahead_s)))
         return response
 
     def _record_failure(self, reason: str) -> None:

@@ -1,4 +1,4 @@
-"""RemovalDetector: notices that this node is no longer a member of its cluster.
+"""OwnRemovalDetector: notices that this node is no longer a member of its cluster.
 
 Either a user has removed it, or the leader has forgotten it after a long silence. Usually the replicated state shows
 that. A node that was cut off at that moment never gets this state, because the voters no longer know its key. So a node
@@ -15,7 +15,7 @@ from pathlib import Path
 from managers.machine.node_store import Json
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import LEADER
-from p2p.consensus.nonvoter.replica import NodeRequester
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT, REMOVED_FACT
 from p2p.membership.voters.monitor import fetch_voter_reports
 from p2p.transport.client.signed_calls import CallError
@@ -32,11 +32,11 @@ class MembershipStatus(Enum):
     FORGOTTEN = "forgotten"
 
 
-class RemovalDetector:
+class OwnRemovalDetector:
     """Watches the membership of one node; call `check_membership` every few seconds."""
 
     def __init__(
-        self, node: str, calls: NodeRequester, forget_after_s: Callable[[], float], wall: Callable[[], float]
+        self, node: str, calls: SignedRequestSender, forget_after_s: Callable[[], float], wall: Callable[[], float]
     ) -> None:
         """`forget_after_s` returns the silence after which a node like this one is forgotten, 0 for never.
 
@@ -48,7 +48,7 @@ class RemovalDetector:
         self._wall = wall
         self._connected_at: float | None = None  # when it last was a member in contact with the cluster
 
-    def record_contact(self) -> None:
+    def mark_known_to_cluster(self) -> None:
         """Record that the cluster knows this node now, so that its later absence from the state is a removal."""
         self._connected_at = self._wall()
 
@@ -56,7 +56,7 @@ class RemovalDetector:
         """Whether this node is still a member; `write_problem` is why the state cannot be written, "" when it can."""
         is_member = state.find_node(self._node) is not None
         if is_member and (not write_problem or self._connected_at is None):
-            self.record_contact()
+            self.mark_known_to_cluster()
         if self._connected_at is None or (
             is_member and not (write_problem and await self._is_unknown_to_voters(state))
         ):

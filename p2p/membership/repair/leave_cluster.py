@@ -12,16 +12,16 @@ from pathlib import Path
 
 from managers.machine.node_folder import NodeFolder
 from p2p.membership.join.bootstrap import AdoptedClusterId
-from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT, parse_adoption
+from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT, parse_adopted_id
 from p2p.membership.repair.stopped_node import (
     GUEST_FACT,
     NAME_FACT,
     NON_VOTER_FACT,
     REMOVED_FACT,
     SCHEMA_FACT,
-    archive_folder,
     lock_stopped_node,
     read_node_facts,
+    rename_folder_aside,
     write_node_facts,
 )
 from p2p.transport.unix_socket import read_socket_record
@@ -31,7 +31,7 @@ CLUSTER_FACTS = (CLUSTER_ID_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT, R
 
 
 @dataclass(frozen=True, slots=True)
-class PendingAdoption:
+class ForgettableClusterId:
     """A cluster id that can be forgotten, and the folder that holds it."""
 
     folder: NodeFolder
@@ -63,7 +63,7 @@ class LeavePlan:
 
 
 @contextmanager
-def prepare_leave(root: Path) -> Iterator[LeavePlan]:
+def lock_and_plan_leave(root: Path) -> Iterator[LeavePlan]:
     """Lock the folder of a stopped node until the block ends; RingriftError if it is running or has no cluster."""
     with lock_stopped_node(root) as folder:
         facts = read_node_facts(folder)
@@ -85,13 +85,13 @@ def leave_cluster(found: LeavePlan, at: datetime) -> Path | None:
     After an interruption, calling it again finishes the work.
     """
     log = found.folder.log
-    archived = archive_folder(log, "left", at) if log.exists() else None
+    archived = rename_folder_aside(log, "left", at) if log.exists() else None
     write_node_facts(found.folder, dict.fromkeys(CLUSTER_FACTS))
     return archived
 
 
 @contextmanager
-def lock_pending_adoption(root: Path) -> Iterator[PendingAdoption | None]:
+def lock_adopted_id(root: Path) -> Iterator[ForgettableClusterId | None]:
     """The cluster id that a node has adopted, None without one; no node starts in the folder until the block ends.
 
     RingriftError if a node is running there, if none ever ran there, or if the cluster was founded: then its id is
@@ -106,10 +106,10 @@ def lock_pending_adoption(root: Path) -> Iterator[PendingAdoption | None]:
                 f"{folder.log} holds the log of a cluster that has already started, so its id cannot be "
                 f"forgotten; to leave that cluster permanently: ringrift-p2p voters leave --data-dir {folder.root}"
             )
-        found = parse_adoption(facts)
-        yield None if found is None else PendingAdoption(folder, found)
+        found = parse_adopted_id(facts)
+        yield None if found is None else ForgettableClusterId(folder, found)
 
 
-def forget_cluster_id(found: PendingAdoption) -> None:
+def forget_cluster_id(found: ForgettableClusterId) -> None:
     """Remove the adopted id and the stored contacts; durable when this returns."""
     write_node_facts(found.folder, {ADOPTED_FACT: None, CONTACTS_FACT: None})

@@ -35,9 +35,9 @@ from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT,
 from p2p.membership.repair.stopped_node import (
     NAME_FACT,
     NON_VOTER_FACT,
-    archive_folder,
     lock_stopped_node,
     read_node_facts,
+    rename_folder_aside,
     write_node_facts,
 )
 from ringrift_core.errors import RingriftError, StorageError
@@ -122,7 +122,7 @@ class RecoveryResult:
 
 
 @contextmanager
-def prepare_recovery(root: Path) -> Iterator[RecoveryPlan]:
+def lock_and_plan_recovery(root: Path) -> Iterator[RecoveryPlan]:
     """Lock the folder of a stopped node until the block ends, and read its state without writing to its log.
 
     RingriftError if the node is running or has no state; StorageError if its log or its copy is damaged.
@@ -183,7 +183,7 @@ def recover_as_new_cluster(found: RecoveryPlan, at: datetime) -> RecoveryResult:
         _write_new_cluster_log(fresh, found, cluster_id)
         write_lineage(folder, cluster_id, [found.state.cluster_id])
         old = [it for it in (folder.group, folder.state_copy.parent) if it.exists()]
-        archived = [archive_folder(it, LOST, at) for it in old][-1 if found.copied else 0]
+        archived = [rename_folder_aside(it, LOST, at) for it in old][-1 if found.copied else 0]
     write_node_facts(
         folder, {CLUSTER_ID_FACT: cluster_id, NON_VOTER_FACT: None, ADOPTED_FACT: None, CONTACTS_FACT: None}
     )
@@ -199,7 +199,7 @@ def write_lineage(folder: NodeFolder, cluster_id: str, predecessors: Iterable[st
     write_atomic(folder.cluster_lineage, lineage.model_dump_json().encode())
 
 
-def read_predecessors(folder: NodeFolder, cluster_id: str) -> tuple[str, ...]:
+def read_earlier_cluster_ids(folder: NodeFolder, cluster_id: str) -> tuple[str, ...]:
     """The ids of the clusters that a cluster continues, if it was founded in this folder; StorageError if damaged."""
     if not exists(folder.cluster_lineage):
         return ()

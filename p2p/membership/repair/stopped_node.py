@@ -61,7 +61,7 @@ def write_node_facts(
     asyncio.run(write())
 
 
-def archive_folder(path: Path, label: str, at: datetime) -> Path:
+def rename_folder_aside(path: Path, label: str, at: datetime) -> Path:
     """Rename a folder so that it is kept with a label and a date in its name; return the new path."""
     archived = path.with_name(f"{path.name}.{label}-{at:%Y%m%dT%H%M%SZ}")
     path.rename(archived)

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 
 from managers.state.cluster_state import ClusterState
-from p2p.consensus.nonvoter.replica import NodeRequester
+from p2p.consensus.nonvoter.replica import SignedRequestSender
 from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.membership.voters.monitor import QUERIED_MAX, VoterMonitor, fetch_voter_reports
 from p2p.membership.voters.reports import VoterReport
@@ -30,7 +30,7 @@ class DemotionDetector:
     def __init__(
         self,
         node: str,
-        calls: NodeRequester,
+        calls: SignedRequestSender,
         voters: VoterMonitor,
         on_contacts: Callable[[Iterable[NodeContact]], None],
         monotonic: Callable[[], float],
@@ -56,13 +56,13 @@ class DemotionDetector:
             self._leaderless_since = now
         if now - self._leaderless_since < LEADERLESS_S or now < self._next_query_at:
             return False
-        own = self._voters.own_report()
+        own = self._voters.own_voter_report()
         found = await fetch_voter_reports(self._calls, self._choose_nodes_to_query(own, state))
         found |= await fetch_voter_reports(self._calls, self._discover_voters(found))
         self._next_query_at = self._monotonic() + PAUSE_S
         reports = [it for it in found.values() if isinstance(it, VoterReport)]
         without = [it for it in reports if proves_demotion(own, it)]
-        if reports or find_foreign_nodes(found):
+        if reports or find_other_cluster_nodes(found):
             self.message = describe_demotion(found, without)
         if without:
             self._on_contacts(collect_contacts(without))
@@ -108,7 +108,7 @@ def describe_demotion(found: Mapping[str, VoterReport | CallError], without: lis
             f"this node is no longer a voter and will continue as a non-voter: {latest.node} reports that the "
             f"voters are {', '.join(latest.voters)} (epoch {latest.epoch}, version {latest.version})"
         )
-    if elsewhere := find_foreign_nodes(found):
+    if elsewhere := find_other_cluster_nodes(found):
         return (
             f"found another cluster at {', '.join(elsewhere[:NAMED_MAX])}: if it was recovered from this one, "
             "stop this node and make it leave (ringrift-p2p voters leave)"
@@ -116,6 +116,6 @@ def describe_demotion(found: Mapping[str, VoterReport | CallError], without: lis
     return ""
 
 
-def find_foreign_nodes(found: Mapping[str, VoterReport | CallError]) -> list[str]:
+def find_other_cluster_nodes(found: Mapping[str, VoterReport | CallError]) -> list[str]:
     """The nodes at whose addresses another cluster responds."""
     return [node for node, it in found.items() if isinstance(it, CallError) and OTHER_CLUSTER in it.codes]

@@ -18,7 +18,7 @@ from pydantic import Field, ValidationError
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.records.base import Count, Digest, Name, StateRecord
 from p2p.consensus.engine_switch import ConsensusSwitch
-from p2p.consensus.nonvoter.replica import NodeRequester, NonVoterConsensus
+from p2p.consensus.nonvoter.replica import NonVoterConsensus, SignedRequestSender
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.transport.client.signed_calls import CallError
 
@@ -47,7 +47,7 @@ class DivergenceChecker:
         self,
         node: str,
         consensus: ConsensusSwitch[ClusterState, CommandResult],
-        calls: NodeRequester,
+        calls: SignedRequestSender,
         serialize: Callable[[ClusterState], bytes],
         monotonic: Callable[[], float],
     ) -> None:
@@ -65,7 +65,7 @@ class DivergenceChecker:
         self._latest = 0  # the latest version with a digest
         self._agreeing: set[str] = set()  # nodes that have the same one
         self._resynced_at = -math.inf
-        consensus.on_applied(self._on_applied)
+        consensus.on_applied(self._keep_state_for_digest)
         consensus.on_snapshot(lambda *_: self._clear_digests())
 
     @property
@@ -101,14 +101,14 @@ class DivergenceChecker:
             self._latest, self._agreeing = latest, {self._node}
         return 2 * len(self._agreeing & {*voters}) > len(voters)
 
-    def _on_applied(self, before: ClusterState, after: ClusterState, _result: CommandResult) -> None:
+    def _keep_state_for_digest(self, before: ClusterState, after: ClusterState, _result: CommandResult) -> None:
         """Keep the last state of a period. Commands carry the time, so all nodes keep the same states."""
-        period_s = PERIOD_S * self._interval_factor
+        period_s = PERIOD_S * self._size_based_slowdown
         if after.now // period_s > before.now // period_s:
             self._waiting.append((self._consensus.version - 1, before))
 
     @property
-    def _interval_factor(self) -> int:
+    def _size_based_slowdown(self) -> int:
         return 1 << (self._size_bytes // LARGE_BYTES).bit_length()
 
     def _clear_digests(self) -> None:
@@ -120,7 +120,7 @@ class DivergenceChecker:
         version, state = self._consensus.version, self._consensus.state
         if version != self._version:
             self._version, self._changed_at = version, now
-        elif now >= self._changed_at + QUIET_S * self._interval_factor:
+        elif now >= self._changed_at + QUIET_S * self._size_based_slowdown:
             self._waiting.append((version, state))
         while self._waiting:
             at, queued = self._waiting.popleft()

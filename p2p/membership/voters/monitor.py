@@ -14,7 +14,7 @@ from managers.state.printable_line import one_line
 from managers.state.records.members import LEADER, Member
 from p2p.auth.member_keys import is_acting_voter
 from p2p.consensus.engine_switch import ConsensusSwitch
-from p2p.consensus.nonvoter.replica import NodeRequester, NonVoterConsensus
+from p2p.consensus.nonvoter.replica import NonVoterConsensus, SignedRequestSender
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.join.bootstrap import list_voter_contacts
 from p2p.membership.voters.reports import VOTERS_MAX, VoterReport, VotersResponse, merge_voter_reports
@@ -36,7 +36,7 @@ class VoterMonitor:
         self,
         node: "LocalNode",
         consensus: ConsensusSwitch[ClusterState, CommandResult],
-        calls: NodeRequester,
+        calls: SignedRequestSender,
         monotonic: Callable[[], float],
     ) -> None:
         self._node = node
@@ -53,7 +53,7 @@ class VoterMonitor:
         return not is_non_voter and is_acting_voter(self._consensus.state, self._node.name)
 
     @property
-    def voting(self) -> tuple[str, ...]:
+    def current_voters(self) -> tuple[str, ...]:
         """The nodes that vote now, as far as this one knows; the voters in the state are those that should."""
         engine = self._consensus.engine
         if isinstance(engine, RaftConsensus):
@@ -80,7 +80,7 @@ class VoterMonitor:
             self._consensus.engine.leave_voter(leader)
 
     @property
-    def missing(self) -> tuple[str, ...]:
+    def unresponsive_voters(self) -> tuple[str, ...]:
         """Voters that this node is not connected to, as of the latest update."""
         return tuple(self._missing)
 
@@ -92,7 +92,7 @@ class VoterMonitor:
             missing = set(engine.voter_status.voters) - {self._node.name, *engine.connected_peers}
         self._missing = {node: self._missing.get(node, now) for node in missing}
 
-    def own_report(self) -> VoterReport:
+    def own_voter_report(self) -> VoterReport:
         """This node's own status; only for the event loop's thread."""
         consensus, node = self._consensus, self._node
         state, engine = consensus.state, consensus.engine
@@ -117,18 +117,18 @@ class VoterMonitor:
             term=term,
             serves=serves,
             trouble=one_line(consensus.write_problem),
-            waits_for=self._describe_voter_wait() if node.is_leader else "",
+            waits_for=self._explain_voter_selection() if node.is_leader else "",
             silent_s=dict(node.status.silent_s) if node.is_leader else {},
             contacts=list_voter_contacts(state),
         )
 
     async def collect_status(self) -> VotersResponse:
         """The status of all voters, from this node and from those that respond now."""
-        own, now = self.own_report(), self._monotonic()
+        own, now = self.own_voter_report(), self._monotonic()
         others = await fetch_voter_reports(self._calls, sorted({*own.voters, *own.wanted} - {self._node.name}))
         return merge_voter_reports(own, others, {node: now - since for node, since in self._missing.items()})
 
-    def _describe_voter_wait(self) -> str:
+    def _explain_voter_selection(self) -> str:
         """What the choice of voters waits for, and which members cannot vote because no other node can dial them."""
         waits, members = self._node.status.voter_change_wait, self._consensus.state.members.values()
         unreachable = ", ".join(it.node for it in members if not it.addresses)
@@ -137,13 +137,13 @@ class VoterMonitor:
         return f"{waits}; these nodes cannot vote, because no other node can connect to them: {unreachable}"
 
 
-async def fetch_voter_reports(calls: NodeRequester, nodes: Iterable[str]) -> dict[str, VoterReport | CallError]:
+async def fetch_voter_reports(calls: SignedRequestSender, nodes: Iterable[str]) -> dict[str, VoterReport | CallError]:
     """Ask nodes for their own status, or get the error if one does not respond. Only the first QUERIED_MAX, at once."""
     names = [*nodes][:QUERIED_MAX]
     return dict(zip(names, await asyncio.gather(*(_fetch_report(calls, node) for node in names)), strict=True))
 
 
-async def _fetch_report(calls: NodeRequester, node: str) -> VoterReport | CallError:
+async def _fetch_report(calls: SignedRequestSender, node: str) -> VoterReport | CallError:
     try:
         content = await calls.request(node, "GET", REPORT_ROUTE, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
         found = VoterReport.model_validate_json(content)

@@ -7,7 +7,7 @@ from managers.deciders.voter_policy import current_leader
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import COUNTED_MAX
-from managers.state.records.members import MEMBERS_MAX, removal_advice
+from managers.state.records.members import MEMBERS_MAX, member_removal_advice
 
 WARNING_SHARE = 0.9  # share of a limit at which a warning is shown
 
@@ -37,16 +37,18 @@ def find_state_risks(state: ClusterState, node: str, copies: Set[str], peers: Se
         text = f"{node} is the leader, but no other node can reach it directly"
         remedy = "open its port to the other nodes, or start a reachable node, which will take over after a minute"
         yield Condition(type=ConditionType.LEADER_UNREACHABLE, message=text, remedy=remedy)
-    yield from check_state_limits(state)
+    yield from state_size_warnings(state)
     for it, reason in find_implausible_records(state).items():
         if members[it].is_real:  # else it is unfit
             text = f"{it} has reported implausible data, {reason}"
-            yield Condition(type=ConditionType.IMPLAUSIBLE_DATA, message=text, remedy=removal_advice(it), node=it)
+            yield Condition(
+                type=ConditionType.IMPLAUSIBLE_DATA, message=text, remedy=member_removal_advice(it), node=it
+            )
 
 
-def check_state_limits(state: ClusterState) -> Iterator[Condition]:
+def state_size_warnings(state: ClusterState) -> Iterator[Condition]:
     """The size limits that the state is about to reach."""
-    if (count := state.used_name_count) > WARNING_SHARE * MEMBERS_MAX:
+    if (count := state.member_and_token_count) > WARNING_SHARE * MEMBERS_MAX:
         text = f"the cluster has {count:,} members and invitations, and the maximum is {MEMBERS_MAX:,}"
         remedy = "remove nodes that no longer exist (ringrift-p2p nodes remove)"
         yield Condition(type=ConditionType.MEMBER_LIMIT_NEAR, message=text, remedy=remedy)

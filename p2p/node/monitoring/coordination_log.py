@@ -22,7 +22,7 @@ from os.path import samestat
 from pathlib import Path
 
 from managers.machine.node_folder import NODE_LOG
-from managers.runtime.redaction import MASK, compile_secrets
+from managers.runtime.redaction import MASK, compile_secrets_pattern
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import make_writable_folder
 
@@ -74,7 +74,7 @@ def log_to_folder(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> 
             file.close()
 
 
-def hide_secrets(secrets: Iterable[str]) -> None:
+def add_log_secrets(secrets: Iterable[str]) -> None:
     """Keep more values out of the log that `log_to_folder` is writing, such as renewed tokens."""
     for handler in logging.getLogger().handlers:
         if isinstance(handler, BoundedQueueHandler):
@@ -110,7 +110,7 @@ class SecretsFilter(logging.Filter):
     def add(self, secrets: Iterable[str]) -> None:
         """Hide these secrets too."""
         self._secrets.update(secrets)
-        self._known = compile_secrets(self._secrets)
+        self._known = compile_secrets_pattern(self._secrets)
 
     def filter(self, record: logging.LogRecord) -> bool:
         """Replace the secrets in a record; always True."""

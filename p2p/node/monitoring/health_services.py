@@ -14,12 +14,12 @@ PROBE_S = 10.0  # between two rounds of probes of silent nodes
 PROBE_TIMEOUT_S = 60.0
 
 
-async def build_health_services(node: LocalNode, link: ClusterLink, board: StatusCache) -> tuple[Service, ...]:
+async def build_saver_and_peer_probe(node: LocalNode, link: ClusterLink, board: StatusCache) -> tuple[Service, ...]:
     """The services that store facts of the node and probe silent nodes; StorageError if reading the facts fails."""
     breaker = CircuitBreaker()
     saver = LocalStateSaver(link.basics.store, node.clock, node, node.machine, breaker)
     await saver.restore()
-    node.conditions.add_source(lambda: saver.conditions(node.name))
+    node.conditions.add_source(lambda: saver.save_failure_conditions(node.name))
     checks = HealthCheckOrchestrator(
         node.name,
         lambda: LocalHealthInputs(board.health(), node.machine.resources),

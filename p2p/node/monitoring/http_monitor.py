@@ -15,7 +15,7 @@ MEASURE_S = 0.5  # between two measurements
 FLUSH_MEASUREMENTS = 120  # measurements between two log lines on refusals
 
 
-class HttpServerMonitor:
+class LoopLagAndRefusalMonitor:
     """Measures the event loop's delay while it runs."""
 
     def __init__(self, metrics: RequestMetrics, refusals: RefusalLog, store: StateManager) -> None:
@@ -33,7 +33,7 @@ class HttpServerMonitor:
         """Run until cancelled."""
         while True:
             for _ in range(FLUSH_MEASUREMENTS):
-                self._metrics.record_lag(await wait_for_tick(MEASURE_S))
+                self._metrics.record_event_loop_lag(await wait_for_tick(MEASURE_S))
                 beat()
             self._refusals.flush()
             await self.save_refusal_counts()

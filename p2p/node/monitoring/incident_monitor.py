@@ -9,21 +9,21 @@ from contextlib import asynccontextmanager, suppress
 from pydantic import BaseModel, ValidationError
 
 from managers.cluster.reachability import Reachability
-from managers.events.catalog import ConditionCleared, ConditionRaised, LeaderChanged, NodeRestarted
+from managers.events.catalog import ConditionCleared, ConditionRaised, LeaderChanged, NodeRestartedAfterCrash
 from managers.events.incident_history import IncidentHistory
 from managers.events.transition_text import ActivityLine
 from managers.report.diagnostics.incidents import IncidentChange, IncidentTracker, TrackerContext, summarize_changes
-from managers.report.diagnostics.outages import Connectivity, OutageDetector
+from managers.report.diagnostics.outages import MemberReachability, OutageDetector
 from managers.report.status_cache import StatusCache
 from managers.runtime.condition import OUTAGE_TYPES, Condition, ConditionType
 from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
-from managers.runtime.unschedulable import INTENDED, resolve_reason
+from managers.runtime.unschedulable import INTENDED, infer_reason_code
 from managers.state.records.members import LEADER
 from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from p2p.node.orchestrator import Node
 from p2p.notify.notifier import Notifier
-from p2p.notify.schemas import NotificationLogs
+from p2p.notify.schemas import SentNotificationLogs
 from ringrift_core.errors import RingriftError
 
 POLL_S = 1.0
@@ -34,14 +34,14 @@ KIND, NAME = "monitor/1", "state"  # of the record in the node's database
 logger = logging.getLogger(__name__)
 
 
-class _SavedState(BaseModel):
+class _SavedMonitorState(BaseModel):
     is_running: bool = False  # still set at the next start after a crash
     leader: str = ""
-    notified: NotificationLogs = NotificationLogs(logs={})
+    notified: SentNotificationLogs = SentNotificationLogs(logs={})
 
 
 class IncidentMonitor:
-    """The incidents of one node. Run `services` inside `persist_history`."""
+    """The incidents of one node. Run `services` inside `restore_and_save_history`."""
 
     def __init__(self, node: Node, board: StatusCache, link: Callable[[], str]) -> None:
         """`link` returns the URL at which people reach this node, or ""."""
@@ -53,7 +53,7 @@ class IncidentMonitor:
         self._outages: list[Condition] = []
         self._paused: set[str] = set()
         self._history = IncidentHistory(local.router, self._store)
-        self._saved, self._leader, self._save_error = _SavedState(), "", ""
+        self._saved, self._leader, self._save_error = _SavedMonitorState(), "", ""
         sender = ClusterNotificationSender(local, node.link.calls, board, self._detector, link)
         self.notifier = Notifier(local.live_settings.local.notify.webhook_urls, sender, self._tracker, local.clock)
         local.conditions.add_source(self._conditions)
@@ -62,17 +62,17 @@ class IncidentMonitor:
     def services(self) -> list[Service]:
         """Saving is a service of its own, so that a hanging disk delays no notification."""
         return [
-            periodic_service("INCIDENTS", POLL_S, self._poll, timeout_s=POLL_TIMEOUT_S),
+            periodic_service("INCIDENTS", POLL_S, self._update_incidents, timeout_s=POLL_TIMEOUT_S),
             periodic_service("INCIDENT_HISTORY", POLL_S, self._save, timeout_s=POLL_TIMEOUT_S),
             *([self.notifier.service] if self._local.settings.notify.webhook_urls else []),
         ]
 
     @asynccontextmanager
-    async def persist_history(self) -> AsyncIterator[None]:
+    async def restore_and_save_history(self) -> AsyncIterator[None]:
         """Continue where the previous run ended, and record a clean shutdown afterwards; StorageError."""
         self._tracker.open = await self._history.restore()
         try:
-            self._saved = _SavedState.model_validate_json((await self._store.load_records(KIND)).get(NAME, "{}"))
+            self._saved = _SavedMonitorState.model_validate_json((await self._store.load_records(KIND)).get(NAME, "{}"))
         except ValidationError as error:
             logger.warning("the notification log is unreadable, so notifications may be repeated: %s", error)
         self._leader = self._saved.leader
@@ -80,7 +80,9 @@ class IncidentMonitor:
         if self._saved.is_running:
             samples = await self._store.samples()
             down_s = max(0.0, self._local.clock() - samples[-1].at) if samples else None
-            self._history.record(NodeRestarted, {"node_id": self._local.name, "down_seconds": down_s})
+            self._history.publish_and_retain(
+                NodeRestartedAfterCrash, {"node_id": self._local.name, "down_seconds": down_s}
+            )
         try:
             yield
         finally:
@@ -101,7 +103,7 @@ class IncidentMonitor:
                 subject="incident history",
             )
 
-    async def _poll(self) -> None:
+    async def _update_incidents(self) -> None:
         local, now = self._local, self._local.clock()
         if not self._is_guest:  # a guest sees only a part of the cluster
             self._outages = self._detector.update(now, self._observe_connectivity())
@@ -114,9 +116,9 @@ class IncidentMonitor:
             self._record_incident(change)
         for kind, text in summarize_changes(filter(_should_show_in_terminal, changes)):
             if kind == "raised":
-                self._board.add_activity(ActivityLine(at=now, event="trouble", weight="trouble", text=text))
+                self._board.log_activity_line(ActivityLine(at=now, event="trouble", weight="trouble", text=text))
             else:
-                self._board.add_activity(ActivityLine(at=now, event="recovered", weight="outcome", text=text))
+                self._board.log_activity_line(ActivityLine(at=now, event="recovered", weight="outcome", text=text))
 
     def _collect_problems(self) -> list[Condition]:
         """Informational conditions are routine and are left out, except for outages."""
@@ -124,21 +126,21 @@ class IncidentMonitor:
         problems = (condition for condition in conditions if condition.needs_attention)
         return [*self._outages, *(condition for condition in problems if condition.type not in OUTAGE_TYPES)]
 
-    def _observe_connectivity(self) -> Connectivity:
+    def _observe_connectivity(self) -> MemberReachability:
         local, contact, unfit = self._local, self._reachability, self._local.unfit_nodes
-        disconnected = self._voters.missing if self._gossip.connected_peers() else local.state.members
+        disconnected = self._voters.unresponsive_voters if self._gossip.connected_peers() else local.state.members
         lease_s = local.settings.jobs.lease_seconds
         contact.update(local.state, time.monotonic(), lease_s, is_leader=local.is_leader, disconnected=disconnected)
         self._paused &= contact.unreachable  # a silent node no longer reports that it is paused
-        self._paused |= {node for node, reason in unfit.items() if resolve_reason("", reason) in INTENDED}
-        return Connectivity(
+        self._paused |= {node for node, reason in unfit.items() if infer_reason_code("", reason) in INTENDED}
+        return MemberReachability(
             local.state,
             reachable=contact.reachable,
             unreachable=contact.unreachable,
             stopped=contact.stopped,
             paused=self._paused,
             unschedulable=unfit,
-            disconnected_voters=self._voters.missing,
+            disconnected_voters=self._voters.unresponsive_voters,
         )
 
     def _record_leader_change(self) -> None:
@@ -146,19 +148,19 @@ class IncidentMonitor:
         # Without a quorum, a node that has just started may still have an old state
         if lease is not None and lease.node != self._leader and not self._local.consensus.write_problem:
             if self._leader:
-                self._history.record(LeaderChanged, {"node_id": lease.node, "previous": self._leader})
+                self._history.publish_and_retain(LeaderChanged, {"node_id": lease.node, "previous": self._leader})
             self._leader = lease.node
 
     def _record_incident(self, incident: IncidentChange) -> None:
         ((change, text),) = summarize_changes([incident])
         payload = {**ConditionRaised.build_payload(incident.condition), "summary": text}
         if change == "raised":
-            self._history.record(ConditionRaised, payload)
+            self._history.publish_and_retain(ConditionRaised, payload)
         else:
-            self._history.record(ConditionCleared, {**payload, "outcome": change})
+            self._history.publish_and_retain(ConditionCleared, {**payload, "outcome": change})
 
     async def _save(self, *, is_running: bool = True) -> None:
-        state = _SavedState(is_running=is_running, leader=self._leader, notified=self.notifier.sent_logs)
+        state = _SavedMonitorState(is_running=is_running, leader=self._leader, notified=self.notifier.sent_logs)
         try:
             await self._history.save()
             if state != self._saved or not is_running:  # a cancelled write may still have reached the disk

@@ -19,9 +19,9 @@ from managers.report.status_cache import StatusCache
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import LEADER
-from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.notify.notifier import NotificationSender, Notifier
-from p2p.notify.schemas import LOGS_BYTES_MAX, NotificationLogs
+from p2p.consensus.nonvoter.replica import SignedRequestSender
+from p2p.notify.notifier import Notifier, StandaloneSenderPolicy
+from p2p.notify.schemas import LOGS_BYTES_MAX, SentNotificationLogs
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 
 ROUTE = "/cluster/notifications"
@@ -31,13 +31,13 @@ CALL_TIMEOUT_S = 3.0
 logger = logging.getLogger(__name__)
 
 
-class ClusterNotificationSender(NotificationSender):
+class ClusterNotificationSender(StandaloneSenderPolicy):
     """A node as one of the possible senders of its cluster."""
 
     def __init__(
         self,
         node: LocalNode,
-        calls: NodeRequester,
+        calls: SignedRequestSender,
         board: StatusCache,
         outages: OutageDetector,
         link: Callable[[], str],
@@ -54,13 +54,13 @@ class ClusterNotificationSender(NotificationSender):
         """Whether this node leads."""
         return self._node.is_leader
 
-    def delay_s(self, condition: Condition, /) -> float | None:
+    def notify_after_s(self, condition: Condition, /) -> float | None:
         """Restarts get time to finish."""
         if condition.type is ConditionType.NODE_DOWN:
             return NOTIFY_AFTER_S
         if _is_routine_for_rentals(condition, self._node.state):
             return None
-        return RESTART_S if self._outages.is_restarting else NOTIFY_AFTER_S
+        return RESTART_S if self._outages.is_any_node_restarting else NOTIFY_AFTER_S
 
     def announcements(self) -> Iterator[Notification]:
         """The champions that were promoted since this node started, unless an old leader has announced them."""
@@ -86,7 +86,7 @@ class ClusterNotificationSender(NotificationSender):
             content = await self._calls.request(
                 peer, "POST", ROUTE, body, timeout_s=CALL_TIMEOUT_S, bytes_max=LOGS_BYTES_MAX
             )
-            response = NotificationLogs.model_validate_json(content)
+            response = SentNotificationLogs.model_validate_json(content)
         except (CallError, ValidationError) as error:
             logger.debug("cannot exchange notification logs: %s", error)
             # Release 0.3.0 lacks the route, and sends by the same ranking without exchanging logs

@@ -14,7 +14,7 @@ from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.gossip.member_record import ADDRESSES_MAX, Dialability, MemberHealth, NodeMetadata
-from p2p.membership.liveness.heartbeat import HeartbeatTimes
+from p2p.membership.liveness.heartbeat import RoundTripAndSkew
 
 ROOT_CHANGE_S = 0.2  # per member: least time between two new manifest roots, because each one travels to all members
 
@@ -64,19 +64,19 @@ class SelfReporter:
 
     # ---- by heartbeat, to the leader: its machine and its jobs ----
 
-    def build_heartbeat(self, measured: HeartbeatTimes) -> NodeReport:
+    def build_heartbeat(self, measured: RoundTripAndSkew) -> NodeReport:
         """The node's report as of now, with what only the leader needs."""
-        accused = dict(islice(self._pipeline.files.accused.items(), ACCUSED_MAX))
+        accused = dict(islice(self._pipeline.files.audit_failures.items(), ACCUSED_MAX))
         conditions = select_forwarded(self._node.conditions.active, self._node.name)
         fields = {**dict(self._node.report), **asdict(measured), "accused": accused, "conditions": conditions}
         return NodeReport.model_validate(fields)
 
     def can_skip_heartbeat(self) -> bool:
         """Whether the leader needs no heartbeat now: this node is idle, and gossip shows every member to everybody."""
-        members, observed = self._node.state.members, self._node.membership.gossip.observations()
+        members, observed = self._node.state.members, self._node.membership.gossip.member_observations()
         return not self._node.jobs.running and len(observed.keys() & members.keys()) == len(members) - 1
 
-    def on_gauntlet_progress(self, wake: Callable[[], None]) -> None:
+    def wake_on_gauntlet_progress(self, wake: Callable[[], None]) -> None:
         """Call `wake` when a gauntlet begins its next games: the leader gives parts of the rest to other nodes."""
 
         def on_report(_job: Job, report: JobMessage) -> None:

@@ -12,7 +12,7 @@ URLS: Mapping[str, str] = {vast.NAME: vast.URL, runpod.NAME: runpod.URL}
 
 
 @asynccontextmanager
-async def open_account(
+async def open_provider_client(
     provider: str, key: SecretToken, clock: Callable[[], float], url: str = ""
 ) -> AsyncIterator[Provider]:
     """An account with one of the providers in URLS, until the block ends.

@@ -153,7 +153,7 @@ class ProviderClient:
                 raise OrderRefusedError(f"{self.provider} is rate-limiting these calls for {wait_s:.0f} s")
             if wait_s > 0:
                 await self._sleep(wait_s)
-            await self._wait_for_account_limit()
+            await self._wait_for_account_rate_limit()
             outcome = await self._send(endpoint, target, content)
             self._back_off(endpoint, endpoint.pause_s)
             if isinstance(outcome, ApiResponse):
@@ -162,7 +162,7 @@ class ProviderClient:
         finally:
             limit.lock.release()
 
-    async def _wait_for_account_limit(self) -> None:
+    async def _wait_for_account_rate_limit(self) -> None:
         now = self._monotonic()
         start = max(now, self._next_call_at)
         self._next_call_at = start + self._spacing_s
@@ -181,7 +181,7 @@ class ProviderClient:
         limits, no_retry = aiohttp.ClientTimeout(total=endpoint.limit_s), _no_retry_middleware()
         what = f"{self.provider}: {endpoint.method} {endpoint.path}"
         try:
-            async with await self._http.send(
+            async with await self._http.send_streaming(
                 endpoint.method, self._address, target, content, limits=limits, headers=headers, signing=no_retry
             ) as response:
                 parts = [part async for part in iter_body_chunks(response, RESPONSE_BYTES_MAX)]

@@ -19,12 +19,12 @@ from managers.rental.provider import (
     MEMORY_GB_PER_GPU,
     AccountBlockedError,
     ListedMachine,
+    MachineLaunchSpec,
     MachineOffer,
-    MachineOrder,
     MachineStatus,
     OfferGoneError,
     OfferHardware,
-    OfferSearch,
+    OfferSearchCriteria,
     OrderRefusedError,
     ProviderError,
     meets_requirements,
@@ -144,7 +144,7 @@ class RunpodProvider:
         self._clock = clock
         self._running: dict[_BootKey, _PodRuntime] = {}  # of machines whose container runs
 
-    async def search_offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
+    async def search_offers(self, search: OfferSearchCriteria) -> Sequence[MachineOffer]:
         """Machines that could be rented now, the cheapest first."""
         if search.spot or not search.gpus:
             return ()
@@ -160,15 +160,15 @@ class RunpodProvider:
     async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account; ProviderError if the list cannot be read."""
         pods = [pod async for pod in self._list_pods() if pod.status != GONE]
-        running = {_boot_key(pod): pod for pod in pods if pod.status == "RUNNING"}
+        running = {_pod_boot_identity(pod): pod for pod in pods if pod.status == "RUNNING"}
         self._running = {start: it for start, it in self._running.items() if start in running}
         for start in list(running.keys() - self._running.keys())[:DETAILS_MAX]:
             runtime = running[start].runtime or await self._fetch_pod_runtime(running[start].id)
             if runtime is not None:
                 self._running[start] = runtime
-        return [_parse_machine(pod, self._running.get(_boot_key(pod))) for pod in pods]
+        return [_parse_machine(pod, self._running.get(_pod_boot_identity(pod))) for pod in pods]
 
-    async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
+    async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         """Rent a machine; returns its id."""
         response = await self._calls.request(RENT, body=_build_order_body(offer, order, self._clock() + FIRST_S))
         return _require_status(response, 201).parse(_Pod).id
@@ -212,7 +212,7 @@ def _require_last_page(page: _PodListPage) -> None:
         )
 
 
-def _parse_offers(gpu: _GpuType, cloud: str, search: OfferSearch) -> Iterator[MachineOffer]:
+def _parse_offers(gpu: _GpuType, cloud: str, search: OfferSearchCriteria) -> Iterator[MachineOffer]:
     """An offer for each data center that has enough of these GPUs; one for the cloud if it names no data center."""
     price, most = gpu.price.get(cloud.lower()), gpu.most.get(cloud.lower())
     wanted = search.gpu.replace("_", " ").casefold()
@@ -240,7 +240,7 @@ def _parse_offers(gpu: _GpuType, cloud: str, search: OfferSearch) -> Iterator[Ma
         )
 
 
-def _build_order_body(offer: MachineOffer, order: MachineOrder, until: float) -> Mapping[str, object]:
+def _build_order_body(offer: MachineOffer, order: MachineLaunchSpec, until: float) -> Mapping[str, object]:
     """The body of an order. What is on the volume is all that survives a stop.
 
     A container that exits is restarted, and costs money, for ever: the start script does not exit, and `stopAt` ends
@@ -262,7 +262,7 @@ def _build_order_body(offer: MachineOffer, order: MachineOrder, until: float) ->
     }
 
 
-def _boot_key(pod: _Pod) -> _BootKey:
+def _pod_boot_identity(pod: _Pod) -> _BootKey:
     return pod.id, pod.started_at
 
 

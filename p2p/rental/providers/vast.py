@@ -17,16 +17,16 @@ from managers.rental.provider import (
     LINK_MBIT_MIN,
     AccountBlockedError,
     ListedMachine,
+    MachineLaunchSpec,
     MachineOffer,
-    MachineOrder,
     MachineStatus,
     OfferGoneError,
     OfferHardware,
-    OfferSearch,
+    OfferSearchCriteria,
     OrderRefusedError,
     ProviderError,
     meets_requirements,
-    required_memory_gb,
+    required_host_ram_gb,
 )
 from managers.rental.traffic_costs import FREE, TrafficPrice
 from managers.state.printable_line import one_line
@@ -150,7 +150,7 @@ class VastProvider:
     def __init__(self, calls: ProviderClient) -> None:
         self._calls = calls
 
-    async def search_offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
+    async def search_offers(self, search: OfferSearchCriteria) -> Sequence[MachineOffer]:
         """Machines that could be rented now, the cheapest first."""
         price = "min_bid" if search.spot else "dph_total"
         filters: dict[str, object] = {
@@ -160,7 +160,7 @@ class VastProvider:
             "external": {"eq": False},
             "num_gpus": {"eq": search.gpus},
             "disk_space": {"gte": search.disk_gb},
-            "cpu_ram": {"gte": MB_PER_GB * required_memory_gb(search.gpus)},
+            "cpu_ram": {"gte": MB_PER_GB * required_host_ram_gb(search.gpus)},
             "inet_down": {"gte": LINK_MBIT_MIN},
             "inet_up": {"gte": LINK_MBIT_MIN},
             "direct_port_count": {"gte": 1},
@@ -197,9 +197,9 @@ class VastProvider:
             query["after_token"] = page.next_token
         raise ProviderError(f"{NAME} returned a machine list with too many pages to read")
 
-    async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
+    async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         """Rent a machine; returns its id."""
-        if len(_pack_start_script(order.start)) > START_CHARS_MAX:
+        if len(_compress_start_script(order.start)) > START_CHARS_MAX:
             raise OrderRefusedError(f"{NAME}: the packed start script is longer than {START_CHARS_MAX} characters")
         response = await self._calls.request(RENT, offer.offer_id, body=_build_order_body(offer, order))
         result = _parse_order_response(response)
@@ -265,7 +265,7 @@ def _parse_offer(offer: _Offer, *, spot: bool) -> MachineOffer:
     )
 
 
-def _pack_start_script(script: str) -> str:
+def _compress_start_script(script: str) -> str:
     """The script, or a shorter one that unpacks and runs it."""
     if len(script) <= START_CHARS_MAX:
         return script
@@ -273,7 +273,7 @@ def _pack_start_script(script: str) -> str:
     return f'#!/bin/sh\neval "$(echo {packed} | base64 -d | gunzip)"\n'
 
 
-def _build_order_body(offer: MachineOffer, order: MachineOrder) -> Mapping[str, object]:
+def _build_order_body(offer: MachineOffer, order: MachineLaunchSpec) -> Mapping[str, object]:
     """The body of an order; the environment also names the ports."""
     ports = {f"-p {port}:{port}": "1" for port in order.ports}
     content: dict[str, object] = {
@@ -282,7 +282,7 @@ def _build_order_body(offer: MachineOffer, order: MachineOrder) -> Mapping[str, 
         "disk": order.disk_gb,
         "label": order.name,
         "runtype": "ssh_direct",
-        "onstart": _pack_start_script(order.start),
+        "onstart": _compress_start_script(order.start),
         "env": {**order.environment, **ports},
         "target_state": "running",
         "cancel_unavail": True,

@@ -19,7 +19,7 @@ RequestBody = Mapping[str, object] | bytes | None  # a mapping is sent as JSON
 
 
 @contextmanager
-def open_response(
+def send_and_open_response(
     connection: HTTPConnection,
     method: str,
     target: str,

@@ -24,8 +24,8 @@ from managers.state.schema_detection import SCHEMA_NEWEST
 from p2p.auth.schema_fence import SCHEMA_HEADER
 from p2p.auth.traffic_lanes import Lane
 from p2p.transport.dns_resolver import RESOLVER
-from p2p.transport.path_mtu import create_clamped_socket
-from p2p.transport.tls.contexts import RelayedNodeVerifier
+from p2p.transport.path_mtu import create_mss_limited_socket
+from p2p.transport.tls.contexts import RelayedCertVerifier
 from p2p.transport.tls.key_pins import SERVER_NAME, KeyPin, PinMismatchError, unverified_tls_context
 from ringrift_core.errors import InvariantError
 
@@ -54,7 +54,7 @@ class HttpResponse(NamedTuple):
 class RelayDialler(Protocol):
     """Reaches nodes that cannot be dialled."""
 
-    trust: RelayedNodeVerifier | None  # None: this node has no configured certificate
+    trust: RelayedCertVerifier | None  # None: this node has no configured certificate
 
     async def dial(self, node: str, lane: Lane) -> socket.socket:
         """A TCP connection to a node; OSError if there is none."""
@@ -151,7 +151,7 @@ class HttpClient:
                 limit_per_host=self._per_node_max,
                 keepalive_timeout=KEEPALIVE_S,
                 resolver=RESOLVER,
-                socket_factory=create_clamped_socket,
+                socket_factory=create_mss_limited_socket,
             ),
             cookie_jar=aiohttp.DummyCookieJar(),
             trust_env=False,
@@ -167,7 +167,7 @@ class HttpClient:
         if self._session is not None:
             await self._session.close()
 
-    async def send(
+    async def send_streaming(
         self,
         method: str,
         address: str,
@@ -224,7 +224,9 @@ class HttpClient:
         pin: KeyPin | None = None,
     ) -> HttpResponse:
         """Send a request and read the response; BodyTooLargeError for a body of more than `bytes_max` bytes."""
-        async with await self.send(method, address, target, body, limits=limits, headers=headers, pin=pin) as response:
+        async with await self.send_streaming(
+            method, address, target, body, limits=limits, headers=headers, pin=pin
+        ) as response:
             content = b"".join([part async for part in iter_body_chunks(response, bytes_max)])
             return HttpResponse(response.status, response.content_type, content)
 

@@ -8,10 +8,10 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 from p2p.auth.credentials import ADMIN_VARIABLE
-from p2p.transport.client.blocking_http import RequestBody, open_response, read_response_body
+from p2p.transport.client.blocking_http import RequestBody, read_response_body, send_and_open_response
 from p2p.transport.client.errors import parse_error_body
 from p2p.transport.unix_socket import read_socket_record
-from ringrift_core.config.environment import process_environment, read_secret
+from ringrift_core.config.environment import copy_environment, read_secret
 from ringrift_core.errors import RingriftError
 
 TIMEOUT_S = 15.0
@@ -92,7 +92,7 @@ def _send_request(
     node, timeout_s = f"the node in {connection.data_dir}", connection.timeout_s
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     try:
-        with open_response(connection, method, path, body, headers) as response:
+        with send_and_open_response(connection, method, path, body, headers) as response:
             status, content = response.status, read_response_body(response, node, timeout_s)
     except TimeoutError:
         raise RingriftError(f"{node} (process {connection.pid}) has not responded within {timeout_s:g} s") from None
@@ -102,7 +102,7 @@ def _send_request(
         return content
     error_body = parse_error_body(content)
     if token is None and error_body is not None and error_body.code in NEEDS_TOKEN_CODES:
-        token = read_secret(ADMIN_VARIABLE, process_environment())
+        token = read_secret(ADMIN_VARIABLE, copy_environment())
         if token is not None:
             return _send_request(connection, method, path, body, token)
     from p2p.transport.server.error_responses import RequestError  # noqa: PLC0415 - loads aiohttp, which commands do without

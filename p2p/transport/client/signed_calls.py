@@ -133,7 +133,7 @@ class NodeRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class ContentEncoding:
+class DownloadEncoding:
     """An encoding that a download accepts."""
 
     name: str
@@ -214,7 +214,7 @@ class SignedClient:
         timeout_s: float,
         silence_s: float,
         wait_s: int = 0,
-        encoding: ContentEncoding | None = None,
+        encoding: DownloadEncoding | None = None,
     ) -> AsyncIterator[AsyncIterator[bytes]]:
         """Download the bytes first..stop-1 of a file, in parts as they arrive; CallError also while they are read.
 
@@ -255,7 +255,7 @@ class SignedClient:
                         await self._send_with_clock_retry(call)  # to learn the reason, and the node's clock
                         reasons.append(f"{address}: it did not open a WebSocket")
                     except (aiohttp.ClientError, OSError) as error:
-                        reasons += _describe_failure(address, error, reasons[1:])
+                        reasons += _describe_connect_failure(address, error, reasons[1:])
         except TimeoutError:
             raise CallTimeoutError(node, f"no connection in {timeout_s:g} s") from None
         raise UnreachableError(node, "; ".join(reasons[1:] or reasons))
@@ -277,7 +277,7 @@ class SignedClient:
             self._record_failure(node, f"no complete response within {call.timeout_s:g} s")
             raise CallTimeoutError(node, f"no complete response within {call.timeout_s:g} s") from None
         except (UnreachableError, CallTimeoutError) as error:
-            if self._counts_for_breaker(error):
+            if self._is_breaker_failure(error):
                 self._record_failure(node, str(error))
             _put_lru(self._error_codes, node, error.codes)
             raise
@@ -290,7 +290,7 @@ class SignedClient:
         self._breaker.record_failure(node, reason)
         _put_lru(self._failed, node, None)
 
-    def _counts_for_breaker(self, error: CallError) -> bool:
+    def _is_breaker_failure(self, error: CallError) -> bool:
         if not isinstance(error, UnverifiedAddressError):
             return True
         now = asyncio.get_running_loop().time()
@@ -338,7 +338,7 @@ class SignedClient:
             try:
                 response = await self._send_to_address(call, address)
             except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
-                reasons += _describe_failure(address, error, reasons)
+                reasons += _describe_connect_failure(address, error, reasons)
                 codes.add(classify_tls_error(error))
             except (aiohttp.ClientError, OSError) as error:
                 reasons.append(f"{address}: {describe_client_error(error)}")
@@ -371,7 +371,7 @@ class SignedClient:
 
     async def _send_to_address(self, call: NodeRequest, address: str) -> aiohttp.ClientResponse:
         """The response from one address; CallRefusedError for an error status, with what the body says."""
-        response = await self._http.send(
+        response = await self._http.send_streaming(
             call.method,
             address,
             call.target,
@@ -428,7 +428,7 @@ def _is_relayed(address: str) -> bool:
     return address.endswith(f":{RELAYED_PORT}")
 
 
-def _describe_failure(address: str, error: Exception, others: Sequence[str]) -> list[str]:
+def _describe_connect_failure(address: str, error: Exception, others: Sequence[str]) -> list[str]:
     """Why the connection failed; failed relays are mentioned only for a node without an address."""
     if _is_relayed(address):
         return [] if others else [f"through other nodes: {describe_client_error(error)}"]

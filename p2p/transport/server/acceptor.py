@@ -36,7 +36,7 @@ from p2p.auth.traffic_lanes import Lane
 from p2p.transport.peer_address import get_ip_address, rate_limit_key
 from p2p.transport.server.connection_slots import ConnectionLimits, ConnectionSlot, ConnectionSlots
 from p2p.transport.server.refusal_log import RefusalLog
-from p2p.transport.tcp_sockets import RelayedSocket, SendTrackingSocket, TcpOption, set_tcp_option
+from p2p.transport.tcp_sockets import LastSendTimeSocket, RelayedSocket, TcpOption, set_tcp_option
 from p2p.transport.tls import plain_http
 
 RECEIVED_BYTES_MAX = 4096  # read from a connection at once; in chunks of one byte they take some 5 ms to parse
@@ -72,7 +72,7 @@ def create_limited_runner(app: web.Application, limits: ConnectionLimits, refusa
         max_line_size=FIELD_BYTES_MAX,
         max_field_size=FIELD_BYTES_MAX,
         max_headers=HEADERS_MAX,
-        logger=_create_protocol_logger(refusals),
+        logger=_create_aiohttp_logger(refusals),
     )
 
 
@@ -148,7 +148,7 @@ class ConnectionAcceptor:
                 logger.warning("cannot accept a connection: %s", error.strerror)
                 await asyncio.sleep(ACCEPT_PAUSE_S)
                 continue
-            self._admit_connection(server, SendTrackingSocket(fileno=connection.detach()), str(end[0]))
+            self._admit_connection(server, LastSendTimeSocket(fileno=connection.detach()), str(end[0]))
 
     def take_relayed(self, connection: socket.socket, relay: str) -> None:
         """Serve a connection that another node has made through a relay, as if it had come to the port."""
@@ -159,7 +159,7 @@ class ConnectionAcceptor:
         else:
             self._admit_connection(self._runner.server, relayed, relayed.getpeername()[0])
 
-    def _admit_connection(self, server: web.Server, connection: SendTrackingSocket, address: str) -> None:
+    def _admit_connection(self, server: web.Server, connection: LastSendTimeSocket, address: str) -> None:
         """Start a connection, if necessary in place of one that is idle."""
         slot = ConnectionSlot(rate_limit_key(address))
         has_slot, evicted = self._slots.acquire(slot)
@@ -170,7 +170,7 @@ class ConnectionAcceptor:
             watched = TimeoutProtocol(server(), self._limits, self._refusals)
             watched.slot = slot
             watched.on_end, watched.on_idle = partial(self._slots.release, slot), partial(self._slots.mark_idle, slot)
-            watched.on_member = lambda node, lane: self._evict_slot(self._slots.assign_to_member(node, slot, lane))
+            watched.on_member = lambda node, lane: self._evict_slot(self._slots.move_to_member_slots(node, slot, lane))
             starting = self._spawn_task(self._start_connection(watched, connection, address))
             starting.add_done_callback(lambda _: _close_if_unstarted(watched, connection))  # also if it never began
             slot.abort = starting.cancel
@@ -183,7 +183,7 @@ class ConnectionAcceptor:
             evicted.abort()
             self._log_refusal("too_many_connections", 503, evicted.site)
 
-    async def _start_connection(self, watched: "TimeoutProtocol", connection: SendTrackingSocket, address: str) -> None:
+    async def _start_connection(self, watched: "TimeoutProtocol", connection: LastSendTimeSocket, address: str) -> None:
         watched.sent_s = lambda: connection.sent_s
         try:
             async with asyncio.timeout(self._limits.headers_s if self._tls is None else self._limits.handshake_s):
@@ -205,14 +205,14 @@ class ConnectionAcceptor:
 
     def _require_tls(self, handle: RequestHandler) -> RequestHandler:
         async def tls_only(request: web.BaseRequest) -> web.StreamResponse:
-            if plain_http.is_request_allowed(request):
+            if plain_http.is_tls_or_exempt(request):
                 return await handle(request)
             self._log_refusal(plain_http.CODE, 400, str(request.remote))
             return plain_http.https_required_response()
 
         return tls_only
 
-    def _hand_off_to_raft(self, connection: SendTrackingSocket) -> None:
+    def _hand_off_to_raft(self, connection: LastSendTimeSocket) -> None:
         if self._on_voter_connection is not None:
             self._on_voter_connection(socket.socket(fileno=connection.detach()))
 
@@ -303,7 +303,7 @@ class TimeoutProtocol(asyncio.BufferedProtocol):
         self.slot.busy = True
         self._cancel_timeout("slow_headers")
 
-    def resize_buffer(self, size_bytes: int) -> None:
+    def set_read_buffer_size(self, size_bytes: int) -> None:
         """Read this much at once, until the current request ends."""
         if len(self._buffer) != size_bytes:
             self._buffer = memoryview(bytearray(size_bytes))
@@ -311,7 +311,7 @@ class TimeoutProtocol(asyncio.BufferedProtocol):
     def on_request_end(self) -> None:
         """Start the timeout for the headers of the next request; the client may still be reading this response."""
         self._has_partial_request = self.slot.busy = False
-        self.resize_buffer(RECEIVED_BYTES_MAX)
+        self.set_read_buffer_size(RECEIVED_BYTES_MAX)
         self.on_idle()
         if self._transport is not None and "slow_headers" not in self._timers:
             self._start_timeout("slow_headers", self._limits.headers_s)
@@ -343,7 +343,7 @@ class TimeoutProtocol(asyncio.BufferedProtocol):
         self._transport.abort()
 
 
-def mark_authenticated(
+def record_connection_auth(
     transport: asyncio.BaseTransport | None,
     *,
     known: bool,
@@ -362,11 +362,11 @@ def mark_authenticated(
             connection.on_member(member, lane)
 
 
-def expect_large_body(transport: asyncio.BaseTransport | None) -> None:
+def enlarge_read_buffer(transport: asyncio.BaseTransport | None) -> None:
     """Receive the rest of an admitted request in larger pieces."""
     connection = None if transport is None else transport.get_protocol()
     if isinstance(connection, TimeoutProtocol):
-        connection.resize_buffer(LARGE_BODY_BUFFER_BYTES)
+        connection.set_read_buffer_size(LARGE_BODY_BUFFER_BYTES)
 
 
 def raise_open_file_limit() -> None:
@@ -396,7 +396,7 @@ class BadRequestLogFilter(logging.Filter):
         return False
 
 
-def _create_protocol_logger(refusals: RefusalLog) -> logging.Logger:
+def _create_aiohttp_logger(refusals: RefusalLog) -> logging.Logger:
     """A logger for one server. It is not registered, since its filter belongs to that server.
 
     Its level is DEBUG, since aiohttp logs some errors of clients at that level.

@@ -20,7 +20,7 @@ ORIGIN = re.compile(f"(https?)://{_NAME}")
 OWN_SITES = frozenset({"same-origin", "none"})  # none: the user typed the URL
 
 
-class PageOrigin(StrEnum):
+class PageOriginKind(StrEnum):
     """What kind of page has sent a request."""
 
     NONE = "none"  # not a browser, as far as the headers show
@@ -49,18 +49,18 @@ def classify_page_origin(
     public_url: str | None = None,
     *,
     proxied: bool = False,
-) -> PageOrigin:
+) -> PageOriginKind:
     """What kind of page has sent a request to `host`, by its `Origin` and `Sec-Fetch-Site` headers.
 
     Pages at `public_url` are this node's too. A proxy may change scheme and host, so behind one the browser's claim
     that a request has the same origin is enough; browsers send it only over https and to localhost.
     """
     if proxied and list(fetch_sites) == ["same-origin"]:
-        return PageOrigin.OWN
+        return PageOriginKind.OWN
     own = {(scheme, host), parse_public_origin(public_url) or (scheme, host)}
     if any(_parse_origin(origin) not in own for origin in origins) or not OWN_SITES.issuperset(fetch_sites):
-        return PageOrigin.FOREIGN
-    return PageOrigin.OWN if origins or fetch_sites else PageOrigin.NONE
+        return PageOriginKind.FOREIGN
+    return PageOriginKind.OWN if origins or fetch_sites else PageOriginKind.NONE
 
 
 def parse_public_origin(public_url: str | None) -> tuple[str, HostHeader] | None:

@@ -74,7 +74,9 @@ class ConnectionSlots:
             self._add_slot(slot)
         return evicted is not None, evicted
 
-    def assign_to_member(self, member: str, slot: ConnectionSlot, lane: Lane = Lane.CONTROL) -> ConnectionSlot | None:
+    def move_to_member_slots(
+        self, member: str, slot: ConnectionSlot, lane: Lane = Lane.CONTROL
+    ) -> ConnectionSlot | None:
         """Move a connection to the slots of the member that uses it; returns a connection to close for it, if any.
 
         It stays in its shared slot if all slots of the member are busy.

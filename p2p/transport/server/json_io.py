@@ -79,7 +79,7 @@ async def read_body(request: web.Request, limit_s: float, bytes_max: int) -> byt
     return content
 
 
-def check_json(content: bytes) -> None:
+def require_valid_json(content: bytes) -> None:
     """RequestError unless a body is empty, or JSON in UTF-8 of at most DEPTH_MAX levels."""
     if not content:
         return

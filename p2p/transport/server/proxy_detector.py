@@ -86,7 +86,7 @@ def _is_held_by_proxy(proxies: tuple[_ProxyProcess, ...], port: int, own_port: i
     held, users = set[str](), set[int]()
     for proxy in proxies:  # before the table is read, so that a socket that is open there cannot be missed here
         try:
-            held.update(_list_open_files(proxy.pid))
+            held.update(_list_process_fds(proxy.pid))
         except PermissionError:
             users.add(proxy.uid)
         except OSError:  # it has ended
@@ -95,7 +95,7 @@ def _is_held_by_proxy(proxies: tuple[_ProxyProcess, ...], port: int, own_port: i
     return not ends or any(uid in users or f"socket:[{inode}]" in held for uid, inode in ends)
 
 
-def _list_open_files(pid: int) -> Iterator[str]:
+def _list_process_fds(pid: int) -> Iterator[str]:
     for link in Path(PROC, str(pid), "fd").iterdir():
         with suppress(FileNotFoundError):
             yield str(link.readlink())

@@ -17,10 +17,10 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from p2p.auth.expiry_warnings import CertificateValidity, format_utc_time
 from p2p.auth.secret_reloader import SecretReloader
 from p2p.transport.tls.contexts import (
-    RelayedNodeVerifier,
-    RenewableContext,
+    RelayedCertVerifier,
+    SwappableTlsContext,
+    client_context_with_cas,
     create_server_context,
-    create_trusting_context,
 )
 from ringrift_core.config.environment import ConfigError
 
@@ -29,10 +29,10 @@ CHAIN_MAX = 10  # certificates; CAs that sign each other form a cycle
 NAME_CHARS_MAX = 100  # of a CA in a message
 
 
-class ClientContext(RenewableContext):
+class RelayAwareClientContext(SwappableTlsContext):
     """Verifies servers by their address, and through `relayed` nodes that have none."""
 
-    relayed: RelayedNodeVerifier
+    relayed: RelayedCertVerifier
 
 
 class ReloadingTlsContexts:
@@ -46,9 +46,9 @@ class ReloadingTlsContexts:
         wall: Callable[[], float] = time.time,  # noqa: TID251 - the clock by which OpenSSL verifies
     ) -> None:
         """`files` are certificate and key; None for a client only. Reads them; ConfigError if they cannot be used."""
-        self.server = RenewableContext(ssl.PROTOCOL_TLS_SERVER)
-        self.client = ClientContext(ssl.PROTOCOL_TLS_CLIENT)
-        self.client.relayed = RelayedNodeVerifier()
+        self.server = SwappableTlsContext(ssl.PROTOCOL_TLS_SERVER)
+        self.client = RelayAwareClientContext(ssl.PROTOCOL_TLS_CLIENT)
+        self.client.relayed = RelayedCertVerifier()
         self.chain: tuple[CertificateValidity, ...] = ()  # of the certificate in use, then of its issuers
         self._load_server = load_server
         self._wall = wall
@@ -82,9 +82,9 @@ class ReloadingTlsContexts:
         if not self._is_started:  # loading a system's CAs takes long enough to do it only once at the start
             return
         trusted = [*self._own, *self._authorities]  # from memory: one of the files may be half-written now
-        self.client.current = create_trusting_context(trusted)
+        self.client.current = client_context_with_cas(trusted)
         if self._leaf is not None:
-            self.client.relayed.update_certificate(create_trusting_context(trusted), self._leaf)
+            self.client.relayed.update_certificate(client_context_with_cas(trusted), self._leaf)
             chain = build_chain(self._leaf, trusted)
             self.chain = tuple(_read_validity(link, is_leaf=link is self._leaf) for link in chain)
 

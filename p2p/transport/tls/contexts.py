@@ -59,7 +59,7 @@ def create_client_context(cert: Path | None = None) -> ssl.SSLContext:
     return context
 
 
-def create_trusting_context(certificates: Sequence[bytes]) -> ssl.SSLContext:
+def client_context_with_cas(certificates: Sequence[bytes]) -> ssl.SSLContext:
     """The context of a client that trusts the system's CAs and these DER certificates."""
     context = create_client_context()
     if certificates:
@@ -67,7 +67,7 @@ def create_trusting_context(certificates: Sequence[bytes]) -> ssl.SSLContext:
     return context
 
 
-class RenewableContext(ssl.SSLContext):
+class SwappableTlsContext(ssl.SSLContext):
     """Hands each new connection to `current`, which can be replaced while listeners and pools hold this object.
 
     A context cannot be renewed in place: it never forgets a CA, and a failed load leaves it without a matching key.
@@ -90,7 +90,7 @@ class RenewableContext(ssl.SSLContext):
         return context
 
 
-class RelayedNodeVerifier:
+class RelayedCertVerifier:
     """Verifies nodes without an address: their certificate is that of this node, which all share, or has their name."""
 
     def __init__(self, cert: Path | None = None) -> None:

@@ -70,7 +70,7 @@ def create_node_key_context(data_dir: Path, configured: ssl.SSLContext | None) -
 
     Reads and writes the data folder; StorageError if that fails.
     """
-    pem = load_or_create_key(data_dir).export_certificate(SERVER_NAME)
+    pem = load_or_create_key(data_dir).export_cert_and_private_key(SERVER_NAME)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     folder = data_dir / IDENTITY_FOLDER

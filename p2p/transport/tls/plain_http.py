@@ -14,7 +14,7 @@ ALLOWED = "/cluster/relay"  # signed, without secrets; what follows is encrypted
 PACKAGE = "/package/"  # public; a rented machine checks it against the digest in its rental order
 
 
-def is_request_allowed(request: web.BaseRequest) -> bool:
+def is_tls_or_exempt(request: web.BaseRequest) -> bool:
     """Whether a port with TLS serves a request."""
     return request.secure or request.path == ALLOWED or request.path.startswith((f"{ALLOWED}/", PACKAGE))
 

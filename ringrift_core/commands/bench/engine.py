@@ -86,7 +86,7 @@ def final_state_checksum(batch: GameBatch) -> str:
     return hashlib.sha256(batch.hashes().astype("<i8").tobytes()).hexdigest()[:16]
 
 
-def ratio_to_baseline(runs: Sequence[float], baseline: Sequence[float]) -> float:
+def median_speedup(runs: Sequence[float], baseline: Sequence[float]) -> float:
     """Median ratio of a run's rate to the mean rate of the baseline before and after it; `baseline` is [runs + 1]."""
     around = zip(runs, baseline[:-1], baseline[1:], strict=True)
     return round(median(rate / ((before + after) / 2) for rate, before, after in around), 4)

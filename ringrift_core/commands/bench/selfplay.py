@@ -15,7 +15,7 @@ from typing import TypeVar
 import numba
 import torch
 
-from ringrift_core.commands.bench.engine import cpu_name, ratio_to_baseline
+from ringrift_core.commands.bench.engine import cpu_name, median_speedup
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.autotune.inference import choose_device, make_evaluator
@@ -56,7 +56,7 @@ class SelfplayBenchResult:
 
 
 @dataclass(slots=True)
-class RecordingEvaluator:
+class BatchRecordingEvaluator:
     """An evaluator that records some of the batches that it gets."""
 
     evaluator: NetEvaluator
@@ -86,7 +86,7 @@ def measure_selfplay(key: ConfigKey, arch: str, sims: int, seconds: float, runs:
     """Measure one net: bare forward, selfplay, bare forward, selfplay, ..."""
     net = Net(key, arch, NET_VERSION)
     evaluator = make_evaluator(net, choose_device("auto"))
-    recorder = RecordingEvaluator(evaluator, [])
+    recorder = BatchRecordingEvaluator(evaluator, [])
     settings = SelfplaySettings(sims=sims, opening_max=OPENING_MAX)
     selfplay = Selfplay(key, [recorder], settings, slots=evaluator.batch, seed=seed)
     playing = selfplay.play(itertools.count())
@@ -98,15 +98,15 @@ def measure_selfplay(key: ConfigKey, arch: str, sims: int, seconds: float, runs:
     before = _read_counters(selfplay)
     rates: list[float] = []
     bare = torch.inference_mode()(deepcopy(net).to(evaluator.device, evaluator.float_type).freeze())
-    forwards = [_positions_per_s(bare, inputs, sizes, seconds)]
-    evaluates = [_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds)]
+    forwards = [_measure_positions_per_s(bare, inputs, sizes, seconds)]
+    evaluates = [_measure_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds)]
     played_s = 0.0
     for _ in range(runs):
         rate, elapsed_s = _time_selfplay(playing, selfplay, seconds)
         rates.append(rate)
         played_s += elapsed_s
-        forwards.append(_positions_per_s(bare, inputs, sizes, seconds))
-        evaluates.append(_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds))
+        forwards.append(_measure_positions_per_s(bare, inputs, sizes, seconds))
+        evaluates.append(_measure_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds))
     decisions, distinct, cached, positions = (a - b for a, b in zip(_read_counters(selfplay), before, strict=True))
     traffic = evaluator.traffic
     return SelfplayBenchResult(
@@ -116,8 +116,8 @@ def measure_selfplay(key: ConfigKey, arch: str, sims: int, seconds: float, runs:
         judged_per_s=round(median(rates), 1),
         forward_per_s=round(median(forwards), 1),
         evaluate_per_s=round(median(evaluates), 1),
-        share_of_forward=ratio_to_baseline(rates, forwards),
-        share_of_evaluate=ratio_to_baseline(rates, evaluates),
+        share_of_forward=median_speedup(rates, forwards),
+        share_of_evaluate=median_speedup(rates, evaluates),
         batch_fill=round(selfplay.tally.batch_fill_ratio, 4),
         cached_share=round(cached / max(1, cached + positions), 4),
         forced_judged=selfplay.search.counters.forced,
@@ -143,7 +143,9 @@ def _time_selfplay(playing: Iterator[list[PlayedGame]], selfplay: Selfplay, seco
     return (selfplay.search.counters.evaluated - before) / elapsed_s, elapsed_s
 
 
-def _positions_per_s(run: Callable[[Batch], object], batches: list[Batch], sizes: list[int], seconds: float) -> float:
+def _measure_positions_per_s(
+    run: Callable[[Batch], object], batches: list[Batch], sizes: list[int], seconds: float
+) -> float:
     """Positions per second through `run`, measured for half of `seconds`."""
     count = 0
     started = perf_counter()

@@ -23,25 +23,25 @@ import numba
 import numpy as np
 import torch
 
-from ringrift_core.commands.bench.engine import cpu_name, ratio_to_baseline
+from ringrift_core.commands.bench.engine import cpu_name, median_speedup
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.autotune.inference import choose_device
-from ringrift_core.nn.autotune.speed_measurement import GPU_PRECISIONS, PRECISIONS, SLOWDOWN_MAX, RunSettings
+from ringrift_core.nn.autotune.speed_measurement import GPU_PRECISIONS, PRECISIONS, SLOWDOWN_MAX, TunedSettings
 from ringrift_core.nn.instructions import detect_cpu_instruction_sets
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.system.capacity import usable_cores
 from ringrift_core.text_normalization import normalize_keyword
 from ringrift_core.training.autotune import (
     SETTINGS,
-    StepTimer,
+    TrainingStepBenchmark,
     TuningOptions,
-    make_benchmark_batches,
+    make_benchmark_source,
     tune_training_settings,
 )
-from ringrift_core.training.loading.batch_builder import BatchBuilder, TrainingTargets
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder, TrainingTargets
 from ringrift_core.training.loading.sample_stream import SampleStream
 from ringrift_core.training.losses import compute_losses
 from ringrift_core.training.replay_window.window import ShardReader, build_replay_window
@@ -56,7 +56,7 @@ Batches = list[tuple[NetInputs, TrainingTargets]]
 
 
 @dataclass(frozen=True, slots=True)
-class TrainingSpeed:
+class PrecisionThreadsSpeed:
     """A precision and a number of threads, and how fast training is with them."""
 
     precision: str
@@ -80,7 +80,7 @@ class BatchFeed:
     """Assembles batches from shards in random order, as in a training run."""
 
     stream: SampleStream
-    assembler: BatchBuilder
+    assembler: BatchTensorBuilder
 
     def batches(self) -> Iterator[tuple[NetInputs, TrainingTargets]]:
         """Yield batches without end."""
@@ -104,42 +104,42 @@ def bench_train(
         reader = ShardReader((folder,))
         window = build_replay_window(reader, key, datetime.now(UTC), None)
         stream, device = SampleStream(reader, window, batch, seed=1, root_share=0.2), choose_device("auto")
-        feed = BatchFeed(stream, BatchBuilder(key, device))
+        feed = BatchFeed(stream, BatchTensorBuilder(key, device))
         results = [
-            asdict(measure_trainer(Net(key, arch, NET_VERSION), device, feed, steps, runs))
-            | bench_run_settings(Net(key, arch, NET_VERSION), device, feed, runs)
+            asdict(compare_with_bare_loop(Net(key, arch, NET_VERSION), device, feed, steps, runs))
+            | bench_precision_and_threads(Net(key, arch, NET_VERSION), device, feed, runs)
             for arch in map(normalize_keyword, archs)
         ]
     machine = {"cpu": cpu_name(), "instructions": detect_cpu_instruction_sets()}
     return {"game": game, "steps": steps, "runs": runs, "results": results, **machine}
 
 
-def bench_run_settings(net: Net, device: torch.device, feed: BatchFeed, runs: int) -> dict[str, object]:
+def bench_precision_and_threads(net: Net, device: torch.device, feed: BatchFeed, runs: int) -> dict[str, object]:
     """Measure all precisions and thread counts on this machine, and find what a job with all cores would choose."""
     cores, batch = usable_cores(), feed.stream.batch
     preloaded = list(itertools.islice(feed.batches(), PRELOADED_BATCHES))
     with tempfile.TemporaryDirectory(prefix="ringrift-") as folder:
-        timer = StepTimer(net, device, batch, make_benchmark_batches(feed.stream, feed.assembler))
+        timer = TrainingStepBenchmark(net, device, batch, make_benchmark_source(feed.stream, feed.assembler))
         choice = tune_training_settings(timer, TuningOptions("auto", cores), Path(folder) / TUNED_FILE)
-    speeds = measure_run_settings(net, device, preloaded, cores, runs)
+    speeds = measure_all_combinations(net, device, preloaded, cores, runs)
     torch.set_num_threads(1)
     return tuning_report(speeds, choice)
 
 
-def measure_trainer(net: Net, device: torch.device, feed: BatchFeed, steps: int, runs: int) -> TrainBenchResult:
+def compare_with_bare_loop(net: Net, device: torch.device, feed: BatchFeed, steps: int, runs: int) -> TrainBenchResult:
     """Measure one net: bare loop, trainer, bare loop, trainer, ..."""
     batch, batches = feed.stream.batch, feed.batches()
     preloaded = list(itertools.islice(batches, PRELOADED_BATCHES))
     trainer = Trainer(deepcopy(net), SETTINGS, device)
     bare = BareTrainingLoop(net.to(device))
-    trained, bares = [], [bare.samples_per_s(preloaded, steps, batch)]
+    trained, bares = [], [bare.measure_samples_per_s(preloaded, steps, batch)]
     for _ in range(runs):
         started = perf_counter()
         for inputs, targets in itertools.islice(batches, steps):
             trainer.step(inputs, targets)
         trained.append(batch * steps / (perf_counter() - started))
-        bares.append(bare.samples_per_s(preloaded, steps, batch))
-    share = ratio_to_baseline(trained, bares)
+        bares.append(bare.measure_samples_per_s(preloaded, steps, batch))
+    share = median_speedup(trained, bares)
     return TrainBenchResult(net.arch.name, batch, round(median(trained), 1), round(median(bares), 1), share)
 
 
@@ -150,7 +150,7 @@ class BareTrainingLoop:
         self._net = net.train()
         self._optimiser = torch.optim.AdamW(net.parameters(), lr=SETTINGS.learning_rate)
 
-    def samples_per_s(self, batches: Batches, steps: int, batch: int) -> float:
+    def measure_samples_per_s(self, batches: Batches, steps: int, batch: int) -> float:
         """Samples per second over some steps."""
         started = perf_counter()
         for inputs, targets in itertools.islice(itertools.cycle(batches), steps):
@@ -164,9 +164,9 @@ class BareTrainingLoop:
         return batch * steps / (perf_counter() - started)
 
 
-def measure_run_settings(
+def measure_all_combinations(
     net: Net, device: torch.device, batches: Batches, threads_max: int, runs: int
-) -> list[TrainingSpeed]:
+) -> list[PrecisionThreadsSpeed]:
     """Measure all combinations in turns, `runs` times each."""
     precisions = PRECISIONS if device.type == "cpu" else GPU_PRECISIONS
     modes = [(precision, threads) for threads in doubling_counts(threads_max) for precision in precisions]
@@ -180,7 +180,7 @@ def measure_run_settings(
     turns: dict[tuple[str, int], list[float]] = {mode: [] for mode in modes}
     for mode in quick * runs:
         turns[mode].append(measure_samples_per_s(trainers[mode], mode[1], batches))
-    return [TrainingSpeed(*mode, round(median(turns[mode] or [first[mode]]), 1)) for mode in modes]
+    return [PrecisionThreadsSpeed(*mode, round(median(turns[mode] or [first[mode]]), 1)) for mode in modes]
 
 
 def doubling_counts(most: int) -> Iterator[int]:
@@ -204,7 +204,7 @@ def measure_samples_per_s(trainer: Trainer, threads: int, batches: Batches, turn
     return samples / (perf_counter() - started)
 
 
-def tuning_report(speeds: list[TrainingSpeed], choice: RunSettings) -> dict[str, object]:
+def tuning_report(speeds: list[PrecisionThreadsSpeed], choice: TunedSettings) -> dict[str, object]:
     """JSON fields: all speeds, the job's choice, and its speed relative to the fastest and to the other precision."""
     chosen = next(speed for speed in speeds if (speed.precision, speed.threads) == (choice.precision, choice.threads))
     best = max(speed.samples_per_s for speed in speeds)

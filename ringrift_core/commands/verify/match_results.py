@@ -43,7 +43,7 @@ def check_results(paths: list[Path], echo: Callable[[str], None], *, as_json: bo
 
 def _verify_match(path: Path) -> str:
     match = read_match(path)
-    with _errors_with_path(path):
+    with _prefix_errors_with_path(path):
         check_match(match)
     names = " v ".join(dict.fromkeys(agent.name for agent in match.agents))
     return replace_unprintable(f"{match.config_key} {match.purpose}, {names}, {len(match.games)} games")
@@ -51,7 +51,7 @@ def _verify_match(path: Path) -> str:
 
 def _verify_gauntlet(path: Path, absent: list[str]) -> str:
     result = read_gauntlet(path)
-    with _errors_with_path(path):
+    with _prefix_errors_with_path(path):
         check_gauntlet(result, path.parent.parent, absent)
     note = f"; matches not on this node and not replayed: {len(absent)} of {len(result.rows)}" if absent else ""
     return replace_unprintable(f"{result.config_key} gauntlet of {result.candidate.name}: {result.verdict}{note}")
@@ -66,7 +66,7 @@ def _absent_matches(gauntlet: Path) -> list[str]:
 
 
 @contextmanager
-def _errors_with_path(path: Path) -> Iterator[None]:
+def _prefix_errors_with_path(path: Path) -> Iterator[None]:
     try:
         yield
     except StorageError as error:

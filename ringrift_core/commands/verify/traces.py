@@ -88,7 +88,7 @@ def verify_game(record: GameRecord) -> int:
             _verify_ply(game, ply)
         except MismatchError as error:
             raise MismatchError(f"ply {number}: {error}") from None
-    _verify_end(game, record.get("end"))
+    _verify_game_outcome(game, record.get("end"))
     return len(plies)
 
 
@@ -113,7 +113,7 @@ def _verify_ply(game: Game, ply: object) -> None:
         raise MismatchError(f"state after {listed[index]!r}: {_describe_state_diff(ply.get('a'), after)}")
 
 
-def _verify_end(game: Game, end: object) -> None:
+def _verify_game_outcome(game: Game, end: object) -> None:
     if not isinstance(end, dict):
         raise MismatchError("end: missing")
     outcome = game.outcome

@@ -18,7 +18,7 @@ from ringrift_core.commands.verify.traces import TRACE_REASONS, MismatchError
 from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import state_vector
-from ringrift_core.game.actions import ActionKind, GameAction, SpecialAction
+from ringrift_core.game.actions import ActionKind, GameAction, SkipSwapOrNoAction
 from ringrift_core.game.board import Board
 from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
 from ringrift_core.game.rules import array_layout as at
@@ -50,7 +50,7 @@ class SkipVector(Exception):  # noqa: N818 - not an error: the vector is left ou
 
 
 @dataclass(slots=True)
-class VectorCounts:
+class VectorResultCounts:
     """Counts of the vectors by result."""
 
     vectors: int = 0
@@ -60,7 +60,7 @@ class VectorCounts:
     unchecked: Counter[str] = field(default_factory=Counter)  # assertions that CHECKED_ASSERTIONS does not match
     skips: Counter[str] = field(default_factory=Counter)
 
-    def add(self, other: "VectorCounts") -> None:
+    def add(self, other: "VectorResultCounts") -> None:
         """Add the counts of another file."""
         self.vectors += other.vectors
         self.passed += other.passed
@@ -72,7 +72,7 @@ class VectorCounts:
 
 def verify_vectors(paths: list[Path], write: Callable[[str], None]) -> int:
     """Check all vectors, one line per file, the first mismatch in full; return the exit code."""
-    total = VectorCounts()
+    total = VectorResultCounts()
     for path in find_input_files(paths, (".vectors.json",)):
         tally, first = verify_file(path)
         notes = "".join(f"; skipped {count}: {reason}" for reason, count in tally.skips.items())
@@ -88,10 +88,10 @@ def verify_vectors(paths: list[Path], write: Callable[[str], None]) -> int:
     return 1 if total.mismatches else 0
 
 
-def verify_file(path: Path) -> tuple[VectorCounts, str]:
+def verify_file(path: Path) -> tuple[VectorResultCounts, str]:
     """The counts of one file and its first mismatch."""
     statuses = _load_json(path.parent / STATUS_FILE) if (path.parent / STATUS_FILE).exists() else {}
-    tally, first = VectorCounts(), ""
+    tally, first = VectorResultCounts(), ""
     document = _load_json(path)
     if not isinstance(document.get("vectors"), list):
         raise StorageError(f"{path} has no 'vectors' list")
@@ -138,7 +138,7 @@ def verify_vector(vector: dict[str, Any], status: str) -> bool:
             raise SkipVector(f"not a position: {error}") from None
         raise
     if move["type"] == "process_line" and not move.get("formedLines"):
-        line = find_line_by_index(position, vector["input"]["state"], move.get("lineIndex", 0))
+        line = find_marker_line(position, vector["input"]["state"], move.get("lineIndex", 0))
         move = {**move, "formedLines": [line]}
     before = position.state.copy()
     moves = [move] + [
@@ -146,7 +146,7 @@ def verify_vector(vector: dict[str, Any], status: str) -> bool:
         for segment in vector["input"].get("expectedChainSequence", [])
         if segment["landing"] != move["to"] or segment["captureTarget"] != move.get("captureTarget")
     ]
-    legal = [play_move(position, segment) for segment in moves]
+    legal = [play_or_force_move(position, segment) for segment in moves]
     if status == "after-bookkeeping":
         finish_turn(position)
     wrong = failed_assertions(position, before, vector, moves)
@@ -196,11 +196,11 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
         array[at.LINE_DUE] = phase == "lp"
         array[at.REGION_DUE] = phase == "tp"
         array[at.RECOVERY_TURN] = move.get("eliminationContext") == "recovery"
-    shift_victory_counters(board, array, state)
+    emulate_victory_thresholds(board, array, state)
     return Position(board, array)
 
 
-def find_line_by_index(position: Position, state: dict[str, Any], index: int) -> dict[str, Any]:
+def find_marker_line(position: Position, state: dict[str, Any], index: int) -> dict[str, Any]:
     """The mover's line with this index, as an entry of `formedLines`.
 
     The reference numbers lines by the first of their markers in the state, those of one marker by their axes.
@@ -217,7 +217,9 @@ def find_line_by_index(position: Position, state: dict[str, Any], index: int) ->
     return {"positions": [board.cell_text[cell] for cell in sorted(lines)[index][-1]]}
 
 
-def shift_victory_counters(board: Board, array: state_vector.StateVector, state: dict[str, Any], sign: int = 1) -> None:
+def emulate_victory_thresholds(
+    board: Board, array: state_vector.StateVector, state: dict[str, Any], sign: int = 1
+) -> None:
     """Shift the counters that decide victory, so that a threshold given in the state replaces the normal one.
 
     Territory is compared between seats as well, where an equal shift cancels out with two seats only.
@@ -230,14 +232,14 @@ def shift_victory_counters(board: Board, array: state_vector.StateVector, state:
         array[at.TERRITORY :][seats] += sign * (territory - int(state.get("territoryVictoryThreshold", territory)))
 
 
-def play_move(position: Position, move: dict[str, Any]) -> bool:
+def play_or_force_move(position: Position, move: dict[str, Any]) -> bool:
     """Carry out a move; return True if it is a legal ply, False if only its effect was applied."""
     kind = move["type"]
     if kind in NO_EFFECT and not move.get(NO_EFFECT[kind]):
         return False
     if kind == "process_line" and len(move["formedLines"][0]["positions"]) > position.fields[at.LINE_LENGTH]:
         return False  # a line that is longer than needed stays until `choose_line_option`
-    wanted = tuple(f"{prefix} " for prefix in _ply_prefixes(position, move))
+    wanted = tuple(f"{prefix} " for prefix in _move_to_ply_prefixes(position, move))
     for ids in iter_legal_plies(position):
         if f"{format_ply(position, ids)} ".startswith(wanted):
             for action_id in ids:
@@ -283,7 +285,7 @@ _EFFECTS: dict[str, Callable[[Position, dict[str, Any]], None]] = {
 }
 
 
-def _ply_prefixes(position: Position, move: dict[str, Any]) -> tuple[str, ...]:
+def _move_to_ply_prefixes(position: Position, move: dict[str, Any]) -> tuple[str, ...]:
     board, kind = position.board, move["type"]
     if kind in PASS_PLIES:
         return (PASS_PLIES[kind],)
@@ -319,7 +321,9 @@ def _ply_prefixes(position: Position, move: dict[str, Any]) -> tuple[str, ...]:
 def finish_turn(position: Position) -> None:
     """Play the rest of a capture chain and the bookkeeping, as the reference's test runner does."""
     turn = position.fields[at.TURN]
-    no_action = position.board.actions.first[ActionKind.SPECIAL] + list(SpecialAction).index(SpecialAction.NO_ACTION)
+    no_action = position.board.actions.first[ActionKind.SPECIAL] + list(SkipSwapOrNoAction).index(
+        SkipSwapOrNoAction.NO_ACTION
+    )
     while position.fields[at.TURN] == turn and not position.fields[at.REASON]:
         if position.fields[at.PHASE] in {at.LINES, at.TERRITORY_PHASE}:
             position.apply(no_action)
@@ -335,8 +339,8 @@ def failed_assertions(
     """Describe the assertions that do not hold."""
     before, after = before.copy(), Position(position.board, position.state.copy())
     for array in (before, after.state):
-        shift_victory_counters(position.board, array, vector["input"]["state"], sign=-1)
-    values = _assertion_values(after, before)
+        emulate_victory_thresholds(position.board, array, vector["input"]["state"], sign=-1)
+    values = _actual_state_values(after, before)
     if "captureTarget" in moves[0]:
         values |= _capture_chain_values(position, moves)
     return [
@@ -346,7 +350,7 @@ def failed_assertions(
     ]
 
 
-def _assertion_values(position: Position, before: state_vector.StateVector) -> dict[str, Any]:
+def _actual_state_values(position: Position, before: state_vector.StateVector) -> dict[str, Any]:
     array, board = position.state, position.board
     over = bool(array[at.REASON])
     stacks, markers, collapsed = _count_cell_kinds(board, array)

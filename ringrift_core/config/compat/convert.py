@@ -10,22 +10,22 @@ from pathlib import Path
 
 import yaml
 
-from ringrift_core.config.compat.migration_report import MigrationReport, format_name
+from ringrift_core.config.compat.migration_report import MigrationReport, printable_name
 from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import load_settings, nest_entries, read_settings_file
 from ringrift_core.config.readers.hosts_file import GROUPS, HOSTS, read_hosts
 from ringrift_core.config.readers.node_conf import DOUBLE_QUOTE_ESCAPES, read_node_conf
-from ringrift_core.config.readers.yaml_file import FILE_BYTES_MAX, BoundedLoader, read_settings_text, read_yaml
+from ringrift_core.config.readers.yaml_file import FILE_BYTES_MAX, RestrictedYamlLoader, read_settings_text, read_yaml
 
 ASSIGNMENT = re.compile(r"\s*(export\s+)?\w+\s*=")
 PLAIN_VALUE = re.compile(r"[\w.,:/@+-]+")  # the same without quotes for systemd and for a shell
 
 
 class _SettingsDumper(yaml.SafeDumper):
-    """Writes what BoundedLoader reads: no aliases, and quotes around text such as `1e3`."""
+    """Writes what RestrictedYamlLoader reads: no aliases, and quotes around text such as `1e3`."""
 
-    yaml_implicit_resolvers = BoundedLoader.yaml_implicit_resolvers
+    yaml_implicit_resolvers = RestrictedYamlLoader.yaml_implicit_resolvers
 
     def ignore_aliases(self, data: object) -> bool:  # noqa: ARG002 - true for all data
         return True
@@ -36,11 +36,11 @@ def convert_file(source: Path, target: Path, environment: Mapping[str, str]) -> 
 
     ConfigError if the source is invalid or the target exists; OSError if the target cannot be written.
     """
-    text, migration = _convert_to_text(source, environment)
+    text, migration = _render_converted_file(source, environment)
     if migration.ignored:
         text += "\n# Left out, because these have no effect:\n"
     for name in migration.ignored:
-        text += f"#   {format_name(name)}" + (f": {RETIRED_SECTIONS[name]}\n" if name in RETIRED_SECTIONS else "\n")
+        text += f"#   {printable_name(name)}" + (f": {RETIRED_SECTIONS[name]}\n" if name in RETIRED_SECTIONS else "\n")
     try:
         descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError:
@@ -54,7 +54,7 @@ def convert_file(source: Path, target: Path, environment: Mapping[str, str]) -> 
     return migration
 
 
-def _convert_to_text(source: Path, environment: Mapping[str, str]) -> tuple[str, MigrationReport]:
+def _render_converted_file(source: Path, environment: Mapping[str, str]) -> tuple[str, MigrationReport]:
     lines = (read_settings_text(source, str(source), "a settings file", FILE_BYTES_MAX) or "").splitlines()
     first = next((line for line in lines if line.strip()[:1] not in {"", "#", ";"}), "")
     if source.suffix == ".conf" or ASSIGNMENT.match(first):

@@ -24,7 +24,7 @@ LISTEN_ADVICE = "a node listens only on 127.0.0.1 by default, so set RINGRIFT_P2
 VARIABLE_NAME = re.compile("[A-Z_][A-Z0-9_]*|[a-z_]+")
 
 
-def find_original_names(names: Iterable[str]) -> list[str]:
+def find_old_variable_names(names: Iterable[str]) -> list[str]:
     """The names of a file that belong to the original service; none if the file is in our format."""
     unknown = [name for name in dict.fromkeys(names) if name not in VARIABLES]
     if MARKERS.isdisjoint(unknown):

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from difflib import SequenceMatcher
 
-from ringrift_core.config.environment import SHOWN_CHARS_MAX, format_value
+from ringrift_core.config.environment import SHOWN_CHARS_MAX, format_for_message
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,14 +32,14 @@ class MigrationReport:
         """A line for the mapped names and one for the ignored names, if there are any, then the advice."""
         lists = {
             "mapped from the original AI service": [f"{old} -> {new}" for old, new in self.mapped.items()],
-            "ignored": [format_name(name) for name in self.ignored],
+            "ignored": [printable_name(name) for name in self.ignored],
         }
         return [f"{label}: {', '.join(names)}" for label, names in lists.items() if names] + [*self.advice]
 
 
-def format_name(name: str) -> str:
+def printable_name(name: str) -> str:
     """A name from a user's file as one short line."""
-    return name if name.isprintable() and len(name) <= SHOWN_CHARS_MAX else format_value(name)
+    return name if name.isprintable() and len(name) <= SHOWN_CHARS_MAX else format_for_message(name)
 
 
 def is_typo(name: str, known: Iterable[str]) -> bool:

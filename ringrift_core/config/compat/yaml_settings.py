@@ -50,7 +50,7 @@ PLACEHOLDER = re.compile(r"\$\{(\w+)\}")
 
 def translate_settings(leaves: Leaves, file: str, environment: Mapping[str, str]) -> tuple[Leaves, MigrationReport]:
     """The entries of a file under our names; typos are passed on, so that the caller reports them."""
-    if not any(_marks_original_format(path, entry) for path, entry in leaves):
+    if not any(_is_old_format_marker(path, entry) for path, entry in leaves):
         return leaves, MigrationReport()
     own = [(path, entry) for path, entry in leaves if not _is_original_entry(path, entry)]
     explicit = {ALIASES.get(path, path) for path, _ in own}
@@ -68,7 +68,7 @@ def translate_settings(leaves: Leaves, file: str, environment: Mapping[str, str]
     return [*own, *translated.items()], MigrationReport(file, mapped, tuple(ignored))
 
 
-def _marks_original_format(path: str, entry: ConfigEntry) -> bool:
+def _is_old_format_marker(path: str, entry: ConfigEntry) -> bool:
     """Whether an entry is known from the original service, and is not valid in our format."""
     if path in all_settings():
         return path == "execution_backend" and str(entry.value).lower() in RETIRED_BACKENDS
@@ -80,7 +80,7 @@ def _marks_original_format(path: str, entry: ConfigEntry) -> bool:
 
 def _is_original_entry(path: str, entry: ConfigEntry) -> bool:
     """Whether an entry, in a file that has a marker, belongs to the original service."""
-    if _marks_original_format(path, entry):
+    if _is_old_format_marker(path, entry):
         return True
     known = (*all_settings(), *all_sections(), *ALIASES, CONFIGURATIONS)
     return path not in known and path.rpartition(".")[0] in MARKERS and not is_typo(path, known)

@@ -11,7 +11,7 @@ from typing import Annotated
 from pydantic import Field, ValidationError
 
 from ringrift_core.config.compat.migration_report import MigrationReport
-from ringrift_core.config.environment import ConfigError, collect_error, format_value, raise_errors
+from ringrift_core.config.environment import ConfigError, catch_config_error, format_for_message, raise_collected_errors
 from ringrift_core.config.input_coercion import coerce_fields
 from ringrift_core.config.node_section import NODE_NAME
 from ringrift_core.config.readers.yaml_file import ConfigEntry, Plain, read_yaml
@@ -68,22 +68,22 @@ def read_hosts(path: Path) -> HostsFile:
     mapped = {group: HOSTS for group in top if group in GROUPS and group != HOSTS}
     is_original = bool(mapped) or any(ORIGINAL_FIELDS.intersection(entry.below or ()) for _, entry in listed)
     ignored = [name for name in top if name not in GROUPS]
-    unread = [f"{top[name].source}: {format_value(name)}" for name in ignored]
+    unread = [f"{top[name].source}: {format_for_message(name)}" for name in ignored]
     hosts, errors, fields_by_host = [], [], dict[str, dict[str, Plain]]()
     for name, entry in listed:
         if name in fields_by_host:
-            errors.append(f"{entry.source}: {format_value(name)} is listed twice; keep one of them")
+            errors.append(f"{entry.source}: {format_for_message(name)} is listed twice; keep one of them")
         entries = entry.below or {}
-        fields, migration = _translate_fields(entries, is_original=is_original)
+        fields, migration = _translate_old_fields(entries, is_original=is_original)
         mapped |= migration.mapped
         ignored += [f"{HOSTS}.*.{key}" for key in migration.ignored]
-        unread += [f"{entries[key].source}: {format_value(f'{HOSTS}.{name}.{key}')}" for key in migration.ignored]
+        unread += [f"{entries[key].source}: {format_for_message(f'{HOSTS}.{name}.{key}')}" for key in migration.ignored]
         fields_by_host[name] = {key: field.value for key, field in fields.items()}
         status = fields_by_host[name].get("status", READY)
         if not isinstance(status, str) or status.lower() == READY:
-            with collect_error(errors):
+            with catch_config_error(errors):
                 hosts.append(_validate_host(name, entry.source, fields))
-    raise_errors(errors)
+    raise_collected_errors(errors)
     if not hosts:
         raise ConfigError(
             f"{path}: no machine has the `status` {READY}; set that status on each machine that you want to use"
@@ -92,7 +92,7 @@ def read_hosts(path: Path) -> HostsFile:
     return HostsFile(tuple(hosts), tuple(unread), fields_by_host, migration)
 
 
-def _translate_fields(
+def _translate_old_fields(
     entries: dict[str, ConfigEntry], *, is_original: bool
 ) -> tuple[dict[str, ConfigEntry], MigrationReport]:
     """The fields of one machine under our names, which take precedence over those of the original service."""
@@ -115,7 +115,9 @@ def _translate_fields(
 
 def _validate_host(name: str, source: str, fields: dict[str, ConfigEntry]) -> SshHost:
     if not re.fullmatch(NODE_NAME, name):
-        raise ConfigError(f"{source}: {format_value(name)} is not a valid node name; use letters, digits, . _ and -")
+        raise ConfigError(
+            f"{source}: {format_for_message(name)} is not a valid node name; use letters, digits, . _ and -"
+        )
     values = {"name": name, "ssh_host": name} | {key: field.value for key, field in fields.items()}
     try:
         return SshHost.model_validate(coerce_fields(values, SshHost))

@@ -16,17 +16,17 @@ from dataclasses import dataclass, field
 from difflib import get_close_matches
 from pathlib import Path
 
-from ringrift_core.config.compat.env_variables import RENAMED, TRANSLATED, find_original_names, translate_variables
+from ringrift_core.config.compat.env_variables import RENAMED, TRANSLATED, find_old_variable_names, translate_variables
 from ringrift_core.config.compat.migration_report import MigrationReport
 from ringrift_core.config.environment import (
     SIMILARITY_MIN,
     TEXT,
     VARIABLES,
     ConfigError,
+    catch_config_error,
     clean_env_value,
-    collect_error,
-    format_value,
-    raise_errors,
+    format_for_message,
+    raise_collected_errors,
     read_variable,
 )
 from ringrift_core.config.readers.yaml_file import ConfigEntry, read_settings_text
@@ -76,7 +76,7 @@ def read_node_conf(path: Path) -> NodeConf:
     """Read a file; ConfigError lists all invalid lines. Only the file at the standard path may be missing."""
     errors: list[str] = []
     conf = parse_node_conf(path, errors)
-    raise_errors(errors)
+    raise_collected_errors(errors)
     return conf
 
 
@@ -90,14 +90,14 @@ def parse_node_conf(path: Path, errors: list[str]) -> NodeConf:
         return EMPTY_CONF
     numbered = ((f"{name}:{number}", _strip_line(line)) for number, line in enumerate(content.split("\n"), 1))
     lines = {source: line for source, line in numbered if line and line[0] not in "#;"}
-    original = find_original_names(_parse_name(line) for line in lines.values() if "=" in line)
+    original = find_old_variable_names(_parse_variable_name(line) for line in lines.values() if "=" in line)
     assignments = _parse_lines(lines, set(original), errors)
     translated, migration = translate_variables({key: value.text for key, value in assignments.items()}, original, name)
     variables = {RENAMED[key]: Assignment(text, assignments[key].source) for key, text in translated.items()}
     variables |= {key: assignment for key, assignment in assignments.items() if key in VARIABLES}
     entries = []
     for variable, assignment in variables.items():
-        with collect_error(errors):
+        with catch_config_error(errors):
             entries.append(_to_setting_entry(variable, assignment))
     return NodeConf(variables, dict(filter(None, entries)), migration)
 
@@ -110,9 +110,9 @@ def _parse_lines(lines: Mapping[str, str], original: set[str], errors: list[str]
         if (error := _find_multiline_error(line, source)) is not None:
             errors.append(error)
             break  # the next lines may be the rest of a secret, and must not be quoted as names
-        if _parse_name(line) in ignored:
+        if _parse_variable_name(line) in ignored:
             continue
-        with collect_error(errors):
+        with catch_config_error(errors):
             name, text = _parse_assignment(line, source)
             if name in assignments and not original:  # the original's scripts append lines, and the last one applies
                 raise ConfigError(f"{source}: {name} is already set in {assignments[name].source}; keep one of them")
@@ -122,25 +122,25 @@ def _parse_lines(lines: Mapping[str, str], original: set[str], errors: list[str]
 
 def _find_multiline_error(line: str, source: str) -> str | None:
     try:
-        _parse_value(line.partition("=")[2].lstrip(BLANKS), source)
+        _unquote_value(line.partition("=")[2].lstrip(BLANKS), source)
     except ConfigError as error:
         return str(error) if isinstance(error, _MultilineError) else None
     return None
 
 
-def _parse_name(line: str) -> str:
+def _parse_variable_name(line: str) -> str:
     return EXPORT.sub("", line.partition("=")[0]).strip(BLANKS)
 
 
 def _parse_assignment(line: str, source: str) -> tuple[str, str]:
-    name, (_, equals, after) = _parse_name(line), line.partition("=")
+    name, (_, equals, after) = _parse_variable_name(line), line.partition("=")
     if not equals:
         raise ConfigError(f"{source}: this line is not a setting; use NAME=VALUE, or put `#` before a comment")
     if name not in VARIABLES and name not in TRANSLATED:
         near = get_close_matches(name.upper(), [*VARIABLES, *RENAMED], 1, SIMILARITY_MIN)
         advice = f"; did you mean {near[0]}?" if near else "; docs/reference/configuration.md lists all variables"
-        raise ConfigError(f"{source}: unknown variable {format_value(name)}{advice}")
-    text = _parse_value(after.lstrip(BLANKS), source)
+        raise ConfigError(f"{source}: unknown variable {format_for_message(name)}{advice}")
+    text = _unquote_value(after.lstrip(BLANKS), source)
     if name in TRANSLATED or VARIABLES[name].kind is not TEXT:
         text = clean_env_value(text)
     if not text.isprintable():
@@ -155,7 +155,7 @@ def _strip_line(line: str) -> str:
     return line.lstrip(BLANKS)[: len(stripped) + escaped]
 
 
-def _parse_value(text: str, source: str) -> str:
+def _unquote_value(text: str, source: str) -> str:
     """A value without its quotes and escaping backslashes."""
     quote = text[:1]
     if quote not in {"'", '"'}:

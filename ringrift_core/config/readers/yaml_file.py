@@ -11,7 +11,7 @@ from pathlib import Path
 
 import yaml
 
-from ringrift_core.config.environment import ConfigError, format_value
+from ringrift_core.config.environment import ConfigError, format_for_message
 from ringrift_core.config.readers.text_decoding import decode_text
 
 FILE_BYTES_MAX = 1 << 18
@@ -36,7 +36,7 @@ class ConfigEntry:
     written: str = ""  # the original text of a value without quotes, such as `0123` for the number 83
 
 
-class BoundedLoader(yaml.SafeLoader):
+class RestrictedYamlLoader(yaml.SafeLoader):
     """A SafeLoader that refuses aliases and deep nesting before it reads them."""
 
     depth = 0
@@ -70,7 +70,7 @@ class BoundedLoader(yaml.SafeLoader):
         return yaml.MarkedYAMLError(None, None, text, mark)
 
 
-BoundedLoader.add_implicit_resolver(
+RestrictedYamlLoader.add_implicit_resolver(
     "tag:yaml.org,2002:float", re.compile(r"[-+]?[0-9]+(\.[0-9]*)?[eE][-+]?[0-9]+$"), list("-+0123456789")
 )
 
@@ -92,9 +92,9 @@ def parse_yaml(text: str, name: str) -> ConfigEntry | None:
     """Parse a string, None when it is empty; ConfigError when it is not YAML."""
     loader = None
     try:
-        loader = BoundedLoader(text)
+        loader = RestrictedYamlLoader(text)
         root = loader.get_single_node()
-        return None if root is None else _YamlReader(loader, name).to_entry(root)
+        return None if root is None else _YamlNodeConverter(loader, name).to_entry(root)
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line = "" if mark is None else f":{mark.line + 1}"
@@ -128,10 +128,10 @@ def read_settings_text(path: Path, name: str, kind: str, bytes_max: int) -> str 
         raise ConfigError(str(error)) from None
 
 
-class _YamlReader:
+class _YamlNodeConverter:
     """Converts nodes of a YAML document to entries."""
 
-    def __init__(self, loader: BoundedLoader, name: str) -> None:
+    def __init__(self, loader: RestrictedYamlLoader, name: str) -> None:
         self._loader, self._name = loader, name
 
     def to_entry(self, node: yaml.Node) -> ConfigEntry:
@@ -155,7 +155,9 @@ class _YamlReader:
                 raise ConfigError(f"{source}: invalid key; a key must be a name, such as `training`")
             if key in below:
                 first = below[key].source
-                raise ConfigError(f"{source}: {format_value(key)} appears twice, first in {first}; keep one of them")
+                raise ConfigError(
+                    f"{source}: {format_for_message(key)} appears twice, first in {first}; keep one of them"
+                )
             below[key] = self.to_entry(value_node)
         return below
 
@@ -163,7 +165,7 @@ class _YamlReader:
         tag = node.tag.removeprefix("tag:yaml.org,2002:")
         if tag in {"str", "timestamp"}:
             return str(node.value)
-        subject = f"{self._file_and_line(node)}: {format_value(node.value)}"
+        subject = f"{self._file_and_line(node)}: {format_for_message(node.value)}"
         if tag not in {"null", "bool", "int", "float"}:
             raise ConfigError(f"{subject} is not a plain value; remove its YAML tag (such as !!binary)")
         if len(node.value) <= NUMBER_CHARS_MAX:
@@ -178,7 +180,9 @@ class _YamlReader:
 
     def _reject_custom_tag(self, node: yaml.Node, kind: str) -> None:
         if node.tag != f"tag:yaml.org,2002:{kind}":
-            raise ConfigError(f"{self._file_and_line(node)}: {format_value(node.tag)} is not supported; remove the tag")
+            raise ConfigError(
+                f"{self._file_and_line(node)}: {format_for_message(node.tag)} is not supported; remove the tag"
+            )
 
     def _file_and_line(self, node: yaml.Node) -> str:
         return f"{self._name}:{node.start_mark.line + 1}"

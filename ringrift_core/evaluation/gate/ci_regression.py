@@ -14,8 +14,8 @@ import numpy as np
 from pydantic import BaseModel, ConfigDict
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.confidence_intervals import block_interval
-from ringrift_core.evaluation.elo_conversion import scale_win_rate
+from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
+from ringrift_core.evaluation.elo_conversion import to_multiplayer_win_rate
 from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole, matchup_rules
 from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import OpeningBook
@@ -25,7 +25,7 @@ from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.players.names import NET_SIMS
 
 
-class GateMode(StrEnum):
+class GateThoroughness(StrEnum):
     """How thorough a gate is."""
 
     CI = "ci"
@@ -34,8 +34,11 @@ class GateMode(StrEnum):
 
 CI_GAMES = ("square8_2p", "hex8_2p")
 NIGHTLY_GAMES = (*CI_GAMES, "square8_3p", "hex8_3p", "square8_4p", "hex8_4p", "square19_2p", "hexagonal_2p")
-GAMES = {GateMode.CI: 100, GateMode.NIGHTLY: 400}  # per match
-SEARCH_GAMES = {GateMode.CI: 200, GateMode.NIGHTLY: 400}  # of heuristic:16 against heuristic, a closer match
+GAMES = {GateThoroughness.CI: 100, GateThoroughness.NIGHTLY: 400}  # per match
+SEARCH_GAMES = {
+    GateThoroughness.CI: 200,
+    GateThoroughness.NIGHTLY: 400,
+}  # of heuristic:16 against heuristic, a closer match
 LARGE_GAMES = 60  # per match on a large board
 SMALL_BOARDS = ("square8", "hex8")
 # two-player shares that heuristic-v1 must exceed against random and greedy, with the low end of its 95 % interval
@@ -52,7 +55,7 @@ SEARCH_RATES = {
 
 
 @dataclass(frozen=True, slots=True)
-class FixedMatch:
+class GateMatchSpec:
     """One match of a gate and the share of games that its first agent must win."""
 
     game: str
@@ -98,7 +101,7 @@ class GateReport(BaseModel):
     model_config = ConfigDict(frozen=True)
 
     form: Literal["ringrift.gate/1"] = "ringrift.gate/1"
-    mode: GateMode
+    mode: GateThoroughness
     seed: int
     rules_digest: str
     model_sha256: str | None
@@ -106,34 +109,42 @@ class GateReport(BaseModel):
     passes: bool
 
 
-def built_in_matches(key: ConfigKey, mode: GateMode) -> list[FixedMatch]:
+def built_in_match_specs(key: ConfigKey, mode: GateThoroughness) -> list[GateMatchSpec]:
     """The matches between the built-in players of one configuration."""
     game, players = str(key), key.players
     if key.board_type not in SMALL_BOARDS:
-        return [FixedMatch(game, "heuristic", "random", LARGE_GAMES, scale_win_rate(GREEDY_RATE, players))]
+        return [GateMatchSpec(game, "heuristic", "random", LARGE_GAMES, to_multiplayer_win_rate(GREEDY_RATE, players))]
     return [
-        FixedMatch(game, "heuristic", "random", GAMES[mode], scale_win_rate(RANDOM_RATE, players)),
-        FixedMatch(game, "heuristic", "greedy", GAMES[mode], scale_win_rate(GREEDY_RATE, players)),
-        FixedMatch(
+        GateMatchSpec(game, "heuristic", "random", GAMES[mode], to_multiplayer_win_rate(RANDOM_RATE, players)),
+        GateMatchSpec(game, "heuristic", "greedy", GAMES[mode], to_multiplayer_win_rate(GREEDY_RATE, players)),
+        GateMatchSpec(
             game, "heuristic:16", "heuristic", SEARCH_GAMES[mode], SEARCH_RATES[game], require_significance=False
         ),
     ]
 
 
-def model_matches(key: ConfigKey, model: str, mode: GateMode, thresholds: GateThresholds) -> list[FixedMatch]:
+def model_match_specs(
+    key: ConfigKey, model: str, mode: GateThoroughness, thresholds: GateThresholds
+) -> list[GateMatchSpec]:
     """The matches of a net against random and heuristic.
 
     In CI the observed win rate must reach the threshold; in the nightly run the low end of its interval must exceed it.
     """
     rules = matchup_rules(key.players, thresholds)
     return [
-        FixedMatch(str(key), model, role, GAMES[mode], rules[role].h0, require_significance=mode is GateMode.NIGHTLY)
+        GateMatchSpec(
+            str(key), model, role, GAMES[mode], rules[role].h0, require_significance=mode is GateThoroughness.NIGHTLY
+        )
         for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)
     ]
 
 
 def run_gate(
-    matches: Sequence[FixedMatch], mode: GateMode, seed: int, model: Agent | None, show: Callable[[str], None]
+    matches: Sequence[GateMatchSpec],
+    mode: GateThoroughness,
+    seed: int,
+    model: Agent | None,
+    show: Callable[[str], None],
 ) -> GateReport:
     """Play the matches; `model`, if given, plays as the first agent of each. InvalidArgumentError without a match."""
     if not matches:
@@ -152,7 +163,7 @@ def run_gate(
     )
 
 
-def play_fixed_match(match: FixedMatch, seed: list[int], model: Agent | None) -> list[int]:
+def play_fixed_match(match: GateMatchSpec, seed: list[int], model: Agent | None) -> list[int]:
     """Play a match; return the number of blocks in which the first agent won 0, 1, .. P games, [P + 1]."""
     key = ConfigKey.parse(match.game)
     agent = model or load_agent(match.agent, key)
@@ -162,12 +173,12 @@ def play_fixed_match(match: FixedMatch, seed: list[int], model: Agent | None) ->
     return play_match(key, [agent.player(mine), *others], openings).blocks()
 
 
-def build_match_report(match: FixedMatch, blocks: Sequence[int], draws: int = 0) -> MatchReport:
+def build_match_report(match: GateMatchSpec, blocks: Sequence[int], draws: int = 0) -> MatchReport:
     """The report of a match; `blocks` is from `play_fixed_match`. A match without decided games does not pass."""
     decisive = sum(blocks) * (len(blocks) - 1)
     wins = sum(won * count for won, count in enumerate(blocks))
     rate = wins / decisive if decisive else 0.0
-    low, high = block_interval(blocks) if decisive else (0.0, 1.0)
+    low, high = block_win_rate_interval(blocks) if decisive else (0.0, 1.0)
     enough = low > match.min_win_rate if match.require_significance else rate >= match.min_win_rate
     return MatchReport(
         name=match.name,

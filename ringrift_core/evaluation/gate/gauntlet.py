@@ -12,7 +12,7 @@ from itertools import chain, islice
 from pathlib import Path
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.gate import gauntlet_result, split_matchup
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import (
@@ -20,12 +20,12 @@ from ringrift_core.evaluation.gate.thresholds import (
     DEFAULT_THRESHOLDS,
     GAMES_MIN,
     GateThresholds,
-    MatchupRule,
+    MatchupTestSpec,
     OpponentRole,
-    candidate_alpha,
+    alpha_for_nth_candidate,
     matchup_rules,
 )
-from ringrift_core.evaluation.matches.match import MatchGame, MatchResult
+from ringrift_core.evaluation.matches.match import MatchGameRecord, MatchResult
 from ringrift_core.evaluation.matches.series import NO_HOOKS, MatchSeries, SeriesHooks
 from ringrift_core.evaluation.matches.stored_match import MatchAgent, fits_v1_format, write_match
 from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, OpeningBook
@@ -75,7 +75,7 @@ class GauntletSettings:
             return self.games
         return GAMES_MIN if self.games_max is None else min(GAMES_MIN, self.games_max)
 
-    def blocks(self, row: MatchupRule, players: int) -> tuple[int, int]:
+    def blocks(self, row: MatchupTestSpec, players: int) -> tuple[int, int]:
         """Minimum and maximum number of blocks of a matchup; InvalidArgumentError if no whole number fits."""
         least, most = -(-self.games_min // players), (self.games_max or row.cap) // players
         if self.games_max is None:
@@ -132,9 +132,9 @@ class GameGauntlet:
         self._folder = folder
         self._hooks = watch
         self._helpers = helpers
-        self._timeout = split_matchup.HelperTimeout()
+        self._timeout = split_matchup.AdaptiveHelperTimeout()
         self._book = OpeningBook.of(key, settings.book)
-        self._alpha = candidate_alpha(settings.candidate_number)
+        self._alpha = alpha_for_nth_candidate(settings.candidate_number)
         self._rules = matchup_rules(key.players, settings.thresholds)
         self._book.draw(max(settings.blocks(rule, key.players)[1] for rule in self._rules.values()), settings.seed)
 
@@ -146,7 +146,7 @@ class GameGauntlet:
         progress: Callable[[MatchupProgress], None] = lambda _: None,
     ) -> gauntlet_result.GauntletResult:
         """Play the opponents, cheap ones first, until a matchup is not passed; `now` is stored as `created_at`."""
-        check_opponents(candidate, opponents)
+        validate_opponents(candidate, opponents)
         make_writable_folder(self._folder)
         matchups: list[gauntlet_result.MatchupResult] = []
         for number, opponent in enumerate(sort_opponents(opponents)):
@@ -191,7 +191,7 @@ class GameGauntlet:
         chunks = self.chunks(opponent.role)
         joined = join_chunks(chunks, series.chunks_at_once)
         coming = chain.from_iterable(split_matchup.MatchupRunner(number, series, joined, self._helpers, self._timeout))
-        games: list[MatchGame] = []
+        games: list[MatchGameRecord] = []
         result = series.result(games)
         for first, last in chunks:
             games += islice(coming, (last - first) * self._key.players)
@@ -259,7 +259,7 @@ def sort_opponents(opponents: Sequence[GauntletOpponent]) -> list[GauntletOppone
     return sorted(opponents, key=lambda one: tuple(OpponentRole).index(one.role))
 
 
-def check_opponents(candidate: Agent, opponents: Sequence[GauntletOpponent]) -> None:
+def validate_opponents(candidate: Agent, opponents: Sequence[GauntletOpponent]) -> None:
     """InvalidArgumentError if there are no opponents, or if the champion or an anchor is the candidate itself."""
     if not opponents:
         raise InvalidArgumentError("a gauntlet needs at least one opponent")
@@ -270,11 +270,11 @@ def check_opponents(candidate: Agent, opponents: Sequence[GauntletOpponent]) -> 
 
 
 def build_matchup_result(
-    rule: MatchupRule, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str
+    rule: MatchupTestSpec, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str
 ) -> gauntlet_result.MatchupResult:
     """The result of a finished matchup; blocks[k]: openings with k of P games won by the candidate, [P + 1]."""
     games, wins = sum(blocks) * (len(blocks) - 1), sum(won * count for won, count in enumerate(blocks))
-    low, high = block_interval(blocks)
+    low, high = block_win_rate_interval(blocks)
     return gauntlet_result.MatchupResult(
         opponent=rule.opponent,
         agent=agent,

@@ -13,8 +13,15 @@ from pydantic import Field, model_validator
 
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import OpponentRole, PassRule
-from ringrift_core.evaluation.matches.stored_match import BookRef, MatchAgent
-from ringrift_core.evaluation.result_file import FrozenModel, Label, ResultFile, Stem, read_record, write_record
+from ringrift_core.evaluation.matches.stored_match import MatchAgent, OpeningBookRef
+from ringrift_core.evaluation.result_file import (
+    FrozenRecordBase,
+    Label,
+    ResultFileBase,
+    Stem,
+    read_record,
+    write_named_by_digest,
+)
 from ringrift_core.game.config_key import ConfigKey
 
 FOLDER = "gauntlets"
@@ -23,7 +30,7 @@ Share = Annotated[float, Field(ge=0, le=1)]
 Count = Annotated[int, Field(ge=0)]
 
 
-class MatchupResult(FrozenModel):
+class MatchupResult(FrozenRecordBase):
     """The games against one opponent and the outcome of their sequential test."""
 
     opponent: OpponentRole
@@ -61,7 +68,7 @@ class MatchupResult(FrozenModel):
         return self
 
 
-class SearchParameters(FrozenModel):
+class SearchParameters(FrozenRecordBase):
     """The default settings of search version 1; each agent's version and options are in `MatchAgent`."""
 
     considered: int
@@ -70,7 +77,7 @@ class SearchParameters(FrozenModel):
     noise: Literal[False] = False
 
 
-class GauntletResult(ResultFile):
+class GauntletResult(ResultFileBase):
     """The matchups that were played, at least one, and the verdict."""
 
     INDENT: ClassVar[int | None] = 1
@@ -78,7 +85,7 @@ class GauntletResult(ResultFile):
     candidate: MatchAgent
     candidate_number: Annotated[int, Field(ge=1)]  # counted since the champion was promoted
     search: SearchParameters
-    book: BookRef
+    book: OpeningBookRef
     seed: Annotated[int, Field(ge=0, lt=1 << 63)]
     games_min: Annotated[int, Field(ge=1)]  # per opponent before a decision
     rows: Annotated[tuple[MatchupResult, ...], Field(min_length=1)]
@@ -119,7 +126,7 @@ def overall_verdict(matchups: tuple[MatchupResult, ...]) -> SprtOutcome:
 
 def write_gauntlet(folder: Path, result: GauntletResult) -> Path:
     """Write a result into `gauntlets` below the folder of the matches, complete or not at all; return its path."""
-    return write_record(folder / FOLDER, result)
+    return write_named_by_digest(folder / FOLDER, result)
 
 
 def read_gauntlet(path: Path) -> GauntletResult:

@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 from pydantic import Field, ValidationError
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.result_file import FrozenModel
+from ringrift_core.evaluation.result_file import FrozenRecordBase
 from ringrift_core.storage import read_bounded, write_atomic
 
 OFFER_BYTES_MAX = 1 << 20
@@ -18,7 +18,7 @@ PARTS_MAX = 1024  # per gauntlet: enough for 2,000 games against each of 20 oppo
 Number = Annotated[int, Field(ge=0, lt=1 << 31)]
 
 
-class OfferedPart(FrozenModel):
+class DelegatedChunk(FrozenRecordBase):
     """A chunk that another node is playing or has played."""
 
     row: Number
@@ -27,23 +27,23 @@ class OfferedPart(FrozenModel):
     file: str | None = None  # path of the stored match; None: still being played
 
 
-class PartOffer(FrozenModel):
+class DelegatedChunkList(FrozenRecordBase):
     """The chunks of one gauntlet that other nodes play or have played."""
 
     form: Literal["ringrift.parts/1"] = "ringrift.parts/1"
-    parts: Annotated[tuple[OfferedPart, ...], Field(max_length=PARTS_MAX)] = ()
+    parts: Annotated[tuple[DelegatedChunk, ...], Field(max_length=PARTS_MAX)] = ()
 
 
-def write_offer(path: Path, offer: PartOffer) -> None:
+def write_delegated_chunks(path: Path, offer: DelegatedChunkList) -> None:
     """Write an offer; StorageError if the disk fails."""
     write_atomic(path, offer.model_dump_json().encode())
 
 
-def read_offer(path: Path) -> PartOffer:
+def read_delegated_chunks(path: Path) -> DelegatedChunkList:
     """Read an offer, an empty one if the file is missing; StorageError if it is damaged."""
     if not path.exists():
-        return PartOffer()
+        return DelegatedChunkList()
     try:
-        return PartOffer.model_validate_json(read_bounded(path, OFFER_BYTES_MAX))
+        return DelegatedChunkList.model_validate_json(read_bounded(path, OFFER_BYTES_MAX))
     except ValidationError as error:
         raise StorageError(f"{path}: damaged offer: {error.errors()[0]['msg']}") from None

@@ -11,7 +11,7 @@ from pathlib import Path
 import numpy as np
 
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, MatchupResult
 from ringrift_core.evaluation.gate.sprt import Sprt
 from ringrift_core.evaluation.matches.match import MatchGameEnding, game_endings
@@ -28,7 +28,7 @@ def check_match(match: StoredMatch) -> None:
 
     If the openings come from a book, it must be a book of this program, and no opening may be used twice.
     """
-    book = _find_book(match)
+    book = _find_opening_book(match)
     if book is not None:
         used = [game.opening for game in match.games[:: match.players]]
         for block, number in enumerate(used):
@@ -77,7 +77,7 @@ def _check_matchup_stats(matchup: MatchupResult) -> None:
         test = Sprt(matchup.h0, matchup.h1, matchup.alpha, matchup.beta)
     except RulesError as error:
         raise StorageError(f"the result against {matchup.opponent} has an invalid test: {error}") from None
-    low, high = block_interval(matchup.blocks)
+    low, high = block_win_rate_interval(matchup.blocks)
     recorded, found = (matchup.llr, matchup.low, matchup.high), (test.llr(matchup.blocks), low, high)
     if not all(isclose(*pair, rel_tol=TOLERANCE, abs_tol=TOLERANCE) for pair in zip(recorded, found, strict=True)):
         raise StorageError(
@@ -106,15 +106,15 @@ def find_replay_faults(key: str, games: tuple[StoredGame, ...], book: OpeningBoo
         try:
             batch.apply([games[row].decisions[i] for row in rows], rows)
         except RulesError:
-            _apply_one_by_one(batch, games, rows, i, faults)
-    endings = _finished_endings(batch, games)
+            _apply_and_record_illegal(batch, games, rows, i, faults)
+    endings = _endings_of_finished_games(batch, games)
     for row, game in enumerate(games):
         if row not in faults:
             faults |= _compare_ending(row, game, endings.get(row))
     return faults
 
 
-def _apply_one_by_one(
+def _apply_and_record_illegal(
     batch: GameBatch, games: tuple[StoredGame, ...], rows: list[int], i: int, faults: dict[int, str]
 ) -> None:
     for row in rows:
@@ -124,7 +124,7 @@ def _apply_one_by_one(
             faults[row] = f"its decision {i}, {games[row].decisions[i]}, is not legal there"
 
 
-def _finished_endings(batch: GameBatch, games: tuple[StoredGame, ...]) -> dict[int, MatchGameEnding]:
+def _endings_of_finished_games(batch: GameBatch, games: tuple[StoredGame, ...]) -> dict[int, MatchGameEnding]:
     rows = np.flatnonzero(batch.over).tolist()
     if not rows:
         return {}
@@ -141,7 +141,7 @@ def _compare_ending(row: int, game: StoredGame, ending: MatchGameEnding | None) 
     return {}
 
 
-def _find_book(match: StoredMatch) -> OpeningBook | None:
+def _find_opening_book(match: StoredMatch) -> OpeningBook | None:
     if match.book is None:
         return None
     for version in range(1, NEWEST_BOOK + 1):

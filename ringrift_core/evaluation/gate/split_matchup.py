@@ -16,9 +16,9 @@ from time import monotonic, sleep
 from typing import Protocol
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.gate.part_offer import read_offer
+from ringrift_core.evaluation.gate.part_offer import read_delegated_chunks
 from ringrift_core.evaluation.gate.replay_check import check_match
-from ringrift_core.evaluation.matches.match import MatchGame
+from ringrift_core.evaluation.matches.match import MatchGameRecord
 from ringrift_core.evaluation.matches.series import MatchSeries, is_complete_chunk
 from ringrift_core.evaluation.matches.stored_match import StoredMatch, read_match
 
@@ -31,32 +31,32 @@ UNMEASURED_S = 30.0  # assumed own time for a chunk until this process has playe
 PAUSE_S = 0.2  # between two checks for finished parts
 
 
-class PartSource(Protocol):
+class RemoteChunkSource(Protocol):
     """Gives access to the chunks that other processes play."""
 
-    def offered_chunks(self, matchup: int) -> Mapping[ChunkRange, Path | None]:
+    def delegated_chunks(self, matchup: int) -> Mapping[ChunkRange, Path | None]:
         """The chunks of a matchup that others play or have played, each with its path once it is finished."""
 
-    def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGame]:
+    def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGameRecord]:
         """The games of a finished chunk; empty if they fail the checks."""
 
 
-class NoPartSource:
+class NullChunkSource:
     """Parts of a gauntlet that runs without the help of other processes."""
 
-    def offered_chunks(self, _matchup: int) -> Mapping[ChunkRange, Path | None]:
+    def delegated_chunks(self, _matchup: int) -> Mapping[ChunkRange, Path | None]:
         """Return no chunks."""
         return {}
 
-    def load_games(self, _path: Path, _series: MatchSeries, _chunk: ChunkRange) -> Sequence[MatchGame]:
+    def load_games(self, _path: Path, _series: MatchSeries, _chunk: ChunkRange) -> Sequence[MatchGameRecord]:
         """Return no games."""
         return ()
 
 
-NO_PART_SOURCE = NoPartSource()
+NO_PART_SOURCE = NullChunkSource()
 
 
-class OfferFilePartSource:
+class FileChunkSource:
     """The parts that an offer file lists (part_offer.py); a damaged file counts as empty."""
 
     def __init__(self, path: Path, refused: Callable[[str, str], None]) -> None:
@@ -65,20 +65,20 @@ class OfferFilePartSource:
         self._on_rejected = refused
         self._rejected: set[Path] = set()
 
-    def offered_chunks(self, matchup: int) -> Mapping[ChunkRange, Path | None]:
+    def delegated_chunks(self, matchup: int) -> Mapping[ChunkRange, Path | None]:
         """Read the offer file again and return its chunks of a matchup, without rejected ones."""
         try:
-            parts = read_offer(self._path).parts
+            parts = read_delegated_chunks(self._path).parts
         except StorageError as error:
             self._reject_file(self._path, str(error))
             return {}
         found = {(it.first, it.last): None if it.file is None else Path(it.file) for it in parts if it.row == matchup}
         return {chunk: path for chunk, path in found.items() if path not in self._rejected}
 
-    def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGame]:
+    def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGameRecord]:
         """Check and replay the games of a part; if they fail, report that and return none."""
         try:
-            return verify_part(read_match(path), series, chunk)
+            return verify_helper_chunk(read_match(path), series, chunk)
         except StorageError as error:
             self._reject_file(path, str(error))
             return ()
@@ -102,7 +102,7 @@ class ChunkStarted:
 class HelperHooks:
     """The parts that helpers play, and functions that report what this process plays and uses."""
 
-    parts: PartSource = NO_PART_SOURCE
+    parts: RemoteChunkSource = NO_PART_SOURCE
     on_chunk_started: Callable[[ChunkStarted], None] = lambda _: None  # called before this process plays a chunk
     on_part_used: Callable[[], None] = lambda: None  # called after a helper's part was used for a chunk
     clock: Callable[[], float] = monotonic
@@ -112,18 +112,18 @@ class HelperHooks:
 NO_HELPERS = HelperHooks()
 
 
-class HelperTimeout:
+class AdaptiveHelperTimeout:
     """Measures how fast this process plays and adapts the waits for helpers; shared by all matchups of a gauntlet."""
 
     def __init__(self) -> None:
         self.wait_factor = 1.0  # factor of the waits: halved by each timeout, 1 again after each part that arrives
         self._block_s: float | None = None
 
-    def record_duration(self, blocks: int, took_s: float) -> None:
+    def record_local_duration(self, blocks: int, took_s: float) -> None:
         """Record how long this process took to play `blocks` blocks."""
         self._block_s = took_s / blocks
 
-    def local_duration_s(self, blocks: int) -> float:
+    def estimate_local_s(self, blocks: int) -> float:
         """Estimated time that this process needs for `blocks` blocks."""
         return UNMEASURED_S if self._block_s is None else self._block_s * blocks
 
@@ -147,7 +147,7 @@ class MatchupRunner:
         series: MatchSeries,
         chunks: Sequence[ChunkRange],
         helpers: HelperHooks,
-        timeout: HelperTimeout,
+        timeout: AdaptiveHelperTimeout,
     ) -> None:
         self._matchup = matchup
         self._series = series
@@ -157,19 +157,19 @@ class MatchupRunner:
         self._known = {i: list(games) for i, chunk in enumerate(chunks) if (games := series.stored_games(*chunk))}
         self._claimed_at: dict[int, float] = {}  # when a helper was first seen playing a chunk
 
-    def __iter__(self) -> Iterator[list[MatchGame]]:
+    def __iter__(self) -> Iterator[list[MatchGameRecord]]:
         for number in range(len(self._chunks)):
             yield self._get_or_play_chunk(number)
 
-    def _get_or_play_chunk(self, number: int) -> list[MatchGame]:
+    def _get_or_play_chunk(self, number: int) -> list[MatchGameRecord]:
         """The games of a chunk, played if necessary; those of all earlier chunks are known already."""
         needed_at = self._helpers.clock()
         while number not in self._known:
-            claimed = self._collect_parts()
+            claimed = self._collect_helper_chunks()
             if number in self._known:
                 break
             missing = [it for it in range(number, len(self._chunks)) if it not in self._known]
-            choice = choose_next_chunk(missing, claimed, overdue=self._is_overdue(number, needed_at))
+            choice = choose_next_chunk(missing, claimed, overdue=self._is_helper_overdue(number, needed_at))
             if choice is None:
                 self._series.watch.beat()
                 self._helpers.sleep(PAUSE_S)
@@ -179,15 +179,15 @@ class MatchupRunner:
             self._play_chunk(choice, missing)
         return self._known[number]
 
-    def _is_overdue(self, number: int, needed_at: float) -> bool:
+    def _is_helper_overdue(self, number: int, needed_at: float) -> bool:
         first, last = self._chunks[number]
-        now, own_s = self._helpers.clock(), self._timeout.local_duration_s(last - first) * self._timeout.wait_factor
+        now, own_s = self._helpers.clock(), self._timeout.estimate_local_s(last - first) * self._timeout.wait_factor
         return now - self._claimed_at.get(number, now) >= TIMEOUT_FACTOR * own_s and now - needed_at >= GRACE * own_s
 
-    def _collect_parts(self) -> Collection[int]:
+    def _collect_helper_chunks(self) -> Collection[int]:
         """Use the chunks that helpers have finished; return those that they are still playing."""
         claimed = []
-        offered = self._helpers.parts.offered_chunks(self._matchup)
+        offered = self._helpers.parts.delegated_chunks(self._matchup)
         for number, chunk in enumerate(self._chunks):
             if number in self._known or chunk not in offered:
                 continue
@@ -208,17 +208,17 @@ class MatchupRunner:
         self._helpers.on_chunk_started(ChunkStarted(self._matchup, chunk, ahead))
         began = self._helpers.clock()
         self._known[number] = self._series.play(*chunk)
-        self._timeout.record_duration(chunk[1] - chunk[0], self._helpers.clock() - began)
+        self._timeout.record_local_duration(chunk[1] - chunk[0], self._helpers.clock() - began)
 
 
-def verify_part(match: StoredMatch, series: MatchSeries, chunk: ChunkRange) -> list[MatchGame]:
+def verify_helper_chunk(match: StoredMatch, series: MatchSeries, chunk: ChunkRange) -> list[MatchGameRecord]:
     """Check and replay a part and return its games; StorageError if they are not those of this chunk and series."""
     expected = (str(series.book.key), [agent.id for agent in series.identities], series.book.record, series.seed[0])
     if (match.config_key, [agent.id for agent in match.agents], match.book, match.seed) != expected:
         raise StorageError(
             "this partial result belongs to another match: its game, agents, opening book or seed differs"
         )
-    games = [MatchGame(**dict(game)) for game in match.games]
+    games = [MatchGameRecord(**dict(game)) for game in match.games]
     openings, players = series.openings[slice(*chunk)], series.book.key.players
     if match.purpose != PART_PURPOSE or not is_complete_chunk(games, openings, players):
         raise StorageError(

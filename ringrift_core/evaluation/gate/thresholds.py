@@ -10,7 +10,7 @@ from enum import StrEnum
 from math import pi
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, scale_win_rate
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, to_multiplayer_win_rate
 
 ALPHA = 0.05  # probability that any candidate no better than the champion is promoted during its reign
 BETA = 0.05  # probability that a matchup fails a candidate as strong as H1
@@ -48,7 +48,7 @@ class GateThresholds:
 
 
 @dataclass(frozen=True, slots=True)
-class MatchupRule:
+class MatchupTestSpec:
     """The test against one opponent; `h0` and `h1` hold for one number of players."""
 
     opponent: OpponentRole
@@ -60,36 +60,39 @@ class MatchupRule:
 
 DEFAULT_THRESHOLDS = GateThresholds()
 TWO_PLAYER_RULES = (
-    MatchupRule(OpponentRole.RANDOM, DEFAULT_THRESHOLDS.random, 0.92, 300, PassRule.PROOF),
-    MatchupRule(OpponentRole.HEURISTIC, DEFAULT_THRESHOLDS.heuristic, 0.68, 400, PassRule.PROOF),
-    MatchupRule(OpponentRole.CHAMPION, DEFAULT_THRESHOLDS.champion, 0.55, 2000, PassRule.PROOF),
-    MatchupRule(OpponentRole.ANCHOR, elo_to_win_rate(-35), elo_to_win_rate(0), 400, PassRule.NO_DISPROOF),
+    MatchupTestSpec(OpponentRole.RANDOM, DEFAULT_THRESHOLDS.random, 0.92, 300, PassRule.PROOF),
+    MatchupTestSpec(OpponentRole.HEURISTIC, DEFAULT_THRESHOLDS.heuristic, 0.68, 400, PassRule.PROOF),
+    MatchupTestSpec(OpponentRole.CHAMPION, DEFAULT_THRESHOLDS.champion, 0.55, 2000, PassRule.PROOF),
+    MatchupTestSpec(OpponentRole.ANCHOR, elo_to_win_rate(-35), elo_to_win_rate(0), 400, PassRule.NO_DISPROOF),
 )
 
 
-def matchup_rules(players: int, thresholds: GateThresholds = DEFAULT_THRESHOLDS) -> dict[OpponentRole, MatchupRule]:
+def matchup_rules(players: int, thresholds: GateThresholds = DEFAULT_THRESHOLDS) -> dict[OpponentRole, MatchupTestSpec]:
     """The rules by opponent; InvalidArgumentError unless `players` is 2..4 and each threshold allows a higher H1."""
     shares = {
         OpponentRole.RANDOM: thresholds.random,
         OpponentRole.HEURISTIC: thresholds.heuristic,
         OpponentRole.CHAMPION: thresholds.champion,
     }
-    return {rule.opponent: _scale_rule(rule, shares.get(rule.opponent, rule.h0), players) for rule in TWO_PLAYER_RULES}
+    return {
+        rule.opponent: _scale_to_player_count(rule, shares.get(rule.opponent, rule.h0), players)
+        for rule in TWO_PLAYER_RULES
+    }
 
 
-def candidate_alpha(candidate: int, alpha: float = ALPHA) -> float:
+def alpha_for_nth_candidate(candidate: int, alpha: float = ALPHA) -> float:
     """Error rate for the k-th candidate (from 1) against the same champion; over all k the rates sum to `alpha`."""
     if candidate < 1:
         raise InvalidArgumentError(f"candidate numbers start at 1, not {candidate}")
     return alpha * 6 / (pi * candidate) ** 2
 
 
-def _scale_rule(rule: MatchupRule, h0: float, players: int) -> MatchupRule:
-    low = scale_win_rate(h0, players)
+def _scale_to_player_count(rule: MatchupTestSpec, h0: float, players: int) -> MatchupTestSpec:
+    low = to_multiplayer_win_rate(h0, players)
     odds = h0 / (1 - h0) * (rule.h1 / (1 - rule.h1)) / (rule.h0 / (1 - rule.h0))
-    high = scale_win_rate(odds / (1 + odds), players)
+    high = to_multiplayer_win_rate(odds / (1 + odds), players)
     if not low < high < 1:
         raise InvalidArgumentError(
             f"{rule.opponent}: the threshold {h0} leaves no higher win rate to test against; lower it"
         )
-    return MatchupRule(rule.opponent, low, high, rule.cap, rule.needs)
+    return MatchupTestSpec(rule.opponent, low, high, rule.cap, rule.needs)

@@ -16,22 +16,22 @@ from typing import Literal, Self, TypeVar
 from pydantic import AwareDatetime, ValidationError
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.matches.match import MatchGame
+from ringrift_core.evaluation.matches.match import MatchGameRecord
 from ringrift_core.evaluation.matches.stored_match import MATCH_BYTES_MAX, StoredGame
-from ringrift_core.evaluation.result_file import FrozenModel
+from ringrift_core.evaluation.result_file import FrozenRecordBase
 from ringrift_core.storage import ADVICE, fsync_file, fsync_folder, make_folder, read_bounded
 
 CHUNK_FILE_BYTES_MAX = 2 * MATCH_BYTES_MAX  # usually it holds a few matches of a few megabytes
 
 
-class JournalHeader(FrozenModel):
+class JournalHeader(FrozenRecordBase):
     """The first line of the file."""
 
     form: Literal["ringrift.chunks/1"] = "ringrift.chunks/1"
     begun_at: AwareDatetime
 
 
-class ChunkLine(FrozenModel):
+class ChunkLine(FrozenRecordBase):
     """Any later line of the file: one chunk of a series, with its games block by block."""
 
     series: str
@@ -50,7 +50,7 @@ class ChunkJournal:
         self._path = path
         self._job = job
         self._header = JournalHeader(begun_at=now)
-        self._chunks: dict[tuple[str, int], tuple[MatchGame, ...]] = {}
+        self._chunks: dict[tuple[str, int], tuple[MatchGameRecord, ...]] = {}
         self._file = -1
 
     def __enter__(self) -> Self:
@@ -60,7 +60,7 @@ class ChunkJournal:
             self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
         try:
             self._lock()
-            self._read_and_truncate()
+            self._load_and_drop_bad_tail()
         except BaseException:
             self.__exit__()
             raise
@@ -80,11 +80,11 @@ class ChunkJournal:
         """Number of games that are stored."""
         return sum(len(games) for games in self._chunks.values())
 
-    def load(self, series: str, first: int) -> Sequence[MatchGame]:
+    def load(self, series: str, first: int) -> Sequence[MatchGameRecord]:
         """The games of a chunk; empty if it is not stored."""
         return self._chunks.get((series, first), ())
 
-    def save(self, series: str, first: int, games: Sequence[MatchGame]) -> None:
+    def save(self, series: str, first: int, games: Sequence[MatchGameRecord]) -> None:
         """Write a chunk; when it returns, the chunk survives a power cut."""
         stored_games = tuple(StoredGame.model_validate(game, from_attributes=True) for game in games)
         self._append_line(ChunkLine(series=series, first=first, games=stored_games))
@@ -96,7 +96,7 @@ class ChunkJournal:
         except OSError:
             raise StorageError(f"{self._path}: another process is playing these games: wait for it to finish") from None
 
-    def _read_and_truncate(self) -> None:
+    def _load_and_drop_bad_tail(self) -> None:
         lines = read_bounded(self._path, CHUNK_FILE_BYTES_MAX).splitlines(keepends=True)
         headers = [self._parse_line(line, JournalHeader) for line in lines[:1]]
         if not headers or headers[0] is None:
@@ -112,7 +112,7 @@ class ChunkJournal:
             if chunk is None:
                 break
             size_bytes += len(line)
-            self._chunks[chunk.series, chunk.first] = tuple(MatchGame(**dict(game)) for game in chunk.games)
+            self._chunks[chunk.series, chunk.first] = tuple(MatchGameRecord(**dict(game)) for game in chunk.games)
         with self._wrap_os_errors():
             os.ftruncate(self._file, size_bytes)
 
@@ -126,7 +126,7 @@ class ChunkJournal:
         except ValidationError:
             return None
 
-    def _append_line(self, line: FrozenModel) -> None:
+    def _append_line(self, line: FrozenRecordBase) -> None:
         content = line.model_dump_json().encode()
         with self._wrap_os_errors():
             left = memoryview(self._line_digest(content) + b" " + content + b"\n")

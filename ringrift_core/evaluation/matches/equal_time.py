@@ -24,7 +24,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.gpu_priority import pause_other_gpu_jobs
 from ringrift_core.nn.autotune.inference import choose_safe_dtype, random_positions
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
-from ringrift_core.nn.net_size import inference_cost
+from ringrift_core.nn.net_size import inference_multiplications
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.players.search_player import SearchPlayer
@@ -50,7 +50,7 @@ class EqualTimeResult:
     design_effect: float = 1.0  # above 1 if the games of an opening tend to have the same winner
 
 
-class TimedPlayer(SearchPlayer):
+class TimeRecordingPlayer(SearchPlayer):
     """Records how long its decisions took."""
 
     def __init__(self, net: NamedEvaluator, rng: np.random.Generator) -> None:
@@ -100,10 +100,10 @@ def win_rate_and_games(blocks: Sequence[int]) -> tuple[float, int]:
 def can_stop_early(blocks: Sequence[int]) -> bool:
     """Whether more games are unlikely to change the verdict: the first net is behind, or far ahead."""
     players, (share, games) = len(blocks) - 1, win_rate_and_games(blocks)
-    return not 1 / players <= share < required_win_rate(players, games, design_effect(blocks), EARLY_WIN_Z)
+    return not 1 / players <= share < significant_win_rate(players, games, design_effect(blocks), EARLY_WIN_Z)
 
 
-def required_win_rate(players: int, games: int, effect: float = 1.0, z: float = Z) -> float:
+def significant_win_rate(players: int, games: int, effect: float = 1.0, z: float = Z) -> float:
     """The share of wins that shows a net to be stronger: a one-sided score test, by default at 2.5 %."""
     even = 1 / players
     return even + z * sqrt(effect * even * (1 - even) / games)
@@ -122,7 +122,9 @@ def _precision_variants(net: NamedEvaluator, rival: NamedEvaluator) -> Iterator[
         yield replace(net, evaluator=replace(own, dtype=other.dtype))
 
 
-def is_weaker(key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: int, beat: Callable[[], None]) -> bool:
+def is_weaker_at_equal_sims(
+    key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: int, beat: Callable[[], None]
+) -> bool:
     """Whether `one` wins significantly less than its share against copies of `other` at equal simulations."""
     players = _create_players(key, [(one, SHORT_SIMS), (other, SHORT_SIMS)], seed)
     _, _, high = play_match(key, players, choose_openings(key, SHORT_GAMES, seed)[0], beat).share(0)
@@ -148,7 +150,7 @@ def equal_time_sims(
 
 def _time_searches(key: ConfigKey, nets: Sequence[NamedEvaluator], seed: int, beat: Callable[[], None]) -> list[float]:
     """Seconds per decision. The nets take turns on the same positions, so other load slows them down alike."""
-    players = [TimedPlayer(net, np.random.default_rng([seed, 2])) for net in nets]
+    players = [TimeRecordingPlayer(net, np.random.default_rng([seed, 2])) for net in nets]
     games = max(TIMED_GAMES, *(net.batch for net in nets))
     batch = GameBatch.start(key, games)
     play_openings(batch, choose_openings(key, games * key.players, seed)[0])
@@ -169,7 +171,7 @@ def _time_gpu_batches(evaluators: Sequence[NetEvaluator], beat: Callable[[], Non
     The difference between two batch sizes leaves out what every call costs: kernel launches, and the wait for programs
     that do not pause. The nets take turns, so a disturbance affects both.
     """
-    added, calls = zip(*map(_full_and_double_batch, evaluators), strict=True)
+    added, calls = zip(*map(_build_timing_calls, evaluators), strict=True)
     times_s = np.zeros((TIMED_BATCHES, len(evaluators), 2))
     with pause_other_gpu_jobs():
         for repeat, net, size in np.ndindex(times_s.shape):
@@ -182,10 +184,10 @@ def _time_gpu_batches(evaluators: Sequence[NetEvaluator], beat: Callable[[], Non
     if min(costs) > 0:
         return costs
     logger.warning("the GPU's speed varies too much to time the nets; comparing their operation counts instead")
-    return [inference_cost(str(evaluator.net.key), evaluator.net.arch.name) for evaluator in evaluators]
+    return [inference_multiplications(str(evaluator.net.key), evaluator.net.arch.name) for evaluator in evaluators]
 
 
-def _full_and_double_batch(evaluator: NetEvaluator) -> tuple[int, list[Callable[[], object]]]:
+def _build_timing_calls(evaluator: NetEvaluator) -> tuple[int, list[Callable[[], object]]]:
     """The difference in positions between these two batches, and a call that evaluates each."""
     unsplit = copy(evaluator)  # shares the net on the GPU
     unsplit.batch = 2 * evaluator.batch

@@ -12,7 +12,7 @@ from datetime import datetime
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
-from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.matches import stored_match
 from ringrift_core.evaluation.openings import Opening, OpeningBook, play_openings
 from ringrift_core.game import GameBatch
@@ -39,7 +39,7 @@ class MatchGameEnding:
 
 
 @dataclass(frozen=True, slots=True)
-class MatchGame(MatchGameEnding):
+class MatchGameRecord(MatchGameEnding):
     """One game of a match; its decisions, forced ones included, replay it from the starting position."""
 
     opening: int  # number of the opening
@@ -53,7 +53,7 @@ class MatchResult:
 
     key: str
     names: tuple[str, ...]  # by player
-    games: tuple[MatchGame, ...]
+    games: tuple[MatchGameRecord, ...]
 
     @property
     def wins(self) -> tuple[int, ...]:
@@ -67,11 +67,11 @@ class MatchResult:
 
     def blocks(self, player: int = 0) -> list[int]:
         """Number of blocks in which the player won 0, 1, .. P of the P games, [P + 1]."""
-        return stored_match.block_counts([game.winner for game in self.games], len(self.names), player)
+        return stored_match.count_blocks_by_wins([game.winner for game in self.games], len(self.names), player)
 
     def share(self, player: int) -> tuple[float, float, float]:
         """Share of games won by a player, and the low and high end of its 95 % interval, computed over blocks."""
-        return self.wins[player] / len(self.games), *block_interval(self.blocks(player))
+        return self.wins[player] / len(self.games), *block_win_rate_interval(self.blocks(player))
 
 
 def play_match(
@@ -93,7 +93,7 @@ def play_match(
         raise InvalidArgumentError(f"{key} needs {seats} players, not {len(players)}")
     if not openings:
         raise InvalidArgumentError("a match needs at least one game")
-    games: list[MatchGame] = []
+    games: list[MatchGameRecord] = []
     for first in range(0, len(openings), GAMES_AT_ONCE // seats):
         running = MatchInProgress(str(key), players, openings[first : first + GAMES_AT_ONCE // seats], watch)
         while running.step():
@@ -156,12 +156,14 @@ class MatchInProgress:
             self._apply_decisions(player, rows, chosen)
         return True
 
-    def finished_games(self) -> list[MatchGame]:
+    def finished_games(self) -> list[MatchGameRecord]:
         """The records of the games; call this only once all games are over."""
         endings = game_endings(self._batch, self._rotations.tolist())
         games = zip(self._openings, self._rotations, endings, self._decisions, strict=True)
         return [
-            MatchGame(**asdict(ending), opening=opening.number, rotation=int(rotation), decisions=tuple(decisions))
+            MatchGameRecord(
+                **asdict(ending), opening=opening.number, rotation=int(rotation), decisions=tuple(decisions)
+            )
             for opening, rotation, ending, decisions in games
         ]
 

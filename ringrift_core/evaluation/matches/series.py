@@ -11,7 +11,7 @@ from typing import Protocol
 
 import numpy as np
 
-from ringrift_core.evaluation.matches.match import MatchGame, MatchResult, play_match, to_stored_match
+from ringrift_core.evaluation.matches.match import MatchGameRecord, MatchResult, play_match, to_stored_match
 from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredGame, StoredMatch
 from ringrift_core.evaluation.openings import Opening, OpeningBook
 from ringrift_core.play.api_records import SeatInfo
@@ -24,21 +24,21 @@ GPU_CHUNKS = 8  # played at once on a GPU: each of two nets then searches 256 ga
 class ChunkStore(Protocol):
     """Stores the games of finished chunks, by the name of the series and the number of the chunk's first block."""
 
-    def load(self, series: str, first: int) -> Sequence[MatchGame]:
+    def load(self, series: str, first: int) -> Sequence[MatchGameRecord]:
         """The games of the chunk that starts at block `first`; empty if it is not stored."""
 
-    def save(self, series: str, first: int, games: Sequence[MatchGame]) -> None:
+    def save(self, series: str, first: int, games: Sequence[MatchGameRecord]) -> None:
         """Store the games of the finished chunk that starts at block `first`."""
 
 
 class NoChunkStore:
     """A ChunkStore that stores nothing."""
 
-    def load(self, _series: str, _first: int) -> Sequence[MatchGame]:
+    def load(self, _series: str, _first: int) -> Sequence[MatchGameRecord]:
         """Return no games."""
         return ()
 
-    def save(self, _series: str, _first: int, _games: Sequence[MatchGame]) -> None:
+    def save(self, _series: str, _first: int, _games: Sequence[MatchGameRecord]) -> None:
         """Do nothing."""
 
 
@@ -79,7 +79,7 @@ class MatchSeries:
         """How many consecutive chunks fill the batches of the device that runs the first agent's net."""
         return GPU_CHUNKS if self.one.evaluator is not None and self.one.evaluator.on_gpu else 1
 
-    def play(self, first: int, last: int) -> list[MatchGame]:
+    def play(self, first: int, last: int) -> list[MatchGameRecord]:
         """The games of the chunk with the blocks first .. last - 1; plays it unless it is stored."""
         openings = self.openings[first:last]
         if known := self.stored_games(first, last):
@@ -92,27 +92,27 @@ class MatchSeries:
         self.watch.store.save(self.name, first, games)
         return list(games)
 
-    def stored_games(self, first: int, last: int) -> list[MatchGame]:
+    def stored_games(self, first: int, last: int) -> list[MatchGameRecord]:
         """The stored games of the blocks first .. last - 1; empty unless all of them are stored."""
         known = self.watch.store.load(self.name, first)
         return list(known) if is_complete_chunk(known, self.openings[first:last], self.book.key.players) else []
 
-    def play_all(self, chunk_games: int) -> list[MatchGame]:
+    def play_all(self, chunk_games: int) -> list[MatchGameRecord]:
         """Play all openings, each in every seating, in chunks of about `chunk_games` games; return the games."""
         size = self.chunks_at_once * max(1, chunk_games // self.book.key.players)
         firsts = range(0, len(self.openings), size)
         return [game for first in firsts for game in self.play(first, min(first + size, len(self.openings)))]
 
-    def result(self, games: Sequence[MatchGame]) -> MatchResult:
+    def result(self, games: Sequence[MatchGameRecord]) -> MatchResult:
         """The result of the games played so far."""
         return MatchResult(str(self.book.key), tuple(agent.name for agent in self.identities), tuple(games))
 
-    def match(self, games: Sequence[MatchGame], *, seed: int, purpose: str, now: datetime) -> StoredMatch:
+    def match(self, games: Sequence[MatchGameRecord], *, seed: int, purpose: str, now: datetime) -> StoredMatch:
         """Convert the games to the record that is written to disk."""
         return to_stored_match(self.result(games), self.identities, book=self.book, seed=seed, purpose=purpose, now=now)
 
 
-def is_complete_chunk(games: Sequence[MatchGame | StoredGame], openings: Sequence[Opening], players: int) -> bool:
+def is_complete_chunk(games: Sequence[MatchGameRecord | StoredGame], openings: Sequence[Opening], players: int) -> bool:
     """Whether the games are exactly those of a chunk: each opening in every rotation, in order."""
     places = [(opening.number, rotation) for opening in openings for rotation in range(players)]
     return [(game.opening, game.rotation) for game in games] == places

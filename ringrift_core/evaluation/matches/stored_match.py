@@ -25,7 +25,7 @@ STEM = re.compile(f"[0-9a-f]{{{result_file.STEM_DIGITS}}}")  # how matches are n
 SearchOption = Annotated[str, Field(pattern="^[a-z_]{1,40}=[0-9.e+-]{1,30}$")]
 
 
-class MatchAgent(result_file.FrozenModel):
+class MatchAgent(result_file.FrozenRecordBase):
     """An agent that played. Its digest, simulations and search identify it; the other fields are labels."""
 
     name: result_file.Label
@@ -53,7 +53,7 @@ def fits_v1_format(agents: Iterable[MatchAgent]) -> bool:
     return all(agent.uses_default_search(1) for agent in agents)
 
 
-class StoredGame(result_file.FrozenModel):
+class StoredGame(result_file.FrozenRecordBase):
     """One game; its decisions, forced ones included, replay it from the starting position."""
 
     opening: Annotated[int, Field(ge=0)]  # number of the opening in the book, or of the block without a book
@@ -65,19 +65,19 @@ class StoredGame(result_file.FrozenModel):
     decisions: tuple[Annotated[int, Field(ge=0, lt=1 << 16)], ...]
 
 
-class BookRef(result_file.FrozenModel):
+class OpeningBookRef(result_file.FrozenRecordBase):
     """The opening book to which the opening numbers of the games refer."""
 
     name: result_file.Label
     sha256: result_file.Digest
 
 
-class StoredMatch(result_file.ResultFile):
+class StoredMatch(result_file.ResultFileBase):
     """A match of at least one block; all blocks are complete."""
 
     form: Literal["ringrift.match/1", "ringrift.match/2"] = "ringrift.match/1"
     agents: tuple[MatchAgent, ...]  # by player
-    book: BookRef | None  # None: random openings
+    book: OpeningBookRef | None  # None: random openings
     seed: Annotated[int, Field(ge=0, lt=1 << 63)]
     purpose: result_file.Label  # such as "gauntlet" or "canary"
     created_at: datetime
@@ -108,10 +108,10 @@ class StoredMatch(result_file.ResultFile):
 
     def blocks_by_wins(self, player: int = 0) -> list[int]:
         """Number of blocks in which the player won 0, 1, .. P of the P games, [P + 1]."""
-        return block_counts([game.winner for game in self.games], self.players, player)
+        return count_blocks_by_wins([game.winner for game in self.games], self.players, player)
 
 
-def block_counts(winners: Sequence[int], players: int, player: int) -> list[int]:
+def count_blocks_by_wins(winners: Sequence[int], players: int, player: int) -> list[int]:
     """Number of blocks in which a player won 0, 1, .. P games, [P + 1]; `winners` lists all games, block by block."""
     counts = [0] * (players + 1)
     for first in range(0, len(winners), players):
@@ -121,7 +121,7 @@ def block_counts(winners: Sequence[int], players: int, player: int) -> list[int]
 
 def write_match(folder: Path, match: StoredMatch) -> Path:
     """Write a match, complete or not at all; return its path."""
-    return result_file.write_record(folder, match)
+    return result_file.write_named_by_digest(folder, match)
 
 
 def read_match(path: Path) -> StoredMatch:
@@ -129,7 +129,7 @@ def read_match(path: Path) -> StoredMatch:
     return result_file.read_record(path, StoredMatch, "match", MATCH_BYTES_MAX)
 
 
-def read_unrated(folder: Path) -> dict[str, str]:
+def read_rating_exclusions(folder: Path) -> dict[str, str]:
     """Why each listed match does not count, by its stem; StorageError if the list exists but cannot be read."""
     path = folder / UNRATED_FILE
     lines = read_bounded(path, UNRATED_BYTES_MAX).decode("ascii", "replace").splitlines() if exists(path) else []
@@ -138,7 +138,7 @@ def read_unrated(folder: Path) -> dict[str, str]:
     return {stem: reason for stem, _, reason in (line.partition(" ") for line in lines) if stem != "#"}
 
 
-def write_unrated(folder: Path, unrated: Mapping[str, str]) -> None:
+def write_rating_exclusions(folder: Path, unrated: Mapping[str, str]) -> None:
     """Replace the list of unrated matches; StorageError if it cannot be written."""
     make_folder(folder)
     entries = "".join(f"{stem} {reason}\n" for stem, reason in unrated.items())
@@ -151,7 +151,7 @@ def list_rated_files(folder: Path) -> list[Path]:
         paths = sorted(path for path in folder.iterdir() if path.suffix == ".json" and STEM.fullmatch(path.stem))
     except OSError as error:
         raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error
-    unrated = read_unrated(folder)
+    unrated = read_rating_exclusions(folder)
     return [path for path in paths if path.stem not in unrated]
 
 

@@ -26,7 +26,7 @@ PlayedOpenings = dict[tuple[str, ...], set[int]]  # ids of the agents, in player
 
 
 @dataclass(frozen=True, slots=True)
-class Tournament:
+class TournamentSpec:
     """The agents of a tournament and its number of games; the same seed gives the same openings."""
 
     key: ConfigKey
@@ -53,7 +53,7 @@ class Tournament:
 
 
 def play_tournament(
-    tournament: Tournament, folder: Path, now: Callable[[], datetime], report: Callable[[str], None]
+    tournament: TournamentSpec, folder: Path, now: Callable[[], datetime], report: Callable[[str], None]
 ) -> int:
     """Play the games that the folder lacks and store them there; return the number of games played."""
     openings, book = choose_openings(tournament.key, tournament.games, tournament.seed)
@@ -72,7 +72,7 @@ def play_tournament(
     return games
 
 
-def _find_played_openings(tournament: Tournament, folder: Path, book: OpeningBook | None) -> PlayedOpenings:
+def _find_played_openings(tournament: TournamentSpec, folder: Path, book: OpeningBook | None) -> PlayedOpenings:
     """Find the openings that the folder already holds, played with this tournament's seed and book."""
     found: PlayedOpenings = {}
     for match in read_rated_matches(folder):
@@ -84,7 +84,7 @@ def _find_played_openings(tournament: Tournament, folder: Path, book: OpeningBoo
 
 
 def _play_pairing(
-    tournament: Tournament,
+    tournament: TournamentSpec,
     pairing: tuple[Agent, ...],
     openings: Sequence[Opening],
     book: OpeningBook | None,

@@ -10,7 +10,12 @@ from math import sqrt
 from statistics import fmean, variance
 from typing import Literal
 
-from ringrift_core.evaluation.confidence_intervals import CONFIDENCE, block_interval, student_quantile, wilson_interval
+from ringrift_core.evaluation.confidence_intervals import (
+    CONFIDENCE,
+    block_win_rate_interval,
+    student_quantile,
+    wilson_interval,
+)
 from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT, win_rate_to_elo
 
 POWER = 0.8  # the probability of detecting the smallest detectable difference
@@ -51,10 +56,10 @@ class EloComparison:
 
 def compare_players(counts: BlockCounts, variants: int = 1) -> EloComparison:
     """Compare two fixed players: only openings and games vary."""
-    return _build_comparison([counts], *block_interval(counts, _bonferroni_confidence(variants)))
+    return _build_comparison([counts], *block_win_rate_interval(counts, _bonferroni_confidence(variants)))
 
 
-def compare_seeds(seeds: Sequence[BlockCounts], variants: int = 1) -> EloComparison:
+def compare_across_seeds(seeds: Sequence[BlockCounts], variants: int = 1) -> EloComparison:
     """Compare two training recipes, from one equally long match for each seed.
 
     The seed is the unit of the test, so no number of games can make one lucky net look like a better recipe. Seeds
@@ -70,7 +75,7 @@ def compare_seeds(seeds: Sequence[BlockCounts], variants: int = 1) -> EloCompari
     return _build_comparison(seeds, *interval)
 
 
-def detectable_elo(games: int, players: int, variants: int = 1, seeds: int | None = None) -> float:
+def min_detectable_elo(games: int, players: int, variants: int = 1, seeds: int | None = None) -> float:
     """The smallest true difference that gets a verdict with probability POWER; `games` is the total of one variant."""
     squared_error = ELO_PER_UNIT**2 * players**2 / (players - 1) / games + (SEED_ELO**2 / seeds if seeds else 0.0)
     freedom = max(1, (seeds or games // players) - 1)

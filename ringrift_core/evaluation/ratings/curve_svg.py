@@ -63,7 +63,7 @@ class AxisScale:
     def ticks(self) -> list[float]:
         """Round values between `low` and `high`, for the ticks."""
         if not self.knee:
-            return round_ticks(self.low, self.high)
+            return nice_tick_values(self.low, self.high)
         decades = log10(self.high / self.knee)
         steps = (1,) if decades >= MANY_DECADES else (1, 2, 5)
         powers = range(floor(log10(self.knee)), ceil(log10(self.high)) + 1)
@@ -115,7 +115,7 @@ def padded_axis(values: Sequence[float], start: float, end: float, padding: floa
     return AxisScale(low - spare, high + spare, start, end)
 
 
-def round_ticks(low: float, high: float) -> list[float]:
+def nice_tick_values(low: float, high: float) -> list[float]:
     """Multiples of 1, 2 or 5 times a power of ten between the two."""
     rough = (high - low) / TICK_STEPS_MAX
     power = 10 ** floor(log10(rough))
@@ -123,7 +123,7 @@ def round_ticks(low: float, high: float) -> list[float]:
     return [number * step for number in range(ceil(low / step), floor(high / step) + 1)]
 
 
-def separate_labels(positions: Sequence[float], gap: float) -> list[float]:
+def spread_label_positions(positions: Sequence[float], gap: float) -> list[float]:
     """Increase positions where needed, so that neighbours are at least `gap` apart; their order stays the same."""
     order = sorted(range(len(positions)), key=positions.__getitem__)
     moved = list(positions)
@@ -156,7 +156,7 @@ def _subheading(curve: LearningCurve) -> str:
 
 def _draw_legend(curve: LearningCurve) -> list[str]:
     parts, x = [], LEFT_PX
-    for number in _played_references(curve):
+    for number in _played_reference_indices(curve):
         games = [share.games for point in curve.points if (share := point.shares[number])]
         many = f"{min(games):,}" if min(games) == max(games) else f"{min(games):,} to {max(games):,}"
         label = f"against {REFERENCES[number].name}, {many} games per net"
@@ -176,7 +176,7 @@ def _draw_win_rate_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     parts = _draw_panel_frame(SHARES_PX, "share of first places")
     for tick in (0.0, 0.2, 0.4, 0.6, 0.8, 1.0):
         parts.append(_draw_gridline(y_scale.to_px(tick), f"{tick:.0%}"))
-    for number in _played_references(curve):
+    for number in _played_reference_indices(curve):
         threshold = curve.thresholds[number]
         y = y_scale.to_px(threshold)
         parts.append(
@@ -184,7 +184,7 @@ def _draw_win_rate_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
             f"stroke='currentColor' stroke-width='1.4' stroke-dasharray='5 4' opacity='.75'/>"
             f"{_svg_text(RIGHT_PX + 8, y + 4, f'gate {threshold:.0%}', 'own')}</g>"
         )
-    for number in _played_references(curve):
+    for number in _played_reference_indices(curve):
         dodge = DODGE_PX * (2 * number - 1)
         met = [(point, share) for point in curve.points if (share := point.shares[number])]
         marks = [
@@ -210,7 +210,7 @@ def _draw_elo_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     y_scale = padded_axis([*levels, *ends], bottom, top, 0.06)
     parts = _draw_panel_frame(ELO_PX, "Elo")
     parts += [_draw_gridline(y_scale.to_px(tick), f"{tick:.0f}") for tick in y_scale.ticks()]
-    labels = separate_labels([y_scale.to_px(elo) for elo in levels], LINE_PX - 2)
+    labels = spread_label_positions([y_scale.to_px(elo) for elo in levels], LINE_PX - 2)
     for (name, elo), label in zip(curve.baselines, labels, strict=True):
         css = next(own for own, reference in zip(CLASSES, REFERENCES, strict=True) if reference.name == name)
         y = y_scale.to_px(elo)
@@ -238,7 +238,7 @@ def _draw_game_counts(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     """Version and number of games below each net; if space is short, the last and the first net have priority."""
     points = curve.points
     rows = [("net", [f"v{point.agent.version}" for point in points], "ink")]
-    for number in _played_references(curve):
+    for number in _played_reference_indices(curve):
         games = [f"{share.games:,}" if (share := point.shares[number]) else "" for point in points]
         rows.append((f"games, {CLASSES[number]}", games, CLASSES[number]))
     rows.append(("games, all", [f"{point.games:,}" for point in points], "faint"))
@@ -254,7 +254,7 @@ def _draw_game_counts(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     return parts
 
 
-def _played_references(curve: LearningCurve) -> list[int]:
+def _played_reference_indices(curve: LearningCurve) -> list[int]:
     return [number for number in range(len(REFERENCES)) if any(point.shares[number] for point in curve.points)]
 
 

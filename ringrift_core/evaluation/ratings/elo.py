@@ -2,7 +2,7 @@
 
 It is one regularised Bradley-Terry or Plackett-Luce fit with a term per seat; the order of the games does not matter.
 heuristic-v1 has 1200 Elo by definition, and the interval of an agent is relative to that anchor. To compare two agents
-use `Ratings.difference`, because their errors are correlated.
+use `FittedRatings.difference`, because their errors are correlated.
 """
 
 from dataclasses import dataclass
@@ -49,13 +49,13 @@ class Rating:
     link: AnchorConnectivity
 
     @property
-    def margin(self) -> float:
+    def confidence_half_width(self) -> float:
         """Half the 95 % interval, Elo."""
         return Z * self.se
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Ratings:
+class FittedRatings:
     """The ratings of one configuration."""
 
     tally: GameTally
@@ -114,19 +114,19 @@ class Ratings:
         return ELO_PER_UNIT * sqrt(max(0.0, float(contrast @ self.strengths.covariance @ contrast)))
 
 
-def fit_ratings(tally: GameTally, virtual_draws: float = VIRTUAL_DRAWS) -> Ratings:
+def fit_ratings(tally: GameTally, virtual_draws: float = VIRTUAL_DRAWS) -> FittedRatings:
     """Fit all games of a tally; PreconditionError if there are none. `virtual_draws` > 0 weighs the prior."""
     if not tally.finishes:
         raise PreconditionError(f"no games of {tally.key} to rate")
     agents = tuple(sorted({agent for finish in tally.finishes for agent in finish.agents}))
-    rankings = build_rankings(tally, agents)
+    rankings = build_tie_free_rankings(tally, agents)
     strengths = plackett_luce.fit_strengths(rankings, len(agents), virtual_draws * PRECISION_OF_A_DRAW)
     played = tally.games_by_agent()
     centre = ANCHOR if ANCHOR in agents else max(agents, key=lambda agent: played[agent])
-    return Ratings(tally, agents, _anchor_connectivity(rankings, len(agents), agents.index(centre)), strengths)
+    return FittedRatings(tally, agents, _anchor_connectivity(rankings, len(agents), agents.index(centre)), strengths)
 
 
-def build_rankings(tally: GameTally, agents: tuple[str, ...]) -> plackett_luce.Rankings:
+def build_tie_free_rankings(tally: GameTally, agents: tuple[str, ...]) -> plackett_luce.Rankings:
     """Convert finishes to orders without ties; a tie counts in equal parts for each order that it allows."""
     number = {agent: index for index, agent in enumerate(agents)}
     games: dict[tuple[tuple[int, ...], tuple[int, ...]], float] = {}

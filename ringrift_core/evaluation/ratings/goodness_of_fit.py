@@ -12,7 +12,7 @@ import numpy.typing as npt
 from scipy.special import chdtrc
 
 from ringrift_core.evaluation.confidence_intervals import Z
-from ringrift_core.evaluation.ratings.elo import Ratings
+from ringrift_core.evaluation.ratings.elo import FittedRatings
 from ringrift_core.evaluation.ratings.plackett_luce import FloatArray, IndexArray
 
 EXPECTED_MIN = 5.0  # expected wins of each agent in a lineup; with fewer its residual has no chi-square distribution
@@ -33,7 +33,7 @@ class GoodnessOfFit:
 
 
 @dataclass(frozen=True, slots=True)
-class _PlacementArrays:
+class _FinishPlaceArrays:
     """The finishes as arrays; places are by seat."""
 
     agents: IndexArray  # [finishes, players]
@@ -52,11 +52,11 @@ class _LineupSums:
     slopes: FloatArray  # [lineups, players, seats] derivatives of the expected first places by seat advantage
 
 
-def check_fit(ratings: Ratings) -> GoodnessOfFit:
+def check_fit(ratings: FittedRatings) -> GoodnessOfFit:
     """Compare the games with the results that the ratings predict."""
     finishes = ratings.tally.finishes
     number = {agent: index for index, agent in enumerate(ratings.agents)}
-    games = _PlacementArrays(
+    games = _FinishPlaceArrays(
         np.array([[number[agent] for agent in finish.agents] for finish in finishes], np.int64),
         np.array([finish.places for finish in finishes], np.int64),
         np.array(list(finishes.values()), np.float64),
@@ -67,7 +67,7 @@ def check_fit(ratings: Ratings) -> GoodnessOfFit:
     return GoodnessOfFit(statistic, freedom, p_value, worst, triads, sure)
 
 
-def _sum_by_lineup(games: _PlacementArrays, ratings: Ratings) -> _LineupSums:
+def _sum_by_lineup(games: _FinishPlaceArrays, ratings: FittedRatings) -> _LineupSums:
     """Sum up first places by lineup; copies of an agent share one cell."""
     members, lineup = np.unique(_distinct_agents(games.agents), axis=0, return_inverse=True)
     rows, players = games.agents.shape
@@ -95,7 +95,7 @@ def _group_sum(values: FloatArray, lineup: IndexArray, lineups: int) -> FloatArr
     return total
 
 
-def _chi_square_test(lineups: _LineupSums, ratings: Ratings) -> tuple[float, float, tuple[str, ...]]:
+def _chi_square_test(lineups: _LineupSums, ratings: FittedRatings) -> tuple[float, float, tuple[str, ...]]:
     """Chi-square of the first places, its degrees of freedom, and the agents of the worst lineup.
 
     The winners of games are independent, so the covariance in a lineup is exact. The residuals are smaller than that,
@@ -148,7 +148,7 @@ def _distinct_agents(agents: IndexArray) -> IndexArray:
     return np.sort(ordered, axis=1)[:, ::-1]
 
 
-def _count_cyclic_triads(games: _PlacementArrays, agents: int) -> tuple[int, int]:
+def _count_cyclic_triads(games: _FinishPlaceArrays, agents: int) -> tuple[int, int]:
     """Count cycles of three agents that each finish ahead of the next more often than not, and the significant ones.
 
     A cycle is significant if all three leads are, at 95 %. A game with several copies of an agent counts once: by the

@@ -9,7 +9,7 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.confidence_intervals import Z
 from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch, read_match, read_rated_matches
-from ringrift_core.evaluation.ratings.elo import ANCHOR_ELO, AnchorConnectivity, Rating, Ratings, fit_ratings
+from ringrift_core.evaluation.ratings.elo import ANCHOR_ELO, AnchorConnectivity, FittedRatings, Rating, fit_ratings
 from ringrift_core.evaluation.ratings.goodness_of_fit import GoodnessOfFit, check_fit
 from ringrift_core.evaluation.ratings.tally import GameTally, tally_by_config
 from ringrift_core.evaluation.result_file import replace_unprintable
@@ -39,7 +39,7 @@ class LeaderboardRow:
 class Leaderboard:
     """The rated agents of one configuration, best first."""
 
-    ratings: Ratings
+    ratings: FittedRatings
     rows: tuple[LeaderboardRow, ...]  # best first
     consistency: GoodnessOfFit
 
@@ -54,7 +54,7 @@ def read_all_matches(paths: Iterable[Path]) -> Iterator[StoredMatch]:
     return chain.from_iterable(read_rated_matches(path) if path.is_dir() else [read_match(path)] for path in paths)
 
 
-def read_tally(paths: list[Path], key: ConfigKey | None = None) -> GameTally:
+def tally_match_files(paths: list[Path], key: ConfigKey | None = None) -> GameTally:
     """Count all games of a configuration; `key` is optional if there is only one. StorageError without games."""
     found = tally_by_config(read_all_matches(paths))
     where = ", ".join(map(str, paths))
@@ -95,7 +95,7 @@ def leaderboard_to_json(board: Leaderboard) -> dict[str, object]:
                 "version": row.agent.version,
                 "elo": round(row.rating.elo, 2),
                 "se": round(row.rating.se, 2),
-                "margin": round(row.rating.margin, 2),
+                "margin": round(row.rating.confidence_half_width, 2),
                 "games": row.rating.games,
                 "wins": row.rating.wins,
                 "link": row.rating.link.value,
@@ -118,7 +118,7 @@ def format_leaderboard(board: Leaderboard) -> str:
     """The leaderboard as text, with notes on uncertain ratings, the advantage of seats and the quality of the fit."""
     tally = board.tally
     anchor = "heuristic-v1 has" if board.ratings.is_anchored else "heuristic-v1 did not play: the mean rating is"
-    names = list(distinct_names(row.agent for row in board.rows).values())
+    names = list(unique_display_names(row.agent for row in board.rows).values())
     width = max(map(len, [*names, "agent"]))
     lines = [
         f"{tally.key}: {tally.games:,} games in {tally.matches:,} matches; {anchor} {ANCHOR_ELO:.0f} Elo",
@@ -129,15 +129,15 @@ def format_leaderboard(board: Leaderboard) -> str:
         sims = "-" if row.agent.sims is None else row.agent.sims
         mark = "" if rating.link is AnchorConnectivity.MEASURED else f"  {rating.link.value}"
         lines.append(
-            f"{row.rank:>4}  {name:{width}}  {sims:>6}  {rating.elo:>6.0f}  {rating.margin:>6.0f}  {rating.games:>7}  "
-            f"{rating.wins:>7}{tally.search_suffix(row.agent)}{mark}"
+            f"{row.rank:>4}  {name:{width}}  {sims:>6}  {rating.elo:>6.0f}  {rating.confidence_half_width:>6.0f}  {rating.games:>7}  "
+            f"{rating.wins:>7}{tally.search_version_suffix(row.agent)}{mark}"
         )
     links = {row.rating.link for row in board.rows} - {AnchorConnectivity.MEASURED}
     lines += [CONNECTIVITY_NOTES[link] for link in AnchorConnectivity if link in links]
     return "\n".join([*lines, *_footnotes(board)])
 
 
-def distinct_names(agents: Iterable[MatchAgent]) -> dict[str, str]:
+def unique_display_names(agents: Iterable[MatchAgent]) -> dict[str, str]:
     """Names for a table, by id; equal ones, as from separate tournaments, get the start of their digest."""
     names = {agent.id: replace_unprintable(agent.name)[:NAME_COLUMNS_MAX] for agent in agents}
     counts = Counter(names.values())
@@ -149,7 +149,7 @@ def _footnotes(board: Leaderboard) -> list[str]:
     fit = board.consistency
     notes = [f"Elo advantage of starting in {', '.join(seats)}"]
     if fit.p_value is not None and fit.p_value < POOR_FIT_P_VALUE:
-        worst = " and ".join(distinct_names(board.tally.agents.values())[agent] for agent in fit.worst)
+        worst = " and ".join(unique_display_names(board.tally.agents.values())[agent] for agent in fit.worst)
         notes.append(f"the ratings fit the results poorly, especially those of {worst} (p = {fit.p_value:.2g})")
     elif fit.p_value is not None:
         notes.append(f"the ratings fit the results (p = {fit.p_value:.2g})")

@@ -12,10 +12,10 @@ from enum import Enum
 import numpy as np
 
 from ringrift_core.errors import PreconditionError
-from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.gate.thresholds import OpponentRole, matchup_rules
 from ringrift_core.evaluation.matches.stored_match import MatchAgent
-from ringrift_core.evaluation.ratings.elo import ANCHOR, AnchorConnectivity, Ratings, fit_ratings
+from ringrift_core.evaluation.ratings.elo import ANCHOR, AnchorConnectivity, FittedRatings, fit_ratings
 from ringrift_core.evaluation.ratings.tally import GameTally
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
 
@@ -68,7 +68,7 @@ class WinRate:
     @property
     def confidence_interval(self) -> tuple[float, float]:
         """95 % interval of the share, over blocks."""
-        return block_interval(self.blocks)
+        return block_win_rate_interval(self.blocks)
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +105,7 @@ class LearningCurve:
 def build_learning_curve(tally: GameTally) -> LearningCurve:
     """The curve of all nets of a tally; PreconditionError if no net has played."""
     ratings = fit_ratings(tally)
-    nets = _select_net_agents(tally)
+    nets = _pick_one_agent_per_net(tally)
     if not nets:
         raise PreconditionError(f"no net has played {tally.key}: a learning curve needs matches played by nets")
     axis, places = _x_positions(nets)
@@ -116,7 +116,7 @@ def build_learning_curve(tally: GameTally) -> LearningCurve:
             x=place,
             placed=axis is CurveXAxis.VERSION or net.evaluations is not None,
             elo=rated[net.id].elo,
-            margin=rated[net.id].margin,
+            margin=rated[net.id].confidence_half_width,
             games=rated[net.id].games,
             link=rated[net.id].link,
             shares=tuple(_win_rate_against(tally, net.id, reference.agent) for reference in REFERENCES),
@@ -127,7 +127,7 @@ def build_learning_curve(tally: GameTally) -> LearningCurve:
     return LearningCurve(tally, axis, tuple(points), ratings.is_anchored, _reference_elos(ratings))
 
 
-def _select_net_agents(tally: GameTally) -> list[MatchAgent]:
+def _pick_one_agent_per_net(tally: GameTally) -> list[MatchAgent]:
     """One agent per net and search version: the gate's, else the one that played the most games.
 
     A net that has played with two versions has two points, so the gain from the search is a vertical step.
@@ -156,11 +156,11 @@ def _x_positions(nets: Iterable[MatchAgent]) -> tuple[CurveXAxis, list[float]]:
 
 def _win_rate_against(tally: GameTally, net: str, reference: str) -> WinRate | None:
     """The results of a net in games against copies of the reference player only; None if there are none."""
-    counts = tally.block_counts(net, reference)
+    counts = tally.blocks_by_wins(net, reference)
     return WinRate(counts) if any(counts) else None
 
 
-def _reference_elos(ratings: Ratings) -> tuple[tuple[str, float], ...]:
+def _reference_elos(ratings: FittedRatings) -> tuple[tuple[str, float], ...]:
     elo = {rating.agent: rating.elo for rating in ratings.ratings()}
     return tuple((reference.name, elo[reference.agent]) for reference in REFERENCES if reference.agent in elo)
 
@@ -219,6 +219,6 @@ def format_curve_table(curve: LearningCurve) -> str:
         )
         lines.append(
             f"{point.x:>16,.0f}  v{point.agent.version}  {point.elo:.0f} ± {point.margin:.0f} Elo "
-            f"({point.games} games)  {against}{curve.tally.search_suffix(point.agent)}"
+            f"({point.games} games)  {against}{curve.tally.search_version_suffix(point.agent)}"
         )
     return "\n".join(lines)

@@ -62,7 +62,7 @@ class GameTally:
         """Number of games."""
         return sum(self.finishes.values())
 
-    def search_suffix(self, agent: MatchAgent) -> str:
+    def search_version_suffix(self, agent: MatchAgent) -> str:
         """A suffix for an agent's line in a table: its search version, if the tally has more than one."""
         is_mixed = any(other.sims and other.search != agent.search for other in self.agents.values())
         return f"  search {agent.search}" if agent.sims and is_mixed else ""
@@ -75,7 +75,7 @@ class GameTally:
         """First places of each agent, whichever of its seats won."""
         return _sum_by_agent((finish.winner, count) for finish, count in self.finishes.items())
 
-    def block_counts(self, agent: str, rival: str) -> tuple[int, ...]:
+    def blocks_by_wins(self, agent: str, rival: str) -> tuple[int, ...]:
         """Number of blocks in which an agent won 0, 1, .. P games, [P + 1]; all other seats are copies of `rival`."""
         lineup = tuple(sorted([agent, *[rival] * (self.key.players - 1)]))
         counts = [0] * (self.key.players + 1)
@@ -93,7 +93,7 @@ def tally_by_config(matches: Iterable[StoredMatch]) -> dict[str, GameTally]:
     return {key: counts[key].build(ConfigKey.parse(key)) for key in sorted(counts)}
 
 
-def tally_config(matches: Iterable[StoredMatch], key: ConfigKey) -> GameTally:
+def tally_one_config(matches: Iterable[StoredMatch], key: ConfigKey) -> GameTally:
     """The tally of one configuration; PreconditionError if it has no matches."""
     found = tally_by_config(matches).get(str(key))
     if found is None:
@@ -114,7 +114,7 @@ class _TallyBuilder:
         self.matches += 1
         made = match.created_at if match.created_at.tzinfo else match.created_at.replace(tzinfo=UTC)
         for agent in match.agents:
-            self._update_label(made, agent)
+            self._merge_agent_metadata(made, agent)
         for first in range(0, len(match.games), match.players):
             self._add_block(match, match.games[first : first + match.players])
 
@@ -135,7 +135,7 @@ class _TallyBuilder:
         agents = {name: self.labels[name][1] for name in sorted(self.labels)}
         return GameTally(key, dict(self.finishes), agents, self.matches, dict(self.blocks))
 
-    def _update_label(self, made: datetime, agent: MatchAgent) -> None:
+    def _merge_agent_metadata(self, made: datetime, agent: MatchAgent) -> None:
         """Keep the latest label of an agent; take its version and evaluations from an older one if it lacks them."""
         known = self.labels.get(agent.id)
         if known is None:

@@ -7,7 +7,7 @@ from ringrift_core.game.rules.lines import marker_run_length
 from ringrift_core.game.rules.outcome import seat_rank
 from ringrift_core.game.rules.phases import apply_action, list_legal
 from ringrift_core.game.rules.recovery import longest_line_axis
-from ringrift_core.game.rules.territory import REGION, claim_queued_cells, fill_region
+from ringrift_core.game.rules.territory import REGION, claim_queued_cells, queue_region_cells
 from ringrift_core.game.rules.turn import begin_turn
 
 
@@ -34,7 +34,7 @@ def region_cells(g: Table, s: Words, w: Words, action: int) -> int:
     """Write the cells of a REGION id into w[0:size], unsorted; return the size."""
     rest = action - g[at.REGION_ID]
     labels = g[at.CELLS] + 1
-    return fill_region(g, s, w, labels, rest // at.REGION_COLOURS, rest % at.REGION_COLOURS)
+    return queue_region_cells(g, s, w, labels, rest // at.REGION_COLOURS, rest % at.REGION_COLOURS)
 
 
 @entry("g s s int")

@@ -7,7 +7,7 @@ one position have one hash.
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.stacks import ring_below, ring_owner, top
+from ringrift_core.game.rules.stacks import ring_below, ring_owner, top_ring_index
 
 MODULUS = 2147483647
 FACTOR_A = 48271 * 36643
@@ -32,7 +32,7 @@ def mix_word(a: int, b: int, word: int) -> tuple[int, int]:
 
 
 @kernel
-def mix_fields(s: Words, a: int, b: int) -> tuple[int, int]:
+def mix_header_fields(s: Words, a: int, b: int) -> tuple[int, int]:
     """Append the header: phase machine, open decisions, last-player tracking, seats."""
     for field in range(at.PLAYER, at.PHASE + 1):
         a, b = mix_word(a, b, s[field])
@@ -51,7 +51,7 @@ def mix_fields(s: Words, a: int, b: int) -> tuple[int, int]:
 def mix_rings(g: Table, s: Words, cell: int, a: int, b: int) -> tuple[int, int]:
     """Append the rings of a stack, top to bottom, as base-5 numbers with a leading 1."""
     word = 1
-    ring = top(g, s, cell)
+    ring = top_ring_index(g, s, cell)
     while ring != at.NONE:
         word = word * COLOUR_BASE + ring_owner(g, s, ring)
         ring = ring_below(g, s, ring)
@@ -82,7 +82,7 @@ def state_hash(g: Table, s: Words) -> int:
     """Hash of one state, 0 <= hash < 2^62."""
     a, b = mix_word(0, 0, g[at.CELLS])
     a, b = mix_word(a, b, s[at.SEATS] * 8 + s[at.LINE_LENGTH])
-    a, b = mix_fields(s, a, b)
+    a, b = mix_header_fields(s, a, b)
     for first in range(0, g[at.CELLS], BLOCK):
         cells = occupied_mask(g, s, first)  # a branch for each cell would take longer, because nothing could predict it
         while cells != 0:

@@ -61,14 +61,14 @@ class KernelEntry:
 ENTRIES: dict[str, KernelEntry] = {}  # by name
 
 
-def uses_linked_kernels() -> bool:
+def is_kernel_linking_enabled() -> bool:
     """Whether kernels are compiled as parts of entries only."""
     return COMPILED and ".".join(numba.__version__.split(".")[:2]) in LINKED_VERSIONS
 
 
 def kernel(function: F) -> F:
     """Compile a scalar function that only kernels call (not cached by itself)."""
-    if uses_linked_kernels():
+    if is_kernel_linking_enabled():
         from ringrift_core.game.rules.numba_linking import KernelDispatcher  # noqa: PLC0415 - fails with other versions
 
         return cast("F", KernelDispatcher(function))
@@ -86,20 +86,20 @@ def entry(signature: str, *, parallel: bool = False) -> Callable[[F], F]:
         name, folder = function.__name__, Path(function.__code__.co_filename).parent
         if name in ENTRIES:
             raise ValueError(f"there is an entry {name} already, in {ENTRIES[name].folder}; choose another name")
-        compiled = compile_entry(function, parallel=parallel)
+        compiled = create_entry_dispatcher(function, parallel=parallel)
         cache = open_disk_cache(function, folder) if COMPILED and can_cache(folder) else None
         if cache is not None:
             compiled._cache = cache  # noqa: SLF001 - enable_caching() would fail the job when the disk is full
-            cache.loads_directly = uses_linked_kernels()
+            cache.loads_directly = is_kernel_linking_enabled()
         ENTRIES[name] = KernelEntry(compiled, tuple(ARGUMENTS[it] for it in signature.split()), folder, cache)
         return cast("F", compiled)
 
     return wrap
 
 
-def compile_entry(function: Callable[..., Any], *, parallel: bool) -> Any:  # noqa: ANN401 - numba has no types
+def create_entry_dispatcher(function: Callable[..., Any], *, parallel: bool) -> Any:  # noqa: ANN401 - numba has no types
     """The numba dispatcher of an entry."""
-    if uses_linked_kernels():
+    if is_kernel_linking_enabled():
         from ringrift_core.game.rules.numba_linking import compile_linked_entry  # noqa: PLC0415 - as above
 
         return compile_linked_entry(function, parallel=parallel)

@@ -100,7 +100,7 @@ def sources_digest(folder: Path) -> str:
     return digest.hexdigest()
 
 
-def target_cpu() -> tuple[str, str, str]:
+def target_cpu_signature() -> tuple[str, str, str]:
     """What machine code is made for: the system, the CPU and its features; NUMBA_CPU_... choose both."""
     name, features = numba_config.CPU_NAME, numba_config.CPU_FEATURES
     return (
@@ -117,7 +117,7 @@ def relative_cache_path(folder: Path) -> Path:
         sources_digest(folder),
         numba.__version__,
         platform.python_version(),
-        *target_cpu(),
+        *target_cpu_signature(),
         str(numba_config.BOUNDSCHECK),
     )
     key = hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]

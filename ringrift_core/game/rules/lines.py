@@ -6,7 +6,7 @@ from ringrift_core.game.rules.stacks import collapse_cell
 
 
 @kernel
-def next_on_axis(g: Table, cell: int, axis: int) -> int:
+def next_cell_on_axis(g: Table, cell: int, axis: int) -> int:
     """The next cell along an axis (CELLS when that leaves the board)."""
     return g[g[at.AXIS_NEXT] + cell * g[at.AXES] + axis]
 
@@ -18,7 +18,7 @@ def marker_run_length(g: Table, s: Words, cell: int, axis: int) -> int:
     count = 0
     while s[at.CODE + cell] == seat:
         count += 1
-        cell = next_on_axis(g, cell, axis)
+        cell = next_cell_on_axis(g, cell, axis)
     return count
 
 
@@ -30,7 +30,7 @@ def is_run_start(g: Table, s: Words, cell: int, axis: int) -> bool:
 
 
 @kernel
-def list_lines(g: Table, s: Words, out: Words) -> int:
+def list_line_actions(g: Table, s: Words, out: Words) -> int:
     """Write LINE_ALL for every eligible run and LINE_SEG for every window of a longer one (R121, R122)."""
     seat = s[at.PLAYER]
     need = s[at.LINE_LENGTH]
@@ -81,4 +81,4 @@ def collapse_along(g: Table, s: Words, cell: int, axis: int, count: int) -> None
     """Collapse `count` cells from `cell` on along the axis to the mover."""
     for _ in range(count):
         collapse_cell(s, cell, s[at.PLAYER])
-        cell = next_on_axis(g, cell, axis)
+        cell = next_cell_on_axis(g, cell, axis)

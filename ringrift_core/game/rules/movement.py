@@ -111,7 +111,7 @@ def list_movement(g: Table, s: Words, out: Words, k: int) -> int:
 
 
 @kernel
-def has_capture(g: Table, s: Words, cell: int) -> bool:
+def can_capture_from(g: Table, s: Words, cell: int) -> bool:
     """True when the stack on `cell` has a legal capture (R101, R103)."""
     tall = height(g, s, cell)
     capped = cap_height(g, s, cell)

@@ -28,7 +28,7 @@ from numba.np import arrayobj
 OPTIONS = {"nogil": True, "error_model": "numpy"}
 
 
-class LinkedLibrary(JITCodeLibrary):  # type: ignore[misc] # numba has no types, here and below
+class LinkOnlyLibrary(JITCodeLibrary):  # type: ignore[misc] # numba has no types, here and below
     """A kernel, which is linked into the libraries that use it and never called by itself."""
 
     is_optimised = True  # by itself, before it is linked: on large boards games are a fifth slower without that
@@ -45,7 +45,7 @@ class LinkedLibrary(JITCodeLibrary):  # type: ignore[misc] # numba has no types,
         self._finalized = True
 
     @property
-    def codegen(self) -> "LinkedLibrary":
+    def codegen(self) -> "LinkOnlyLibrary":
         """Where numba sets the environment of machine code."""
         return self
 
@@ -53,14 +53,14 @@ class LinkedLibrary(JITCodeLibrary):  # type: ignore[misc] # numba has no types,
         """Do nothing: no machine code exists."""
 
 
-class ParallelLoopLibrary(LinkedLibrary):
+class ParallelLoopLibrary(LinkOnlyLibrary):
     """The body of a parallel loop, and its wrappers: short code around kernels that are optimised already."""
 
     is_optimised = False
 
 
 @contextmanager
-def no_negative_indices() -> Iterator[None]:
+def disable_index_wraparound() -> Iterator[None]:
     """Compile array indices as they are; one thread compiles at a time, so that nobody else is affected.
 
     A kernel with a negative index fails in the tests that run uncompiled, and with NUMBA_BOUNDSCHECK=1.
@@ -85,8 +85,8 @@ class KernelLowering(NativeLowering):  # type: ignore[misc]
 
     def run_pass(self, state: Any) -> bool:  # noqa: ANN401
         """Lower into a library that is only linked."""
-        state.library = LinkedLibrary(state.targetctx.codegen(), state.func_id.func_qualname)
-        with no_negative_indices():
+        state.library = LinkOnlyLibrary(state.targetctx.codegen(), state.func_id.func_qualname)
+        with disable_index_wraparound():
             return bool(super().run_pass(state))
 
 
@@ -144,7 +144,7 @@ class KernelDispatcher(CPUDispatcher):  # type: ignore[misc]
     def get_call_template(self, args: tuple[Any, ...], kws: dict[str, Any]) -> Any:  # noqa: ANN401
         """What a call with arguments of these types calls."""
         return super().get_call_template(
-            tuple(map(widen_type, args)), {name: widen_type(it) for name, it in kws.items()}
+            tuple(map(widen_to_int64, args)), {name: widen_to_int64(it) for name, it in kws.items()}
         )
 
     def add_overload(self, compiled: Any) -> None:  # noqa: ANN401
@@ -156,7 +156,7 @@ class KernelDispatcher(CPUDispatcher):  # type: ignore[misc]
         return self._for_python  # type: ignore[no-any-return]
 
 
-def widen_type(kind: Any) -> Any:  # noqa: ANN401
+def widen_to_int64(kind: Any) -> Any:  # noqa: ANN401
     """The type that an argument of a kernel gets; an unsigned 64-bit integer stays what it is."""
     kind = types.unliteral(kind)
     if isinstance(kind, types.Float):

@@ -6,7 +6,14 @@ mover; fields that hold a seat hold r + 1, and 0 for nobody. The names are in `C
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.stacks import bottom, cap_height, height, ring_below, ring_owner, top
+from ringrift_core.game.rules.stacks import (
+    bottom_ring_index,
+    cap_height,
+    height,
+    ring_below,
+    ring_owner,
+    top_ring_index,
+)
 
 CELL_FIELDS = (
     "controller",  # seat
@@ -72,9 +79,9 @@ def observe_stack(g: Table, s: Words, cell: int, cells: Words) -> None:
     n = g[at.CELLS]
     cells[HEIGHT * n + cell] = min(height(g, s, cell), CLIP)
     cells[CAP * n + cell] = min(cap_height(g, s, cell), CLIP)
-    cells[BOTTOM * n + cell] = relative_seat(s, ring_owner(g, s, bottom(g, s, cell)))
+    cells[BOTTOM * n + cell] = relative_seat(s, ring_owner(g, s, bottom_ring_index(g, s, cell)))
     depth = -1
-    ring = top(g, s, cell)
+    ring = top_ring_index(g, s, cell)
     while ring != at.NONE:
         seat = relative_seat(s, ring_owner(g, s, ring))
         field = (RINGS + seat - 1) * n + cell

@@ -31,7 +31,7 @@ def end_game(s: Words, reason: int, winner: int) -> None:
 
 
 @kernel
-def unique_leader(s: Words, block: int, with_hand: bool) -> int:
+def sole_top_seat(s: Words, block: int, with_hand: bool) -> int:
     """The only seat with the largest value of a per-seat block (plus hands if `with_hand`), 0 when several share it."""
     best = -1
     seat_of_best = 0
@@ -52,9 +52,9 @@ def unique_leader(s: Words, block: int, with_hand: bool) -> int:
 @kernel
 def settle_stalemate(s: Words) -> None:
     """The first criterion with a unique leader among all players decides (R173)."""
-    by_territory = unique_leader(s, at.TERRITORY, False)
-    by_rings = unique_leader(s, at.ELIMINATED, True)
-    by_markers = unique_leader(s, at.MARKERS, False)
+    by_territory = sole_top_seat(s, at.TERRITORY, False)
+    by_rings = sole_top_seat(s, at.ELIMINATED, True)
+    by_markers = sole_top_seat(s, at.MARKERS, False)
     if by_territory > 0:
         end_game(s, at.STALEMATE_TERRITORY, by_territory)
     elif by_rings > 0:
@@ -80,7 +80,7 @@ def someone_can_place(g: Table, s: Words) -> bool:
 
 
 @kernel
-def check_victory(g: Table, s: Words) -> None:
+def end_game_if_won(g: Table, s: Words) -> None:
     """The tests made when a turn ends, in their order (R170-R173); ends the game if one succeeds."""
     total = 0
     in_control = 0
@@ -109,7 +109,7 @@ def check_victory(g: Table, s: Words) -> None:
 
 
 @kernel
-def eliminated_for_ranking(s: Words, seat: int) -> int:
+def eliminated_rings_score(s: Words, seat: int) -> int:
     """Rings credited to a seat, its hand added after a stalemate (R176)."""
     value = s[at.ELIMINATED + seat]
     if s[at.REASON] >= at.STALEMATE_TERRITORY:
@@ -124,8 +124,8 @@ def ranks_above(s: Words, a: int, b: int) -> bool:
         return s[at.WINNER] == a
     if s[at.TERRITORY + a] != s[at.TERRITORY + b]:
         return s[at.TERRITORY + a] > s[at.TERRITORY + b]
-    if eliminated_for_ranking(s, a) != eliminated_for_ranking(s, b):
-        return eliminated_for_ranking(s, a) > eliminated_for_ranking(s, b)
+    if eliminated_rings_score(s, a) != eliminated_rings_score(s, b):
+        return eliminated_rings_score(s, a) > eliminated_rings_score(s, b)
     if s[at.MARKERS + a] != s[at.MARKERS + b]:
         return s[at.MARKERS + a] > s[at.MARKERS + b]
     if s[at.OUT_TURN + a] == s[at.OUT_TURN + b]:

@@ -2,17 +2,17 @@
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.lines import collapse_along, list_lines, marker_run_length
+from ringrift_core.game.rules.lines import collapse_along, list_line_actions, marker_run_length
 from ringrift_core.game.rules.movement import list_movement, list_stack_moves, move_or_capture
-from ringrift_core.game.rules.placement import list_placement_phase, place_rings
+from ringrift_core.game.rules.placement import list_placement_actions, place_rings
 from ringrift_core.game.rules.recovery import (
-    begin_slide,
     can_recover,
+    collapse_partial_line,
     finish_slide_extraction,
-    finish_slide_partial_line,
     list_extractions,
     list_line_options,
     list_slides,
+    record_pending_slide,
 )
 from ringrift_core.game.rules.stacks import eliminate_cap, eliminate_top, extract_lowest_ring
 from ringrift_core.game.rules.territory import claim_region, list_regions
@@ -34,9 +34,9 @@ def list_legal(g: Table, s: Words, w: Words, out: Words) -> int:
         return 0
     phase = s[at.PHASE]
     if phase == at.PLACEMENT:
-        return list_placement_phase(g, s, out)
+        return list_placement_actions(g, s, out)
     if phase == at.MOVEMENT:
-        return list_movement_phase(g, s, out)
+        return list_movement_actions(g, s, out)
     if phase == at.CAPTURE:
         k = list_stack_moves(g, s, s[at.ACTIVE], False, out, 0)
         out[k] = g[at.SPECIAL_ID] + at.SKIP_CAPTURE
@@ -46,9 +46,9 @@ def list_legal(g: Table, s: Words, w: Words, out: Words) -> int:
     if phase == at.LINES:
         if s[at.LINE_DUE] == 1:
             return list_stack_eliminations(g, s, out)
-        return no_action_if_empty(g, out, list_lines(g, s, out))
+        return no_action_if_empty(g, out, list_line_actions(g, s, out))
     if phase == at.TERRITORY_PHASE:
-        return list_territory_phase(g, s, w, out)
+        return list_territory_actions(g, s, w, out)
     return list_stack_eliminations(g, s, out)  # forced elimination (R205)
 
 
@@ -62,7 +62,7 @@ def no_action_if_empty(g: Table, out: Words, k: int) -> int:
 
 
 @kernel
-def list_movement_phase(g: Table, s: Words, out: Words) -> int:
+def list_movement_actions(g: Table, s: Words, out: Words) -> int:
     """Moves and captures, else recovery, else no_movement_action."""
     if s[at.PENDING] == at.LINE_OPTION:
         return list_line_options(g, s, out)
@@ -74,7 +74,7 @@ def list_movement_phase(g: Table, s: Words, out: Words) -> int:
 
 
 @kernel
-def list_territory_phase(g: Table, s: Words, w: Words, out: Words) -> int:
+def list_territory_actions(g: Table, s: Words, w: Words, out: Words) -> int:
     """The payment when one is due; else the regions and the skip, or no_territory_action."""
     if s[at.REGION_DUE] == 1:
         if s[at.RECOVERY_TURN] == 1:
@@ -104,21 +104,21 @@ def apply_action(g: Table, s: Words, w: Words, out: Words, action: int) -> None:
     """Carry out one legal decision; `out` is scratch for lists. Bookkeeping of plies and turns included."""
     if action >= g[at.SPECIAL_ID]:
         s[at.PLY] += 1
-        apply_special(g, s, w, out, action - g[at.SPECIAL_ID])
+        apply_skip_or_swap(g, s, w, out, action - g[at.SPECIAL_ID])
     elif action >= g[at.REGION_ID]:
         rest = action - g[at.REGION_ID]
-        begin_ply(s)
+        count_real_ply(s)
         claim_region(g, s, w, rest // at.REGION_COLOURS, rest % at.REGION_COLOURS)
         s[at.REGION_DUE] = 1
     elif action >= g[at.ELIM_ID]:
-        begin_ply(s)
+        count_real_ply(s)
         apply_elimination(g, s, w, out, action - g[at.ELIM_ID])
     elif action >= g[at.LINE_ALL_ID]:
-        apply_line(g, s, action)
+        apply_line_collapse(g, s, action)
     elif action >= g[at.RAY_ID]:
         apply_move_or_slide(g, s, action - g[at.RAY_ID])
     else:
-        begin_ply(s)
+        count_real_ply(s)
         place_rings(g, s, action // at.PLACE_MAX, action % at.PLACE_MAX + 1)
         s[at.PHASE] = at.MOVEMENT
 
@@ -134,7 +134,7 @@ def play_forced_decisions(g: Table, s: Words, w: Words, out: Words) -> int:
 
 
 @kernel
-def begin_ply(s: Words) -> None:
+def count_real_ply(s: Words) -> None:
     """Count a ply that does something; the swap offer is gone once seat 2 has acted."""
     s[at.PLY] += 1
     s[at.ACTED] = 1
@@ -147,15 +147,15 @@ def apply_move_or_slide(g: Table, s: Words, ray: int) -> None:
     """A move, a capture, or the first decision of a recovery slide (a marker moves)."""
     source = g[g[at.RAY_FROM] + ray]
     if s[at.CODE + source] <= at.MARKER_LAST:
-        begin_slide(g, s, ray)
+        record_pending_slide(g, s, ray)
         return
-    begin_ply(s)
+    count_real_ply(s)
     captured = move_or_capture(g, s, ray)
     advance_after_move(g, s, g[g[at.RAY_TO] + ray], captured)
 
 
 @kernel
-def apply_line(g: Table, s: Words, action: int) -> None:
+def apply_line_collapse(g: Table, s: Words, action: int) -> None:
     """LINE_ALL or LINE_SEG: a line of the line phase, or the option of a recovery slide."""
     whole = action < g[at.LINE_SEG_ID]
     rest = action - (g[at.LINE_ALL_ID] if whole else g[at.LINE_SEG_ID])
@@ -165,11 +165,11 @@ def apply_line(g: Table, s: Words, action: int) -> None:
         if whole:
             s[at.PENDING] = at.EXTRACTION
             return
-        begin_ply(s)
-        finish_slide_partial_line(g, s, cell, axis)
+        count_real_ply(s)
+        collapse_partial_line(g, s, cell, axis)
         enter_line_phase(s)
         return
-    begin_ply(s)
+    count_real_ply(s)
     count = marker_run_length(g, s, cell, axis) if whole else s[at.LINE_LENGTH]
     collapse_along(g, s, cell, axis, count)
     advance_after_line(g, s, whole)
@@ -197,7 +197,7 @@ def apply_elimination(g: Table, s: Words, w: Words, out: Words, cell: int) -> No
 
 
 @kernel
-def apply_special(g: Table, s: Words, w: Words, out: Words, special: int) -> None:
+def apply_skip_or_swap(g: Table, s: Words, w: Words, out: Words, special: int) -> None:
     """The skips, the swap, and the bookkeeping decision of each phase."""
     phase = s[at.PHASE]
     if special == at.SWAP_SIDES:  # the agents change seats, the board stays

@@ -31,7 +31,7 @@ def has_placement(g: Table, s: Words, seat: int) -> bool:
 
 
 @kernel
-def has_real_action(g: Table, s: Words, seat: int) -> bool:
+def can_place_move_or_capture(g: Table, s: Words, seat: int) -> bool:
     """R172: a legal placement of a single ring, a legal move or a legal capture."""
     return has_movable_stack(g, s, seat) or has_placement(g, s, seat)
 
@@ -137,7 +137,7 @@ def list_ring_placements(g: Table, s: Words, out: Words) -> int:
 
 
 @kernel
-def list_placement_phase(g: Table, s: Words, out: Words) -> int:
+def list_placement_actions(g: Table, s: Words, out: Words) -> int:
     """Write all decisions of the ring_placement phase; return how many."""
     seat = s[at.PLAYER]
     hand = s[at.HAND + seat]

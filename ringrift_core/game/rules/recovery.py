@@ -7,7 +7,7 @@ the PENDING fields, so the eligible stacks are those before the slide.
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.lines import collapse_along, next_on_axis
+from ringrift_core.game.rules.lines import collapse_along, next_cell_on_axis
 from ringrift_core.game.rules.stacks import (
     eliminate_top,
     extract_lowest_ring,
@@ -38,7 +38,7 @@ def line_after_slide(g: Table, s: Words, source: int, landing: int, axis: int) -
     cell = first
     while cell == landing or (s[at.CODE + cell] == seat and cell != source):
         length += 1
-        cell = next_on_axis(g, cell, axis)
+        cell = next_cell_on_axis(g, cell, axis)
     return first, length
 
 
@@ -97,13 +97,13 @@ def list_line_options(g: Table, s: Words, out: Words) -> int:
     cell = first
     while cell != landing:
         reach += 1
-        cell = next_on_axis(g, cell, axis)
+        cell = next_cell_on_axis(g, cell, axis)
     cell = first
     for i in range(length - need + 1):
         if i <= reach < i + need:
             out[k] = g[at.LINE_SEG_ID] + cell * g[at.AXES] + axis
             k += 1
-        cell = next_on_axis(g, cell, axis)
+        cell = next_cell_on_axis(g, cell, axis)
     return k
 
 
@@ -120,7 +120,7 @@ def list_extractions(g: Table, s: Words, out: Words) -> int:
 
 
 @kernel
-def begin_slide(g: Table, s: Words, ray: int) -> None:
+def record_pending_slide(g: Table, s: Words, ray: int) -> None:
     """Record the slide; what is decided next depends on the longest line it would form."""
     source = g[g[at.RAY_FROM] + ray]
     landing = g[g[at.RAY_TO] + ray]
@@ -152,7 +152,7 @@ def apply_slide(g: Table, s: Words) -> None:
 
 
 @kernel
-def finish_slide_partial_line(g: Table, s: Words, cell: int, axis: int) -> None:
+def collapse_partial_line(g: Table, s: Words, cell: int, axis: int) -> None:
     """Option 2: collapse the chosen window, free of charge."""
     apply_slide(g, s)
     collapse_along(g, s, cell, axis, s[at.LINE_LENGTH])

@@ -22,13 +22,13 @@ def cap_height(g: Table, s: Words, cell: int) -> int:
 
 
 @kernel
-def top(g: Table, s: Words, cell: int) -> int:
+def top_ring_index(g: Table, s: Words, cell: int) -> int:
     """Pool index of the top ring."""
     return s[at.CODE + 1 + 3 * g[at.CELLS] + cell]
 
 
 @kernel
-def bottom(g: Table, s: Words, cell: int) -> int:
+def bottom_ring_index(g: Table, s: Words, cell: int) -> int:
     """Pool index of the bottom ring."""
     return s[at.CODE + 1 + 4 * g[at.CELLS] + cell]
 
@@ -99,9 +99,9 @@ def push_ring(g: Table, s: Words, cell: int, seat: int) -> None:
         set_ring_below(g, s, ring, at.NONE)
         set_stack(g, s, cell, 1, 1, ring, ring)
     else:
-        set_ring_below(g, s, ring, top(g, s, cell))
+        set_ring_below(g, s, ring, top_ring_index(g, s, cell))
         capped = cap_height(g, s, cell) + 1 if code == at.STACK + seat else 1
-        set_stack(g, s, cell, height(g, s, cell) + 1, capped, ring, bottom(g, s, cell))
+        set_stack(g, s, cell, height(g, s, cell) + 1, capped, ring, bottom_ring_index(g, s, cell))
         s[at.STACKS + code - at.STACK] -= 1
     s[at.CODE + cell] = at.STACK + seat
     s[at.STACKS + seat] += 1
@@ -110,7 +110,7 @@ def push_ring(g: Table, s: Words, cell: int, seat: int) -> None:
 @kernel
 def pop_top_ring(g: Table, s: Words, cell: int) -> int:
     """Take the top ring off a stack and return its pool index; the ring still counts as on the board."""
-    ring = top(g, s, cell)
+    ring = top_ring_index(g, s, cell)
     owner = s[at.CODE + cell] - at.STACK
     under = ring_below(g, s, ring)
     if under == at.NONE:
@@ -124,13 +124,13 @@ def pop_top_ring(g: Table, s: Words, cell: int) -> int:
         owner = ring_owner(g, s, under)
         s[at.STACKS + owner] += 1
         s[at.CODE + cell] = at.STACK + owner
-        capped = same_colour_run(g, s, under)
-    set_stack(g, s, cell, height(g, s, cell) - 1, capped, under, bottom(g, s, cell))
+        capped = count_same_colour_rings(g, s, under)
+    set_stack(g, s, cell, height(g, s, cell) - 1, capped, under, bottom_ring_index(g, s, cell))
     return ring
 
 
 @kernel
-def same_colour_run(g: Table, s: Words, ring: int) -> int:
+def count_same_colour_rings(g: Table, s: Words, ring: int) -> int:
     """Length of the run of equal colours from `ring` downwards."""
     owner = ring_owner(g, s, ring)
     count = 0
@@ -147,15 +147,23 @@ def append_bottom(g: Table, s: Words, cell: int, ring: int) -> None:
     capped = cap_height(g, s, cell)
     if capped == tall and s[at.CODE + cell] == at.STACK + ring_owner(g, s, ring):
         capped += 1
-    set_ring_below(g, s, bottom(g, s, cell), ring)
+    set_ring_below(g, s, bottom_ring_index(g, s, cell), ring)
     set_ring_below(g, s, ring, at.NONE)
-    set_stack(g, s, cell, tall + 1, capped, top(g, s, cell), ring)
+    set_stack(g, s, cell, tall + 1, capped, top_ring_index(g, s, cell), ring)
 
 
 @kernel
 def move_stack(g: Table, s: Words, source: int, landing: int) -> None:
     """Move a whole stack to an empty cell, leaving the source empty."""
-    set_stack(g, s, landing, height(g, s, source), cap_height(g, s, source), top(g, s, source), bottom(g, s, source))
+    set_stack(
+        g,
+        s,
+        landing,
+        height(g, s, source),
+        cap_height(g, s, source),
+        top_ring_index(g, s, source),
+        bottom_ring_index(g, s, source),
+    )
     s[at.CODE + landing] = s[at.CODE + source]
     set_stack(g, s, source, 0, 0, 0, 0)
     s[at.CODE + source] = at.EMPTY
@@ -180,7 +188,7 @@ def eliminate_cap(g: Table, s: Words, cell: int) -> None:
 def eliminate_stack(g: Table, s: Words, cell: int) -> None:
     """Eliminate every ring on a cell, credited to the mover; the cell becomes empty."""
     s[at.STACKS + s[at.CODE + cell] - at.STACK] -= 1
-    ring = top(g, s, cell)
+    ring = top_ring_index(g, s, cell)
     while ring != at.NONE:
         s[at.RINGS + ring_owner(g, s, ring)] -= 1
         ring = ring_below(g, s, ring)
@@ -192,7 +200,7 @@ def eliminate_stack(g: Table, s: Words, cell: int) -> None:
 @kernel
 def has_buried_ring(g: Table, s: Words, cell: int, seat: int) -> bool:
     """True when a ring of `seat` other than the top one lies in the stack on `cell`."""
-    ring = ring_below(g, s, top(g, s, cell))
+    ring = ring_below(g, s, top_ring_index(g, s, cell))
     while ring != at.NONE:
         if ring_owner(g, s, ring) == seat:
             return True
@@ -207,7 +215,7 @@ def extract_lowest_ring(g: Table, s: Words, cell: int) -> None:
     lowest = at.NONE
     over_lowest = at.NONE
     over = at.NONE
-    ring = top(g, s, cell)
+    ring = top_ring_index(g, s, cell)
     while ring != at.NONE:
         if ring_owner(g, s, ring) == seat:
             lowest = ring
@@ -218,8 +226,8 @@ def extract_lowest_ring(g: Table, s: Words, cell: int) -> None:
         eliminate_top(g, s, cell)
         return
     set_ring_below(g, s, over_lowest, ring_below(g, s, lowest))
-    under = over_lowest if lowest == bottom(g, s, cell) else bottom(g, s, cell)
-    upper = top(g, s, cell)
-    set_stack(g, s, cell, height(g, s, cell) - 1, same_colour_run(g, s, upper), upper, under)
+    under = over_lowest if lowest == bottom_ring_index(g, s, cell) else bottom_ring_index(g, s, cell)
+    upper = top_ring_index(g, s, cell)
+    set_stack(g, s, cell, height(g, s, cell) - 1, count_same_colour_rings(g, s, upper), upper, under)
     s[at.RINGS + seat] -= 1
     s[at.ELIMINATED + seat] += 1

@@ -6,9 +6,9 @@ cell of a run, the lowest of a region), so their image needs the state.
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.lines import marker_run_length, next_on_axis
+from ringrift_core.game.rules.lines import marker_run_length, next_cell_on_axis
 from ringrift_core.game.rules.recovery import line_after_slide
-from ringrift_core.game.rules.territory import fill_region
+from ringrift_core.game.rules.territory import queue_region_cells
 
 
 @kernel
@@ -60,7 +60,7 @@ def map_line(g: Table, s: Words, symmetry: int, rest: int, whole: bool) -> int:
         length = marker_run_length(g, s, cell, axis)
     last = cell
     for _ in range(length - 1):
-        last = next_on_axis(g, last, axis)
+        last = next_cell_on_axis(g, last, axis)
     first = min(map_cell(g, symmetry, cell), map_cell(g, symmetry, last))
     return first * axes + g[g[at.SYM_AXIS] + symmetry * axes + axis]
 
@@ -69,7 +69,7 @@ def map_line(g: Table, s: Words, symmetry: int, rest: int, whole: bool) -> int:
 def map_region(g: Table, s: Words, w: Words, symmetry: int, rest: int) -> int:
     """Image of a REGION id without its base: the lowest image of its cells."""
     relative = rest % at.REGION_COLOURS
-    size = fill_region(g, s, w, g[at.CELLS] + 1, rest // at.REGION_COLOURS, relative)
+    size = queue_region_cells(g, s, w, g[at.CELLS] + 1, rest // at.REGION_COLOURS, relative)
     lowest = g[at.CELLS]
     for i in range(size):
         lowest = min(lowest, map_cell(g, symmetry, w[i]))

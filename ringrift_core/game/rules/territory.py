@@ -16,7 +16,7 @@ BORDER = 2  # label of its border markers
 
 
 @kernel
-def border_marker(s: Words, relative: int) -> int:
+def border_marker_code(s: Words, relative: int) -> int:
     """Marker code of a border colour given relative to the mover; NONE for the borderless graph."""
     if relative == at.REGION_COLOURS - 1:
         return at.NONE
@@ -24,7 +24,7 @@ def border_marker(s: Words, relative: int) -> int:
 
 
 @kernel
-def label_passable(g: Table, s: Words, w: Words, labels: int, marker: int) -> int:
+def mark_passable_cells(g: Table, s: Words, w: Words, labels: int, marker: int) -> int:
     """Mark each cell UNSEEN or BLOCKED for one border colour; return the number of passable cells."""
     passable = 0
     for cell in range(g[at.CELLS]):
@@ -59,7 +59,7 @@ def flood_fill(g: Table, w: Words, labels: int, start: int, label: int) -> int:
 
 
 @kernel
-def count_paying_stacks(g: Table, s: Words, w: Words, size: int) -> int:
+def count_payable_in_region(g: Table, s: Words, w: Words, size: int) -> int:
     """Stacks among the first `size` cells of the queue that could pay for another region (R145)."""
     seat = s[at.PLAYER]
     count = 0
@@ -75,17 +75,17 @@ def count_paying_stacks(g: Table, s: Words, w: Words, size: int) -> int:
 
 
 @kernel
-def count_all_paying_stacks(g: Table, s: Words, w: Words) -> int:
+def count_payable_stacks(g: Table, s: Words, w: Words) -> int:
     """Stacks on the whole board that could pay for a region."""
     if s[at.RECOVERY_TURN] == 0:
         return s[at.STACKS + s[at.PLAYER]]
     for cell in range(g[at.CELLS]):
         w[cell] = cell
-    return count_paying_stacks(g, s, w, g[at.CELLS])
+    return count_payable_in_region(g, s, w, g[at.CELLS])
 
 
 @kernel
-def count_controllers(s: Words, w: Words, size: int) -> int:
+def count_players_in_region(s: Words, w: Words, size: int) -> int:
     """Number of players who control stacks among the first `size` cells of the queue."""
     seen = 0
     count = 0
@@ -137,12 +137,12 @@ def list_regions_by_border(
     `outside` is the number of stacks on the board that could pay.
     """
     labels = (g[at.CELLS] + 1) * (1 + relative)
-    marker = border_marker(s, relative)
+    marker = border_marker_code(s, relative)
     present = 0
     for seat in range(1, s[at.SEATS] + 1):
         if s[at.RINGS + seat] > 0:
             present += 1
-    passable = label_passable(g, s, w, labels, marker)
+    passable = mark_passable_cells(g, s, w, labels, marker)
     label = 0
     for cell in range(g[at.CELLS]):
         if w[labels + cell] != UNSEEN:
@@ -151,10 +151,10 @@ def list_regions_by_border(
         size = flood_fill(g, w, labels, cell, label)
         if size == passable:  # the whole of it: no stack is left outside to pay
             return k
-        here = count_controllers(s, w, size)
+        here = count_players_in_region(s, w, size)
         if here >= present or (marker == at.NONE and here != 1):  # R142, colour test
             continue
-        if count_paying_stacks(g, s, w, size) == outside:
+        if count_payable_in_region(g, s, w, size) == outside:
             continue
         if not is_duplicate_region(g, w, relative, size, out, first, k):
             out[k] = g[at.REGION_ID] + cell * at.REGION_COLOURS + relative
@@ -171,7 +171,7 @@ def find_root_label(w: Words, labels: int, label: int) -> int:
 
 
 @kernel
-def labelled_neighbours(g: Table, w: Words, labels: int, ring: int, sides: int) -> tuple[int, int]:
+def labelled_neighbour_mask(g: Table, w: Words, labels: int, ring: int, sides: int) -> tuple[int, int]:
     """Bits of the sides with a labelled neighbour, and one of the labels, 0 without one."""
     near = 0
     own = 0
@@ -183,7 +183,7 @@ def labelled_neighbours(g: Table, w: Words, labels: int, ring: int, sides: int) 
 
 
 @kernel
-def add_to_barrier(g: Table, w: Words, labels: int, cell: int) -> int:
+def label_barrier_cell(g: Table, w: Words, labels: int, cell: int) -> int:
     """Label a new barrier cell like its labelled neighbours; return how many pieces it adds to the rest of the board.
 
     The neighbours are scanned in a circle: passable cells split them into arcs. The new cell cuts a piece off between
@@ -191,7 +191,9 @@ def add_to_barrier(g: Table, w: Words, labels: int, cell: int) -> int:
     """
     sides = 6 if g[at.SIDES] == 6 else 8
     ring = g[at.SIDE if sides == 6 else at.KING] + cell * sides
-    near, own = labelled_neighbours(g, w, labels, ring, 6) if sides == 6 else labelled_neighbours(g, w, labels, ring, 8)
+    near, own = (
+        labelled_neighbour_mask(g, w, labels, ring, 6) if sides == 6 else labelled_neighbour_mask(g, w, labels, ring, 8)
+    )
     if near == 0:
         own = cell + 1
     if sides == 8:  # on squares the odd sides are diagonal, and nothing passes between the neighbours beside a corner
@@ -224,12 +226,12 @@ def count_cut_components(g: Table, s: Words, w: Words, labels: int, marker: int)
         size += int(lowest <= s[at.CODE + cell] <= highest)
     pieces = 0
     for i in range(size):
-        pieces += add_to_barrier(g, w, labels, w[i])
+        pieces += label_barrier_cell(g, w, labels, w[i])
     return pieces
 
 
 @kernel
-def separating_colours(g: Table, s: Words, w: Words) -> int:
+def separating_colour_mask(g: Table, s: Words, w: Words) -> int:
     """Bits of the border colours (relative to the mover, none last) whose barrier cuts the passable cells apart.
 
     A barrier cell has the number + 1 of a connected one as its label, the outside belongs to each barrier, and each
@@ -243,7 +245,7 @@ def separating_colours(g: Table, s: Words, w: Words) -> int:
     pieces = count_cut_components(g, s, w, plain, at.NONE)
     colours = int(pieces > 0) << (at.REGION_COLOURS - 1)
     for relative in range(s[at.SEATS]):
-        marker = border_marker(s, relative)
+        marker = border_marker_code(s, relative)
         if s[at.MARKERS + marker] > 0:
             labels = n * (1 + relative)
             for cell in range(n):
@@ -255,10 +257,10 @@ def separating_colours(g: Table, s: Words, w: Words) -> int:
 @kernel
 def list_regions(g: Table, s: Words, w: Words, out: Words) -> int:
     """Write a REGION id for every region that the mover may claim, ascending; return how many (R141-R144)."""
-    outside = count_all_paying_stacks(g, s, w)
+    outside = count_payable_stacks(g, s, w)
     if outside == 0:
         return 0
-    colours = separating_colours(g, s, w)
+    colours = separating_colour_mask(g, s, w)
     k = 0
     for relative in range(at.REGION_COLOURS):
         if (colours >> relative) & 1 == 1:
@@ -274,9 +276,9 @@ def list_regions(g: Table, s: Words, w: Words, out: Words) -> int:
 
 
 @kernel
-def fill_region(g: Table, s: Words, w: Words, labels: int, cell: int, relative: int) -> int:
+def queue_region_cells(g: Table, s: Words, w: Words, labels: int, cell: int, relative: int) -> int:
     """Put the cells of one region into the queue; return its size."""
-    label_passable(g, s, w, labels, border_marker(s, relative))
+    mark_passable_cells(g, s, w, labels, border_marker_code(s, relative))
     return flood_fill(g, w, labels, cell, REGION)
 
 
@@ -284,7 +286,7 @@ def fill_region(g: Table, s: Words, w: Words, labels: int, cell: int, relative: 
 def claim_region(g: Table, s: Words, w: Words, cell: int, relative: int) -> None:
     """Eliminate the stacks in the region, collapse it and its border markers to the mover (R145)."""
     labels = g[at.CELLS] + 1
-    claim_queued_cells(g, s, w, labels, fill_region(g, s, w, labels, cell, relative))
+    claim_queued_cells(g, s, w, labels, queue_region_cells(g, s, w, labels, cell, relative))
 
 
 @kernel

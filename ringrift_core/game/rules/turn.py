@@ -3,9 +3,9 @@
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.lines import has_line
-from ringrift_core.game.rules.movement import has_capture
-from ringrift_core.game.rules.outcome import check_victory, end_game, owns_ring
-from ringrift_core.game.rules.placement import has_real_action
+from ringrift_core.game.rules.movement import can_capture_from
+from ringrift_core.game.rules.outcome import end_game, end_game_if_won, owns_ring
+from ringrift_core.game.rules.placement import can_place_move_or_capture
 from ringrift_core.game.rules.territory import list_regions
 
 
@@ -21,7 +21,7 @@ def enter_line_phase(s: Words) -> None:
 def advance_after_move(g: Table, s: Words, landing: int, captured: bool) -> None:
     """A move opens `capture`, a capture `chain_capture`, if the stack can capture next (R073, R103)."""
     mine = s[at.CODE + landing] == at.STACK + s[at.PLAYER]
-    if not mine or not has_capture(g, s, landing):
+    if not mine or not can_capture_from(g, s, landing):
         enter_line_phase(s)
         return
     s[at.PHASE] = at.CHAIN if captured else at.CAPTURE
@@ -47,7 +47,7 @@ def enter_territory_phase(s: Words) -> None:
 
 
 @kernel
-def owes_elimination(s: Words) -> bool:
+def is_elimination_forced(s: Words) -> bool:
     """R205: the mover did nothing this turn and controls a stack."""
     return s[at.ACTED] == 0 and s[at.STACKS + s[at.PLAYER]] > 0
 
@@ -56,14 +56,14 @@ def owes_elimination(s: Words) -> bool:
 def advance_after_no_line(g: Table, s: Words, w: Words, out: Words) -> None:
     """no_line_action: territory, or straight to forced elimination when no region is processable either."""
     enter_territory_phase(s)
-    if owes_elimination(s) and list_regions(g, s, w, out) == 0:
+    if is_elimination_forced(s) and list_regions(g, s, w, out) == 0:
         s[at.PHASE] = at.FORCED
 
 
 @kernel
 def leave_territory_phase(g: Table, s: Words) -> None:
     """Territory was skipped or empty."""
-    if owes_elimination(s):
+    if is_elimination_forced(s):
         s[at.PHASE] = at.FORCED
     else:
         end_turn(g, s)
@@ -82,7 +82,7 @@ def end_turn(g: Table, s: Words) -> None:
     for seat in range(1, s[at.SEATS] + 1):
         if s[at.OUT_TURN + seat] == at.NONE and not owns_ring(s, seat):
             s[at.OUT_TURN + seat] = s[at.TURN]
-    check_victory(g, s)
+    end_game_if_won(g, s)
     if s[at.REASON] != 0:
         return
     seat = s[at.PLAYER] % s[at.SEATS] + 1
@@ -101,12 +101,12 @@ def begin_turn(g: Table, s: Words) -> None:
     s[at.ACTED] = 0
     s[at.RECOVERY_TURN] = 0
     track_last_player_standing(s, seat)
-    acts = has_real_action(g, s, seat)
+    acts = can_place_move_or_capture(g, s, seat)
     s[at.LPS_ACTION + seat] = 2 if acts else 1
     if s[at.LPS_COUNT] < at.LPS_ROUNDS or s[at.LPS_EXCLUSIVE] != seat or not acts:
         return
     for other in range(1, s[at.SEATS] + 1):
-        if other != seat and owns_ring(s, other) and has_real_action(g, s, other):
+        if other != seat and owns_ring(s, other) and can_place_move_or_capture(g, s, other):
             return
     end_game(s, at.BY_LPS_ROUNDS, seat)
 
@@ -120,9 +120,9 @@ def track_last_player_standing(s: Words, seat: int) -> None:
         if exclusive == 0 or not owns_ring(s, exclusive):
             s[at.LPS_EXCLUSIVE] = 0
             s[at.LPS_COUNT] = 0
-        start_lps_round(s, seat)
+        start_last_standing_round(s, seat)
     elif first == seat and has_round_started(s):
-        exclusive = sole_active_seat(s)
+        exclusive = only_seat_with_action(s)
         if exclusive == 0:
             s[at.LPS_COUNT] = 0
         elif exclusive == s[at.LPS_EXCLUSIVE]:
@@ -130,11 +130,11 @@ def track_last_player_standing(s: Words, seat: int) -> None:
         else:
             s[at.LPS_COUNT] = 1
         s[at.LPS_EXCLUSIVE] = exclusive
-        start_lps_round(s, seat)
+        start_last_standing_round(s, seat)
 
 
 @kernel
-def start_lps_round(s: Words, seat: int) -> None:
+def start_last_standing_round(s: Words, seat: int) -> None:
     """A new round with `seat` as its first player."""
     s[at.LPS_FIRST] = seat
     for other in range(1, s[at.SEATS] + 1):
@@ -151,7 +151,7 @@ def has_round_started(s: Words) -> bool:
 
 
 @kernel
-def sole_active_seat(s: Words) -> int:
+def only_seat_with_action(s: Words) -> int:
     """The only seat with rings that had a real action in this round, 0 when none or several."""
     active = 0
     for seat in range(1, s[at.SEATS] + 1):

@@ -7,7 +7,7 @@ from pydantic import ValidationError
 
 from ringrift_core.config.addresses import is_in_network
 from ringrift_core.errors import StorageError, TrainingError
-from ringrift_core.jobs.ddp.membership import LOST_S, HostConnection
+from ringrift_core.jobs.ddp.membership import LOST_S, HelperHeartbeatThread
 from ringrift_core.jobs.ddp.network_interface import require_interface
 from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE, PEER_LOST, GroupEndpoint, GroupGeneration, HelperHeartbeat
 from ringrift_core.jobs.ddp.step_rate import SPEED_EVENT
@@ -21,7 +21,7 @@ DIAGNOSIS_S = 3.0  # after the end of a generation, for torchrun to report wheth
 ORPHAN_S = 300.0  # without a host. The leader cancels the job long before, which does not count against this machine
 
 
-class DdpHelper:
+class DdpHelperSupervisor:
     """Supervises the ranks of one helper job."""
 
     def __init__(
@@ -36,7 +36,7 @@ class DdpHelper:
     def run(self) -> int:
         """Return the exit code. A trial step comes first, so a machine that cannot train never interrupts the run."""
         spec, group, control = self._spec, self._group, self._control
-        if (code := run_local_ranks(self._path, self._processes, control, self._on_trial_report)) or control():
+        if (code := run_local_ranks(self._path, self._processes, control, self._forward_device_report)) or control():
             return code
         status = HelperHeartbeat(
             job=group.helper or "",
@@ -45,20 +45,20 @@ class DdpHelper:
             on_gpu=self._on_gpu,
             machines=group.machines,
         )
-        host = HostConnection(self._endpoint, spec.seed, status)
+        host = HelperHeartbeatThread(self._endpoint, spec.seed, status)
         try:
-            self._follow_generations(host)
+            self._run_group_generations(host)
         finally:
             host.leave()
         control.emit({"event": "stopped"})
         return 0
 
-    def _on_trial_report(self, report: Report) -> None:
+    def _forward_device_report(self, report: Report) -> None:
         if report["event"] == "device":
             self._on_gpu = report["device"] != "cpu"
         self._control.emit(report)
 
-    def _follow_generations(self, host: HostConnection) -> None:
+    def _run_group_generations(self, host: HelperHeartbeatThread) -> None:
         while not self._control():
             generation = host.generation
             if host.silent_s > (CONNECT_S if generation is None else ORPHAN_S):
@@ -73,9 +73,9 @@ class DdpHelper:
                 self._control.emit({"event": "ready"})
             host.seen_generation = generation.number
             if host.key in generation.helpers:
-                self._train_generation(host, generation)
+                self._run_generation_ranks(host, generation)
 
-    def _train_generation(self, host: HostConnection, generation: GroupGeneration) -> None:
+    def _run_generation_ranks(self, host: HelperHeartbeatThread, generation: GroupGeneration) -> None:
         """Run the ranks of one generation; TrainingError if this machine makes it fail."""
         machines, node_rank = 1 + len(generation.helpers), 1 + generation.helpers.index(host.key)
         rendezvous = Rendezvous(self._endpoint.address, generation.port, machines, node_rank)

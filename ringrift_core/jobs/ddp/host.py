@@ -12,7 +12,7 @@ from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.ddp.membership import LOST_S, GroupMembership
 from ringrift_core.jobs.ddp.network_interface import LOOPBACK, NetworkInterface, require_interface
 from ringrift_core.jobs.ddp.step_rate import SPEED_EVENT, StepRate
-from ringrift_core.jobs.net_size_contest import ContestReportRelay, contestant_folder, contestant_spec
+from ringrift_core.jobs.net_size_contest import ContestReportRelay, contestant_folder, contestant_training_spec
 from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT, EmitReport, JobControl
 from ringrift_core.jobs.spec import DdpGroupSpec, TrainingSpec
 from ringrift_core.jobs.torchrun import POLL_S, Rendezvous, Report, TorchrunProcess
@@ -27,7 +27,7 @@ SPEED_WINDOW_S = 30.0  # over which a group is compared with one machine
 MACHINE_FAULTS = frozenset({"device_failed", OUT_OF_MEMORY_EVENT})  # a lost peer can look like one
 
 
-class DdpHost:
+class DdpHostSupervisor:
     """Supervises the ranks on the machine of a run, and decides who trains with them."""
 
     def __init__(
@@ -81,7 +81,7 @@ class DdpHost:
         self._group_speed, failure = StepRate(), ""
         rendezvous = Rendezvous(machines=1 + len(self._members))
         try:
-            with TorchrunProcess(path, self._processes, self._current_interface(), rendezvous) as launch:
+            with TorchrunProcess(path, self._processes, self._require_same_interface(), rendezvous) as launch:
                 self._membership.publish_generation(self._members, launch.port)
                 if self._supervise_group(launch, emit) == "done" and self._spec.rival is None:
                     return 0
@@ -90,7 +90,7 @@ class DdpHost:
         self._disband_group(failure)
         return None
 
-    def _current_interface(self) -> NetworkInterface:
+    def _require_same_interface(self) -> NetworkInterface:
         """TrainingError if the machine's addresses have changed: gloo and NCCL would bind a different one."""
         if require_interface(self._group.network) != self._interface:
             raise TrainingError(f"this machine no longer has the address {self._interface.address}")
@@ -143,7 +143,9 @@ class DdpHost:
         if self._spec.rival is None:
             return self._spec, self._control.emit
         is_larger = self._size == self._spec.rival.size
-        return contestant_spec(self._spec, is_larger=is_larger), ContestReportRelay(self._control.emit, int(is_larger))
+        return contestant_training_spec(self._spec, is_larger=is_larger), ContestReportRelay(
+            self._control.emit, int(is_larger)
+        )
 
     def _forward_report(self, report: Report, emit: EmitReport) -> None:
         """Pass on a report of the ranks, so that the node sees one uninterrupted run."""

@@ -27,7 +27,7 @@ class GroupMembership:
 
     def __init__(self, interface: NetworkInterface, seed: int) -> None:
         """The run's `seed` keeps out helpers of an earlier run that had the same port."""
-        descriptor, port = interface.listen()
+        descriptor, port = interface.listen_on_free_port()
         self.endpoint = GroupEndpoint(address=interface.address, port=port)
         self.helpers: dict[str, HelperHeartbeat] = {}  # by registration; a requeued job registers again
         self.generation = GroupGeneration()
@@ -60,7 +60,7 @@ class GroupMembership:
         del self.helpers[key]
 
 
-class HostConnection(Thread):
+class HelperHeartbeatThread(Thread):
     """Sends a helper's heartbeats and reads the generation; a thread, because calls block on a cut link."""
 
     def __init__(self, endpoint: GroupEndpoint, seed: int, status: HelperHeartbeat) -> None:

@@ -33,7 +33,7 @@ class NetworkInterface:
         """IPv4 or IPv6."""
         return socket.AF_INET6 if ":" in self.address else socket.AF_INET
 
-    def listen(self) -> tuple[int, int]:
+    def listen_on_free_port(self) -> tuple[int, int]:
         """Listen on a free port; returns the descriptor, which the caller owns, and the port."""
         try:
             listener = socket.create_server((self.address, 0), family=self.family)
@@ -42,7 +42,7 @@ class NetworkInterface:
         port = listener.getsockname()[1]
         return listener.detach(), port
 
-    def confine_environment(self, environment: Mapping[str, str]) -> dict[str, str]:
+    def gloo_nccl_environment(self, environment: Mapping[str, str]) -> dict[str, str]:
         """An environment in which gloo and NCCL use only this interface."""
         return {name: value for name, value in environment.items() if not name.startswith(BLOCKED_ENV_PREFIXES)} | {
             "GLOO_SOCKET_IFNAME": self.name,

@@ -9,7 +9,7 @@ from pathlib import Path
 import torch
 import torch.distributed as dist
 
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, TrainingError
 from ringrift_core.jobs.ddp.protocol import PEER_LOST
 from ringrift_core.jobs.spec import TrainingSpec
@@ -22,7 +22,7 @@ from ringrift_core.training.run_files.train_state import STATE_BYTES_MAX
 @contextmanager
 def join_process_group(spec: TrainingSpec) -> Iterator[Rank]:
     """Join the process group if torchrun started this process; yields its rank, or a single rank without torchrun."""
-    environment = process_environment()
+    environment = copy_environment()
     if not dist.is_torchelastic_launched() or environment.get("WORLD_SIZE") == "1":
         yield Rank()
         return
@@ -32,7 +32,7 @@ def join_process_group(spec: TrainingSpec) -> Iterator[Rank]:
     local = Rank(dist.get_node_local_rank(), int(environment["LOCAL_WORLD_SIZE"]))
     spans_machines = spec.group is not None and local.world_size < int(environment["WORLD_SIZE"])
     try:
-        dist.init_process_group("cpu:gloo,cuda:nccl" if on_gpu else "gloo")  # `StopAllReduce` counts on CPUs
+        dist.init_process_group("cpu:gloo,cuda:nccl" if on_gpu else "gloo")  # `CollectiveStopVote` counts on CPUs
         rank = Rank(dist.get_rank(), dist.get_world_size(), local if spans_machines else None)
         if spec.batch % rank.world_size and spec.group is None:
             raise InvalidArgumentError(f"a batch of {spec.batch} cannot be divided among {rank.world_size} processes")
@@ -94,7 +94,7 @@ def broadcast_tensor(value: torch.Tensor) -> torch.Tensor:
     return value
 
 
-class StopAllReduce:
+class CollectiveStopVote:
     """Notifies all ranks at the same step that one of them was requested to stop.
 
     The result arrives one step later. So no rank waits in the middle of a step, and no GPU waits at all.

@@ -11,13 +11,13 @@ Port = Annotated[int, Field(ge=1, le=65_535)]
 Name = Annotated[str, Field(min_length=1, max_length=200)]
 
 
-class GroupRecord(BaseModel):
+class BaseGroupMessage(BaseModel):
     """Fields that a later version adds are ignored."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
 
-class GroupEndpoint(GroupRecord):
+class GroupEndpoint(BaseGroupMessage):
     """Where helpers register with the host of a run."""
 
     form: Literal["ringrift.group-endpoint/1"] = "ringrift.group-endpoint/1"
@@ -25,7 +25,7 @@ class GroupEndpoint(GroupRecord):
     port: Port
 
 
-class GroupGeneration(GroupRecord):
+class GroupGeneration(BaseGroupMessage):
     """The helpers that should be running ranks now; each change of the group has a higher number."""
 
     number: int = 0
@@ -33,7 +33,7 @@ class GroupGeneration(GroupRecord):
     port: Port = 1  # of torchrun's store on the host
 
 
-class HelperHeartbeat(GroupRecord):
+class HelperHeartbeat(BaseGroupMessage):
     """The heartbeat of a helper."""
 
     job: Name

@@ -36,7 +36,7 @@ class DeviceReporter:
 
     def __call__(self) -> bool:
         """True when the job should end."""
-        if device := next((it.computed_on for it in self._evaluators if it.computed_on), ""):
+        if device := next((it.device_id for it in self._evaluators if it.device_id), ""):
             self._to_compile = [it for it in self._evaluators if getattr(it.evaluator, "may_compile", False)]
             self._evaluators = []
             self._emit({"event": "device", "device": device})

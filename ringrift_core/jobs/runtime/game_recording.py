@@ -9,7 +9,9 @@ from ringrift_core.play.game_recorder import GameRecorder
 
 
 @contextmanager
-def record_games(spec: SelfplaySpec | GauntletSpec, players: Sequence[SeatInfo] = ()) -> Iterator[GameRecorder | None]:
+def open_game_recorder(
+    spec: SelfplaySpec | GauntletSpec, players: Sequence[SeatInfo] = ()
+) -> Iterator[GameRecorder | None]:
     """A recorder that is closed when the block ends; None if no games are recorded. `players`: see GameRecorder."""
     record = spec.record
     if record is None:

@@ -15,9 +15,9 @@ from pathlib import Path
 from time import monotonic, perf_counter, sleep, time  # noqa: TID251 - file times follow the wall clock
 from typing import IO, TypeVar
 
-from ringrift_core.config.environment import gpu_lease_path, is_background_job
+from ringrift_core.config.environment import gpu_lease_path, is_background_training
 from ringrift_core.fallback_reports import ComputeFallback
-from ringrift_core.jobs.runtime.selfplay_quota import PROCESSES_MAX, SelfplayQuota
+from ringrift_core.jobs.runtime.selfplay_quota import PROCESSES_MAX, SelfplayProcessQuota
 
 POLL_S = 0.02  # between two checks of a lease, and at least between two renewals
 LEASE_STEPS = 4  # a lease outlasts this many steps like the last one
@@ -37,16 +37,16 @@ class GpuPriorityLease:
 
     def __init__(self, purpose: str = TRAINING) -> None:
         self._path = gpu_lease_path(purpose)
-        self._is_read_only = purpose == TRAINING and is_background_job()
+        self._is_read_only = purpose == TRAINING and is_background_training()
         self._stepped_at: float | None = None
         self._renew_at = 0.0
-        self._quota = SelfplayQuota()
+        self._quota = SelfplayProcessQuota()
 
     def is_held(self) -> bool:
         """Whether any process holds the lease."""
-        return self.pauses_slot(PROCESSES_MAX)
+        return self.should_pause_slot(PROCESSES_MAX)
 
-    def pauses_slot(self, slot: int) -> bool:
+    def should_pause_slot(self, slot: int) -> bool:
         """Whether the selfplay process in a slot must pause; an expiry from before the clock was set back is void."""
         if self._path is None:
             return False
@@ -63,17 +63,17 @@ class GpuPriorityLease:
         self._stepped_at = now
         if now >= self._renew_at:
             self._renew_at = now + POLL_S
-            self.hold_for(min(LEASE_MAX_S, max(LEASE_MIN_S, LEASE_STEPS * step_s)))
+            self.set_expiry_after(min(LEASE_MAX_S, max(LEASE_MIN_S, LEASE_STEPS * step_s)))
 
     def renew_per_batch(self, batches: Iterable[Item], *, shared: bool = False) -> Iterator[Item]:
         """Yield the batches, and renew the lease whenever one is ready; if `shared`, selfplay gets a quota."""
         for batch in batches:
             if shared:
-                self._quota.record_step(perf_counter())
+                self._quota.record_training_step(perf_counter())
             self.renew()
             yield batch
 
-    def hold_for(self, seconds: float) -> None:
+    def set_expiry_after(self, seconds: float) -> None:
         """Let the lease expire this many seconds from now."""
         if self._path is None or self._is_read_only:
             return
@@ -100,7 +100,7 @@ class GpuPriorityLease:
 def pause_other_gpu_jobs() -> Iterator[None]:
     """Pause selfplay and matches on this process's GPU for a measurement, for at most LEASE_MAX_S."""
     lease = GpuPriorityLease(QUIET)
-    lease.hold_for(LEASE_MAX_S)
+    lease.set_expiry_after(LEASE_MAX_S)
     try:
         if lease.is_held():
             sleep(DRAIN_S)
@@ -121,13 +121,13 @@ class SelfplayPauser:
         """A monotonic clock, in seconds, that does not advance during pauses."""
         return monotonic() - self._paused_s
 
-    def pause_between(self, ticks: Iterable[list[Item]]) -> Iterator[list[Item]]:
+    def iter_ticks_with_pauses(self, ticks: Iterable[list[Item]]) -> Iterator[list[Item]]:
         """Yield the games of each tick, and empty ticks in a pause, so that the job still reports and can stop."""
         with _claim_selfplay_slot() as slot:
             for games in ticks:
                 self.is_paused = False
                 yield games
-                while any(lease.pauses_slot(slot) for lease in self._leases):
+                while any(lease.should_pause_slot(slot) for lease in self._leases):
                     self.is_paused, started = True, monotonic()
                     sleep(POLL_S)
                     yield []
@@ -158,7 +158,7 @@ def _try_lock(path: Path) -> IO[bytes] | None:
     return None
 
 
-class MatchThrottle:
+class GpuYieldThrottle:
     """Wraps the `stopped` callback of a job that plays matches, or trains in the background.
 
     Beside a run, all such jobs together compute for a fifth of the time: they take turns under a lock, which each

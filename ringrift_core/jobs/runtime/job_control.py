@@ -64,7 +64,7 @@ class JobControl:
             sys.stdout = open(os.devnull, "w", encoding="utf-8")  # noqa: SIM115 - until the process ends
 
 
-def make_stop_check(stopped: Callable[[], bool]) -> Callable[[], None]:
+def make_raise_if_stopped(stopped: Callable[[], bool]) -> Callable[[], None]:
     """A callback for matches, called after each decision: raises JobStopped when the job should end."""
 
     def beat() -> None:

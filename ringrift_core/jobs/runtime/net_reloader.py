@@ -63,7 +63,7 @@ def load_next_net(current: NamedEvaluator, model: str, key: ConfigKey, device: s
     """
     import torch  # noqa: PLC0415 - takes seconds to import
 
-    from ringrift_core.nn.autotune.inference import replace_net  # noqa: PLC0415
+    from ringrift_core.nn.autotune.inference import load_net_into_evaluator  # noqa: PLC0415
     from ringrift_core.nn.net_evaluator import NetEvaluator  # noqa: PLC0415
 
     loaded = load_evaluator(model, key, device="cpu", deterministic=True)  # so nothing is measured
@@ -72,9 +72,9 @@ def load_next_net(current: NamedEvaluator, model: str, key: ConfigKey, device: s
         raise InvalidArgumentError(f"cannot switch nets: {model} or the current player {current.name} is not a net")
     try:
         if before.net.arch != after.net.arch:
-            before.release_memory()
+            before.release_gpu_memory()
             return load_evaluator(model, key, device=device)
-        replace_net(before, after.net)
+        load_net_into_evaluator(before, after.net)
     except torch.OutOfMemoryError as error:
         raise StorageError(f"the GPU has too little free memory for {model}") from error
     return replace(loaded, evaluator=before, batch=current.batch)

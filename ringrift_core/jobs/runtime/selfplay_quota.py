@@ -1,4 +1,4 @@
-"""SelfplayQuota: how many selfplay processes may continue beside a training run; pure.
+"""SelfplayProcessQuota: how many selfplay processes may continue beside a training run; pure.
 
 A run with a small net is limited by its core and leaves most of its GPU idle, while one with a large net needs all of
 it. So the run times its steps alone, then admits processes for as long as it keeps SPEED_TARGET of that speed.
@@ -13,8 +13,8 @@ CREDIT_MAX_S = 1.0
 PROCESSES_MAX = 64
 
 
-class SelfplayQuota:
-    """A feedback controller; call `record_step` before each step, and read `processes`."""
+class SelfplayProcessQuota:
+    """A feedback controller; call `record_training_step` before each step, and read `processes`."""
 
     def __init__(self) -> None:
         self.processes = 0
@@ -23,7 +23,7 @@ class SelfplayQuota:
         self._alone_s = deque[float](maxlen=BASELINE_WINDOWS)  # per step
         self._credit_s = 0.0  # by which the run is ahead of its target; it pays for trying one process too many
 
-    def record_step(self, now: float) -> None:
+    def record_training_step(self, now: float) -> None:
         """Count a step that begins at `now`, in seconds."""
         if self._window_at is None:
             self._window_at = now

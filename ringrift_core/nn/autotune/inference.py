@@ -20,7 +20,7 @@ from ringrift_core.nn.autotune.speed_measurement import (
     GPU_PRECISIONS,
     SLOWDOWN_MAX,
     SPEEDUP_MIN,
-    RunSettings,
+    TunedSettings,
     describe_hardware,
     fp16_if_faster,
     measure_throughput,
@@ -39,10 +39,10 @@ PLIES = 30  # length of the random games whose positions are used for measuring
 PRECISION_ERROR_MAX = 0.02  # of the policy distance from fp32; with more, honest guests could fail audits
 CHECK_POSITIONS = 64  # positions on which that is measured
 
-DETERMINISTIC = RunSettings("fp32", 256, 0.0)
+DETERMINISTIC = TunedSettings("fp32", 256, 0.0)
 
 
-def get_tuned_settings(net: Net, device: torch.device) -> RunSettings:
+def get_tuned_settings(net: Net, device: torch.device) -> TunedSettings:
     """The fastest inference settings for a net of this size on this machine, measured or read from the cache."""
     cache_key = (
         f"judging {net.key} {net.arch.name} in {' or '.join(supported_precisions(device))}, "
@@ -56,18 +56,18 @@ def supported_precisions(device: torch.device) -> dict[str, torch.dtype]:
     return CPU_PRECISIONS if device.type == CPU else GPU_PRECISIONS
 
 
-def benchmark_inference(net: Net, device: torch.device) -> RunSettings:
+def benchmark_inference(net: Net, device: torch.device) -> TunedSettings:
     """Time each precision with growing batches; of the settings that are almost the fastest, the smallest batch.
 
     Processes that share a GPU keep it busy with small batches, too, and games in small batches end sooner.
     """
     batches = CPU_BATCHES if device.type == CPU else CUDA_BATCHES
     positions, precisions = random_positions(net, batches[-1]), supported_precisions(device)
-    timings: list[RunSettings] = []
+    timings: list[TunedSettings] = []
 
-    def time_batches(precision: str) -> list[RunSettings]:
+    def time_batches(precision: str) -> list[TunedSettings]:
         evaluator = NetEvaluator(net, device, precisions[precision])
-        results: list[RunSettings] = []
+        results: list[TunedSettings] = []
         for batch in batches:
             if results and batch / results[-1].positions_per_s > BATCH_LIMIT_S:
                 break
@@ -75,20 +75,20 @@ def benchmark_inference(net: Net, device: torch.device) -> RunSettings:
             part = split_positions(positions, batch)[0]
             first = split_positions(positions, CPU_FIRST if device.type == CPU else batch)[0]
             speed = measure_throughput(partial(evaluator.evaluate, part), len(part), partial(evaluator.evaluate, first))
-            results.append(RunSettings(precision, batch, speed))
+            results.append(TunedSettings(precision, batch, speed))
             if timings and SLOWDOWN_MAX * results[0].positions_per_s < timings[0].positions_per_s:
                 break
         timings.extend(results)
         return results
 
-    best = {precision: _best_settings(time_batches(precision)) for precision in precisions if precision != "fp16"}
-    choice = _best_settings(timings)
+    best = {precision: _smallest_fast_batch(time_batches(precision)) for precision in precisions if precision != "fp16"}
+    choice = _smallest_fast_batch(timings)
     if "fp16" not in precisions:
         return choice
-    return fp16_if_faster(best["fp32"], best["bf16"], lambda: _best_settings(time_batches("fp16"))) or choice
+    return fp16_if_faster(best["fp32"], best["bf16"], lambda: _smallest_fast_batch(time_batches("fp16"))) or choice
 
 
-def _best_settings(timings: list[RunSettings]) -> RunSettings:
+def _smallest_fast_batch(timings: list[TunedSettings]) -> TunedSettings:
     """The smallest batch among the settings that are almost as fast as the fastest."""
     enough = max(timing.positions_per_s for timing in timings) / SPEEDUP_MIN
     fast = (timing for timing in timings if timing.positions_per_s >= enough)
@@ -133,7 +133,7 @@ def make_evaluator(net: Net, device: torch.device, *, deterministic: bool = Fals
     return NetEvaluator(net, device, dtype, choice.batch, may_compile=may_compile, tuned_dtype=fastest)
 
 
-def replace_net(evaluator: NetEvaluator, net: Net) -> None:
+def load_net_into_evaluator(evaluator: NetEvaluator, net: Net) -> None:
     """Load a net of the same game and size into an evaluator, in the precision that `make_evaluator` would choose."""
     evaluator.tuned_dtype = evaluator.tuned_dtype or evaluator.dtype
     evaluator.load_weights(net, choose_safe_dtype(net, evaluator.device, evaluator.tuned_dtype))

@@ -25,7 +25,7 @@ import torch
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.environment import cache_dir
 from ringrift_core.errors import StorageError
-from ringrift_core.nn.autotune.speed_measurement import PRECISION_NAMES, RunSettings
+from ringrift_core.nn.autotune.speed_measurement import PRECISION_NAMES, TunedSettings
 from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.backends.device_transfer import CPU
 from ringrift_core.storage import make_folder, read_bounded, write_atomic
@@ -37,22 +37,22 @@ POLL_S = 0.1  # between two polls during that wait
 FORMAT = "ringrift.tuning/1"
 FILE_BYTES_MAX = 1 << 16
 
-Measure = Callable[[], RunSettings]
+Measure = Callable[[], TunedSettings]
 
 
 @dataclass(frozen=True, slots=True)
 class CachedTuning:
     """Tuned settings, and for how long they are valid."""
 
-    choice: RunSettings
+    choice: TunedSettings
     measured_at: float = 0.0  # seconds since 1970
     valid_s: float = 0.0
 
-    def is_valid(self, now: float) -> bool:
+    def is_unexpired(self, now: float) -> bool:
         """Whether it can be used without a new measurement; not if it comes from the future, as the clock was wrong."""
         return -VALID_S <= now - self.measured_at < self.valid_s
 
-    def after_remeasuring(self, choice: RunSettings, now: float) -> "CachedTuning":
+    def after_remeasuring(self, choice: TunedSettings, now: float) -> "CachedTuning":
         """The result of the next measurement: valid for twice as long if it is the same."""
         valid_s = backoff_s(self.valid_s, 1, VALID_S_MAX) if choice.has_same_settings(self.choice) else 0.0
         return CachedTuning(choice, now, max(VALID_S, valid_s))
@@ -69,8 +69,8 @@ def load_or_measure(
     measure: Measure,
     clock: Callable[[], float] = wall_clock,
     *,
-    meanwhile: RunSettings | None = None,
-) -> RunSettings:
+    meanwhile: TunedSettings | None = None,
+) -> TunedSettings:
     """The valid settings for `key` in the cache folder; else call `measure` and store its result there.
 
     Only one process at a time measures a device. The others use the last entry even if it is no longer valid, or wait
@@ -85,7 +85,7 @@ def load_or_measure(
         while True:
             has_lock = _try_lock(lock)
             known = _read_entry(path, key)  # after taking the lock, or the result of its last owner would be missed
-            if known is not None and (not has_lock or known.is_valid(clock())):
+            if known is not None and (not has_lock or known.is_unexpired(clock())):
                 return known.choice
             if meanwhile is not None and not has_lock:
                 return meanwhile
@@ -100,7 +100,7 @@ def load_or_measure(
         return choice
 
 
-def load_or_pin_settings(path: Path, key: str, choose: Measure) -> RunSettings:
+def load_or_pin_settings(path: Path, key: str, choose: Measure) -> TunedSettings:
     """The settings for `key` in the file at `path`, which never expire; else call `choose` and store its result."""
     known = _read_entry(path, key)
     if known is not None:
@@ -153,7 +153,7 @@ def _read_entry(path: Path, key: str) -> CachedTuning | None:
         case {"question": str(stored_key), "choice": [str(precision), int(batch), float(rate), int(threads), *more]}:
             if stored_key != key or precision not in PRECISION_NAMES.values() or batch <= 0 or threads <= 0:
                 return None
-            choice = RunSettings(precision, batch, rate, threads, compiled=more == [True])
+            choice = TunedSettings(precision, batch, rate, threads, compiled=more == [True])
         case _:
             return None
     match entry:

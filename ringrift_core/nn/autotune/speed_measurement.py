@@ -8,7 +8,7 @@ import torch
 from llvmlite.binding import get_host_cpu_features, get_host_cpu_name
 
 from ringrift_core.config.environment import onednn_isa_max
-from ringrift_core.game.rules.jit_cache import target_cpu
+from ringrift_core.game.rules.jit_cache import target_cpu_signature
 from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.backends.device_transfer import CPU
 
@@ -26,7 +26,7 @@ SPEEDUP_MIN = 1.03  # more threads or a larger batch are chosen only if they are
 
 
 @dataclass(frozen=True, slots=True)
-class RunSettings:
+class TunedSettings:
     """The settings with which a net runs, and their speed."""
 
     precision: str
@@ -35,7 +35,7 @@ class RunSettings:
     threads: int = 1
     compiled: bool = False  # by torch.compile
 
-    def has_same_settings(self, other: "RunSettings") -> bool:
+    def has_same_settings(self, other: "TunedSettings") -> bool:
         """Whether only the speeds differ."""
         return self == replace(other, positions_per_s=self.positions_per_s)
 
@@ -46,12 +46,14 @@ def describe_hardware(device: torch.device) -> str:
         return f"torch {torch.__version__} on {cuda_devices.gpu_model(device)}"
     features = " ".join(sorted(name for name, present in get_host_cpu_features().items() if present))
     return (
-        f"own kernels for {target_cpu()[1]}, torch {torch.__version__} with {torch.backends.cpu.get_cpu_capability()}, "
+        f"own kernels for {target_cpu_signature()[1]}, torch {torch.__version__} with {torch.backends.cpu.get_cpu_capability()}, "
         f"oneDNN up to {onednn_isa_max() or 'any'} on {get_host_cpu_name()}: {features}"
     )
 
 
-def fp16_if_faster(fp32: RunSettings, bf16: RunSettings, measure_fp16: Callable[[], RunSettings]) -> RunSettings | None:
+def fp16_if_faster(
+    fp32: TunedSettings, bf16: TunedSettings, measure_fp16: Callable[[], TunedSettings]
+) -> TunedSettings | None:
     """The settings for fp16 on a GPU whose bf16 is slow, if they are clearly faster.
 
     This is measured because `torch.cuda.is_bf16_supported()` is also true where bf16 is emulated, as on a T4.

@@ -12,8 +12,8 @@ from threading import Event, Thread
 
 from ringrift_core.nn.autotune.inference import random_positions
 from ringrift_core.nn.autotune.result_cache import load_or_measure
-from ringrift_core.nn.autotune.speed_measurement import RunSettings, describe_hardware, measure_throughput
-from ringrift_core.nn.backends.compiled_trunk import describe_toolchain
+from ringrift_core.nn.autotune.speed_measurement import TunedSettings, describe_hardware, measure_throughput
+from ringrift_core.nn.backends.compiled_trunk import describe_triton_tools
 from ringrift_core.nn.net_evaluator import NetEvaluator
 
 COMPILED_GAIN = 1.05  # a compiled net is used only if it is faster by more than this factor
@@ -28,19 +28,19 @@ def compile_if_faster(evaluator: NetEvaluator, beat: Beat) -> None:
     if evaluator.compiled:
         return
     precision = evaluator.precision
-    plain = RunSettings(precision, 1, 0.0)  # for batches of any size
+    plain = TunedSettings(precision, 1, 0.0)  # for batches of any size
     net, device = evaluator.net, evaluator.device
-    toolchain = describe_toolchain()
+    toolchain = describe_triton_tools()
     cache_key = f"compiling {net.key} {net.arch.name} in {precision}, {describe_hardware(device)}, {toolchain}"
     with background_heartbeat(beat):
         # `plain` is stored first: if compiling kills this process, the next ones do without for a while
         choice = load_or_measure(cache_key, device, partial(benchmark_compiled, evaluator, plain), meanwhile=plain)
         if choice.compiled:
-            evaluator.compile()
+            evaluator.enable_compilation()
             evaluator.evaluate(random_positions(net, evaluator.batch))
 
 
-def benchmark_compiled(evaluator: NetEvaluator, plain: RunSettings) -> RunSettings:
+def benchmark_compiled(evaluator: NetEvaluator, plain: TunedSettings) -> TunedSettings:
     """Time the evaluator and a compiled copy of it; `plain` if the compiler fails."""
     positions = random_positions(evaluator.net, evaluator.batch)
     other = NetEvaluator(evaluator.net, evaluator.device, evaluator.dtype, evaluator.batch, compiled=True)

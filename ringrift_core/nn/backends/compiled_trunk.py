@@ -83,7 +83,7 @@ def use_compiler_cache() -> AbstractContextManager[None]:
     return temporary_cache_dir(str(folder))
 
 
-def describe_toolchain() -> str:
+def describe_triton_tools() -> str:
     """Which of the tools that Triton needs are installed; a cached failure is valid only while this stays the same."""
     compiler = shutil.which("gcc") or shutil.which("clang") or "no C compiler"
     has_headers = Path(sysconfig.get_path("include"), "Python.h").exists()

@@ -59,7 +59,7 @@ class CpuNet:
         return NetOutputs(torch.from_numpy(logits), win, None, None)
 
 
-def pack_policy_head(net: Net, board: Board, matrices: kernel_weights.PackedMatrices) -> layers.PolicyArrays:
+def pack_policy_head(net: Net, board: Board, matrices: kernel_weights.PackedMatrices) -> layers.PolicyHeadArrays:
     """The arrays of a policy head; its matrices go to `matrices`."""
     policy = net.policy
     arrays = {
@@ -68,7 +68,7 @@ def pack_policy_head(net: Net, board: Board, matrices: kernel_weights.PackedMatr
         "reach": policy.reach.numpy(),
         "ids": build_logit_index(policy, board),
     }
-    return layers.PolicyArrays(
+    return layers.PolicyHeadArrays(
         planes=matrices.add(kernel_weights.pad_channels(net, policy.out.weight, 1)),
         special=matrices.add(kernel_weights.pad_channels(net, policy.special.weight, 1)),
         **{name: jit.as_kernel_arg(array) for name, array in arrays.items()},
@@ -82,7 +82,7 @@ def broadcast_bias_to_lanes(bias: Tensor) -> kernel_weights.Array:
 
 
 def build_logit_index(policy: PolicyHead, board: Board) -> kernel_weights.Array:
-    """The `ids` of `PolicyArrays`: where the kernel finds the logit of each action."""
+    """The `ids` of `PolicyHeadArrays`: where the kernel finds the logit of each action."""
     first = board.actions.first
     index = np.full((board.actions.size, 4), layers.NONE, np.int32)
     index[:, layers.CELL], index[:, layers.PLANE] = np.divmod(policy.place_of.numpy(), policy.planes)

@@ -50,7 +50,7 @@ class CpuTrainingNet(nn.Module):
         _, biases = pack_residual_blocks(net, matrices)
         weights = cell_embedding_table(net), torch.cat(matrices.parts), biases
         shift = pad_channels(net, net.stem.globals(vector), 1)
-        cells, pooled = TrunkFunction.apply(self._layout, inputs.cells.flatten(1), shift, *weights)  # type: ignore[no-untyped-call]
+        cells, pooled = TrunkAutogradFunction.apply(self._layout, inputs.cells.flatten(1), shift, *weights)  # type: ignore[no-untyped-call]
         return net.heads(trim_channels(net, cells), trim_channels(net, pooled), vector, inputs, auxiliary=auxiliary)
 
 
@@ -122,7 +122,7 @@ class TrunkLayout:
         return backprop.GradScratch(**arrays)
 
 
-class TrunkFunction(torch.autograd.Function):
+class TrunkAutogradFunction(torch.autograd.Function):
     """The trunk of a net as a function of its weights, as `pack_trunk` takes them."""
 
     @staticmethod
@@ -141,7 +141,7 @@ class TrunkFunction(torch.autograd.Function):
             arrays: Any = (seen[rows], moved[rows], saved[groups], out[rows], pooled[rows])
             backprop.trunk_forward(trunk, allocate_scratch(layout.net), *arrays)
 
-        run_in_threads(work, len(saved))
+        split_batch_over_threads(work, len(saved))
         context.layout, context.activations = layout, saved
         context.save_for_backward(cells, *weights)
         return torch.from_numpy(out).view(len(cells), -1, channels), torch.from_numpy(pooled)
@@ -164,14 +164,14 @@ class TrunkFunction(torch.autograd.Function):
             scratch = layout.gradient_scratch()
             backprop.trunk_backward(trunk, scratch, seen, saved[groups], of_out, of_pooled, shift[rows], *own)
 
-        run_in_threads(work, len(saved))
+        split_batch_over_threads(work, len(saved))
         layout.spare = [saved]
         of_table, of_matrices, of_biases = (torch.from_numpy(np.sum(it, 0)) for it in zip(*partials, strict=True))
         of_biases = of_biases.view(*biases.shape, LANES).sum(2)
         return None, None, torch.from_numpy(shift), of_table, layout.reorder_gradients(of_matrices), of_biases
 
 
-def run_in_threads(work: SliceWorker, groups: int) -> None:
+def split_batch_over_threads(work: SliceWorker, groups: int) -> None:
     """Divide the groups of a batch among as many threads as torch may use."""
     bounds = np.linspace(0, groups, min(groups, torch.get_num_threads()) + 1).astype(int).tolist()
     parts = [(slice(first, last), slice(first * LANES, last * LANES)) for first, last in pairwise(bounds)]

@@ -84,7 +84,7 @@ def cell_embedding_table(net: Net) -> Tensor:
 
 def pack_trunk(
     net: Net, table: Tensor, matrices: Tensor, blocks: Array, biases: Tensor, seen: tuple[Array, Array]
-) -> layers.TrunkArrays:
+) -> layers.TrunkWeightArrays:
     """The trunk with these weights; `seen` as from `pack_neighbour_taps`."""
     stem = net.stem
     arrays = {
@@ -96,7 +96,7 @@ def pack_trunk(
         "seen": seen[0],
         "first": seen[1],
     }
-    return layers.TrunkArrays(**{name: jit.as_kernel_arg(array) for name, array in arrays.items()})
+    return layers.TrunkWeightArrays(**{name: jit.as_kernel_arg(array) for name, array in arrays.items()})
 
 
 def allocate_scratch(net: Net, planes: int = 0) -> layers.Scratch:

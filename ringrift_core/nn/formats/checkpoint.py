@@ -28,7 +28,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from ringrift_core.original_service_data import (
     CHECKPOINT,
-    describe_original_data,
+    format_rejection_message,
     is_original_checkpoint,
     reject_original_data,
 )
@@ -81,7 +81,7 @@ def save_checkpoint(path: Path, net: Net, head: checkpoint_metadata.CheckpointMe
 def encode_checkpoint(path: Path, net: Net, head: checkpoint_metadata.CheckpointMetadata) -> bytes:
     """The content that `save_checkpoint` writes; errors name `path`."""
     content = io.BytesIO()
-    description = checkpoint_metadata.NetDescription(net.key, net.arch.name, head, net.arch.version)
+    description = checkpoint_metadata.CheckpointDescription(net.key, net.arch.name, head, net.arch.version)
     stored = checkpoint_metadata.description_to_dict(description)
     checkpoint_metadata.parse_description(path, stored)
     _check_weights_finite(path, net)
@@ -105,8 +105,8 @@ def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
 def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -> Checkpoint:
     """The checkpoint in the content of a file; errors as `load_checkpoint`, and they name `path`."""
     if is_original_checkpoint(content):
-        raise StorageError(describe_original_data(path, CHECKPOINT))
-    with _as_memory_errors(path):
+        raise StorageError(format_rejection_message(path, CHECKPOINT))
+    with _reraise_as_memory_error(path):
         header = file_detection.parse_safetensors_header(content)
         formats = checkpoint_metadata.FORMATS.values()
         stored = _parse_safetensors(path, content, *header) if header else parse_torch_file(path, content, *formats)
@@ -129,7 +129,7 @@ def parse_torch_file(path: Path, content: bytes, *formats: str) -> dict[str, Any
     name = " or ".join(formats)
     _check_zip_archive(path, content, name)
     try:
-        with _as_memory_errors(path):
+        with _reraise_as_memory_error(path):
             stored = torch.load(io.BytesIO(content), map_location="cpu", weights_only=True)
     except UnpicklingError:
         raise StorageError(
@@ -144,7 +144,7 @@ def parse_torch_file(path: Path, content: bytes, *formats: str) -> dict[str, Any
 
 
 @contextmanager
-def _as_memory_errors(path: Path) -> Iterator[None]:
+def _reraise_as_memory_error(path: Path) -> Iterator[None]:
     """Raise every failed allocation as a MemoryError, so that no caller discards an intact file as damaged."""
     try:
         yield
@@ -155,11 +155,11 @@ def _as_memory_errors(path: Path) -> Iterator[None]:
 
 
 def _check_zip_archive(path: Path, content: bytes, name: str) -> None:
-    kind, damage = file_detection.identify_file_type(content), None
+    kind, damage = file_detection.describe_wrong_file_type(content), None
     if kind is None:
         try:
             with zipfile.ZipFile(io.BytesIO(content)) as container:
-                kind = file_detection.identify_zip_type(container.namelist())
+                kind = file_detection.describe_wrong_zip_type(container.namelist())
                 is_compressed = any(part.compress_type != zipfile.ZIP_STORED for part in container.infolist())
                 damage = "it is compressed" if is_compressed else container.testzip()
         except (zipfile.BadZipFile, zlib.error, NotImplementedError, *CORRUPTION_ERRORS) as error:

@@ -53,7 +53,7 @@ FIELDS = ("format", *METADATA_FIELDS, "config_key", "arch", "encoder", "rules_di
 
 
 @dataclass(frozen=True, slots=True)
-class NetDescription:
+class CheckpointDescription:
     """The game, size, version and metadata of the net in a checkpoint."""
 
     key: ConfigKey
@@ -62,7 +62,7 @@ class NetDescription:
     net_version: int
 
 
-def description_to_dict(description: NetDescription) -> dict[str, Any]:
+def description_to_dict(description: CheckpointDescription) -> dict[str, Any]:
     """The fields of a checkpoint, without the weights."""
     return {
         "format": FORMATS[description.net_version],
@@ -74,7 +74,7 @@ def description_to_dict(description: NetDescription) -> dict[str, Any]:
     }
 
 
-def parse_description(path: Path, fields: Mapping[str, Any], key: ConfigKey | None = None) -> NetDescription:
+def parse_description(path: Path, fields: Mapping[str, Any], key: ConfigKey | None = None) -> CheckpointDescription:
     """Check the fields of a checkpoint; StorageError when they are not a net for these rules, or not for `key`."""
     for name in FIELDS:
         if name not in fields:
@@ -85,7 +85,9 @@ def parse_description(path: Path, fields: Mapping[str, Any], key: ConfigKey | No
     version = find_format_version(FORMATS, fields["format"]) or max(FORMATS)
     _check_compatible(path, fields, key, version)
     metadata = CheckpointMetadata(**{name: fields[name] for name in METADATA_FIELDS})
-    return NetDescription(ConfigKey.parse(fields["config_key"]), normalize_size(fields["arch"]), metadata, version)
+    return CheckpointDescription(
+        ConfigKey.parse(fields["config_key"]), normalize_size(fields["arch"]), metadata, version
+    )
 
 
 def find_format_version(formats: Mapping[int, str], mark: object) -> int | None:

@@ -28,7 +28,7 @@ def export_net(checkpoint: Checkpoint, path: Path) -> None:
     write_atomic(path, content)
 
 
-def export_metadata(checkpoint: Checkpoint) -> dict[str, str]:
+def build_export_metadata(checkpoint: Checkpoint) -> dict[str, str]:
     """The metadata that both formats store with the net."""
     return {
         "ringrift_format": EXPORT_FORMATS[checkpoint.net.arch.version],
@@ -44,7 +44,7 @@ def export_metadata(checkpoint: Checkpoint) -> dict[str, str]:
 def _serialize_onnx(checkpoint: Checkpoint) -> bytes:
     from ringrift_core.nn.formats.onnx_graph import build_onnx_model  # noqa: PLC0415 - its library is optional
 
-    content: bytes = build_onnx_model(checkpoint.net, export_metadata(checkpoint)).SerializeToString()
+    content: bytes = build_onnx_model(checkpoint.net, build_export_metadata(checkpoint)).SerializeToString()
     return content
 
 
@@ -52,4 +52,4 @@ def _serialize_safetensors(checkpoint: Checkpoint) -> bytes:
     from safetensors.numpy import save  # noqa: PLC0415 - optional
 
     weights = {name: tensor.numpy() for name, tensor in checkpoint.net.state_dict().items()}
-    return save(weights, export_metadata(checkpoint))
+    return save(weights, build_export_metadata(checkpoint))

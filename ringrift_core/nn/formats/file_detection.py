@@ -42,7 +42,7 @@ DAMAGE_SIGNATURES = {  # these may also be what is left of a net
 }
 
 
-def identify_file_type(content: bytes) -> str | None:
+def describe_wrong_file_type(content: bytes) -> str | None:
     """What a file is instead of a PyTorch container, to follow "it is"; None if it may be one, or is unknown."""
     start = content[:1024].removeprefix(b"\xef\xbb\xbf")
     if start.startswith(ZIP_MAGIC):
@@ -51,8 +51,8 @@ def identify_file_type(content: bytes) -> str | None:
     return next((kind for signature, kind in signatures.items() if re.match(signature, start)), None)
 
 
-def identify_zip_type(names: list[str]) -> str | None:
-    """As `identify_file_type`, for a ZIP archive with these members."""
+def describe_wrong_zip_type(names: list[str]) -> str | None:
+    """As `describe_wrong_file_type`, for a ZIP archive with these members."""
     if any(name.endswith("/constants.pkl") for name in names):
         return "a TorchScript model; use the checkpoint that it was made from"
     if any(name.endswith("data.pkl") for name in names):

@@ -31,7 +31,7 @@ class OnnxGraphBuilder:
         self.nodes: list[onnx.NodeProto] = []
         self.weights: list[TensorProto] = []
 
-    def op(self, kind: str, *inputs: str | Tensor | list[int], to_name: str = "", **attributes: Any) -> str:  # noqa: ANN401
+    def add_node(self, kind: str, *inputs: str | Tensor | list[int], to_name: str = "", **attributes: Any) -> str:  # noqa: ANN401
         """Add a node; tensors and lists among its inputs become constants. Returns the name of its output."""
         names = [it if isinstance(it, str) else self._add_constant(it) for it in inputs]
         output = to_name or f"{kind.lower()}_{len(self.nodes)}"
@@ -40,7 +40,7 @@ class OnnxGraphBuilder:
 
     def linear(self, x: str, layer: nn.Linear, rows: slice = slice(None)) -> str:
         """Some outputs of a linear layer, applied to the last axis."""
-        return self.op("Add", self.op("MatMul", x, layer.weight[rows].t()), layer.bias[rows])
+        return self.add_node("Add", self.add_node("MatMul", x, layer.weight[rows].t()), layer.bias[rows])
 
     def _add_constant(self, value: Tensor | list[int]) -> str:
         array = np.array(value, np.int64) if isinstance(value, list) else value.detach().contiguous().numpy()
@@ -57,13 +57,13 @@ def build_onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
     for block in net.blocks:
         assert isinstance(block, ResidualBlock)
         x = _add_residual_block(graph, x, block, grid)
-    x = graph.op("Relu", x)
+    x = graph.add_node("Relu", x)
     pooled = _add_pooling(graph, x, grid)
-    flat = graph.op("Transpose", graph.op("Reshape", x, [0, 0, -1]), perm=[0, 2, 1])
-    cells = graph.op("Gather", flat, grid.place, axis=1)
+    flat = graph.add_node("Transpose", graph.add_node("Reshape", x, [0, 0, -1]), perm=[0, 2, 1])
+    cells = graph.add_node("Gather", flat, grid.place, axis=1)
     _add_policy_head(graph, cells, pooled, net.policy, board)
     hidden = _add_value_features(graph, pooled, vector, net)
-    graph.op("Softmax", graph.linear(hidden, net.win), axis=1, to_name="chances")
+    graph.add_node("Softmax", graph.linear(hidden, net.win), axis=1, to_name="chances")
     inputs = [
         helper.make_tensor_value_info("cells", TensorProto.INT32, [BATCH, len(net.stem.last), board.cell_count]),
         helper.make_tensor_value_info("globals", TensorProto.INT32, [BATCH, len(GLOBAL_FIELDS)]),
@@ -84,24 +84,26 @@ def build_onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
 
 def _add_global_features(graph: OnnxGraphBuilder, stem: Stem) -> str:
     """As `Stem.encode_globals`."""
-    pairs = graph.op("Equal", graph.op("Gather", "globals", stem.pair_field, axis=1), stem.pair_value.int())
-    counts = graph.op("Cast", graph.op("Gather", "globals", stem.count_field, axis=1), to=TensorProto.FLOAT)
-    scaled = graph.op("Mul", counts, stem.count_scale)
-    return graph.op("Concat", graph.op("Cast", pairs, to=TensorProto.FLOAT), scaled, axis=1)
+    pairs = graph.add_node("Equal", graph.add_node("Gather", "globals", stem.pair_field, axis=1), stem.pair_value.int())
+    counts = graph.add_node("Cast", graph.add_node("Gather", "globals", stem.count_field, axis=1), to=TensorProto.FLOAT)
+    scaled = graph.add_node("Mul", counts, stem.count_scale)
+    return graph.add_node("Concat", graph.add_node("Cast", pairs, to=TensorProto.FLOAT), scaled, axis=1)
 
 
 def _add_stem(graph: OnnxGraphBuilder, stem: Stem, vector: str) -> str:
     """As `Stem.forward`: [k, cells, channels]."""
-    rows = graph.op("Add", graph.op("Min", "cells", stem.last.int()[:, None]), stem.start[:, None])
-    summed = graph.op("ReduceSum", graph.op("Gather", stem.planes @ stem.cells.weight.t(), rows), [1], keepdims=0)
-    return graph.op("Add", summed, graph.op("Unsqueeze", graph.linear(vector, stem.globals), [1]))
+    rows = graph.add_node("Add", graph.add_node("Min", "cells", stem.last.int()[:, None]), stem.start[:, None])
+    summed = graph.add_node(
+        "ReduceSum", graph.add_node("Gather", stem.planes @ stem.cells.weight.t(), rows), [1], keepdims=0
+    )
+    return graph.add_node("Add", summed, graph.add_node("Unsqueeze", graph.linear(vector, stem.globals), [1]))
 
 
 def _add_cells_to_grid(graph: OnnxGraphBuilder, cells: str, grid: BoardGrid) -> str:
     """As `BoardGrid.to_grid`."""
     if grid.hexagonal:
-        cells = graph.op("Gather", graph.op("Pad", cells, [0, 0, 0, 0, 1, 0]), grid.cell_at, axis=1)
-    return graph.op("Reshape", graph.op("Transpose", cells, perm=[0, 2, 1]), [0, 0, grid.side, grid.side])
+        cells = graph.add_node("Gather", graph.add_node("Pad", cells, [0, 0, 0, 0, 1, 0]), grid.cell_at, axis=1)
+    return graph.add_node("Reshape", graph.add_node("Transpose", cells, perm=[0, 2, 1]), [0, 0, grid.side, grid.side])
 
 
 def _add_residual_block(graph: OnnxGraphBuilder, x: str, block: ResidualBlock, grid: BoardGrid) -> str:
@@ -109,46 +111,52 @@ def _add_residual_block(graph: OnnxGraphBuilder, x: str, block: ResidualBlock, g
 
     def convolve(value: str, conv: nn.Conv2d) -> str:
         assert conv.bias is not None
-        return graph.op("Conv", value, conv.weight * grid.taps, conv.bias, pads=[1, 1, 1, 1])
+        return graph.add_node("Conv", value, conv.weight * grid.taps, conv.bias, pads=[1, 1, 1, 1])
 
     def zero_off_board(value: str) -> str:
-        return graph.op("Mul", value, grid.mask) if grid.hexagonal else value
+        return graph.add_node("Mul", value, grid.mask) if grid.hexagonal else value
 
-    active = graph.op("Relu", x)
+    active = graph.add_node("Relu", x)
     hidden = convolve(active, block.first)
     if block.pool is not None:
-        shift = graph.op("Unsqueeze", graph.linear(_add_pooling(graph, active, grid), block.pool), [2, 3])
-        hidden = graph.op("Add", hidden, shift)
-    return zero_off_board(graph.op("Add", convolve(zero_off_board(graph.op("Relu", hidden)), block.second), x))
+        shift = graph.add_node("Unsqueeze", graph.linear(_add_pooling(graph, active, grid), block.pool), [2, 3])
+        hidden = graph.add_node("Add", hidden, shift)
+    return zero_off_board(
+        graph.add_node("Add", convolve(zero_off_board(graph.add_node("Relu", hidden)), block.second), x)
+    )
 
 
 def _add_pooling(graph: OnnxGraphBuilder, x: str, grid: BoardGrid) -> str:
     """As `BoardGrid.pool`."""
-    mean = graph.op("Mul", graph.op("GlobalAveragePool", x), torch.tensor(grid.side**2 / grid.cells))
-    return graph.op("Flatten", graph.op("Concat", mean, graph.op("GlobalMaxPool", x), axis=1))
+    mean = graph.add_node("Mul", graph.add_node("GlobalAveragePool", x), torch.tensor(grid.side**2 / grid.cells))
+    return graph.add_node("Flatten", graph.add_node("Concat", mean, graph.add_node("GlobalMaxPool", x), axis=1))
 
 
 def _add_value_features(graph: OnnxGraphBuilder, pooled: str, vector: str, net: Net) -> str:
     """As `Net.summary`."""
-    hidden = graph.linear(graph.op("Concat", pooled, vector, axis=1), net.hidden)
+    hidden = graph.linear(graph.add_node("Concat", pooled, vector, axis=1), net.hidden)
     if net.arch.version == 1:
-        return graph.op("Relu", hidden)
-    return graph.op("LeakyRelu", graph.op("Sub", hidden, graph.op("ReduceMean", hidden, axes=[1])), alpha=LEAKY_SLOPE)
+        return graph.add_node("Relu", hidden)
+    return graph.add_node(
+        "LeakyRelu", graph.add_node("Sub", hidden, graph.add_node("ReduceMean", hidden, axes=[1])), alpha=LEAKY_SLOPE
+    )
 
 
 def _add_policy_head(graph: OnnxGraphBuilder, cells: str, pooled: str, head: PolicyHead, board: Board) -> None:
     """`logits` for all ids; those of lines and regions are the part of a single cell."""
     first, landing_row = board.actions.first, head.planes + RAY_WIDTH
-    planes = graph.op("Flatten", graph.linear(cells, head.out, slice(head.planes)))
+    planes = graph.add_node("Flatten", graph.linear(cells, head.out, slice(head.planes)))
     source = graph.linear(cells, head.out, slice(head.planes, landing_row))
-    landing = graph.op("Transpose", graph.linear(cells, head.out, slice(landing_row, None)), perm=[0, 2, 1])
-    pairs = graph.op("Flatten", graph.op("MatMul", graph.op("Mul", source, torch.tensor(RAY_WIDTH**-0.5)), landing))
-    rays = graph.op("Gather", pairs, head.ray_from * head.cells + head.ray_to, axis=1)
-    graph.op(
+    landing = graph.add_node("Transpose", graph.linear(cells, head.out, slice(landing_row, None)), perm=[0, 2, 1])
+    pairs = graph.add_node(
+        "Flatten", graph.add_node("MatMul", graph.add_node("Mul", source, torch.tensor(RAY_WIDTH**-0.5)), landing)
+    )
+    rays = graph.add_node("Gather", pairs, head.ray_from * head.cells + head.ray_to, axis=1)
+    graph.add_node(
         "Concat",
-        graph.op("Gather", planes, head.place_of[: first[ActionKind.RAY]], axis=1),
-        graph.op("Add", rays, head.reach[head.ray_bias]),
-        graph.op("Gather", planes, head.place_of[first[ActionKind.LINE_ALL] : first[ActionKind.SPECIAL]], axis=1),
+        graph.add_node("Gather", planes, head.place_of[: first[ActionKind.RAY]], axis=1),
+        graph.add_node("Add", rays, head.reach[head.ray_bias]),
+        graph.add_node("Gather", planes, head.place_of[first[ActionKind.LINE_ALL] : first[ActionKind.SPECIAL]], axis=1),
         graph.linear(pooled, head.special),
         axis=1,
         to_name="logits",

@@ -12,7 +12,7 @@ from ringrift_core.game.rules.jit import ARGUMENTS, Rows, entry, kernel
 from ringrift_core.nn.kernels import layers as at
 from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS, TILE, matmul_tile
 from ringrift_core.nn.kernels.forward import run_stem
-from ringrift_core.nn.kernels.layers import FLOAT_ROWS, FLOATS, ONE, ZERO, FloatRows, Floats, Scratch, TrunkArrays
+from ringrift_core.nn.kernels.layers import FLOAT_ROWS, FLOATS, ONE, ZERO, FloatRows, Floats, Scratch, TrunkWeightArrays
 from ringrift_core.nn.kernels.simd_rows import add_row, copy_row, transpose
 from ringrift_core.nn.kernels.trunk import add_matmul, convolve, mean_max_pool, relu, run_residual_block
 
@@ -45,7 +45,13 @@ ARGUMENTS["slopes"] = types.NamedTuple((*(FLOAT_ROWS,) * 6, *(FLOATS,) * 3, *(FL
 
 @entry("trunk work bytes floats_rows kept floats_rows floats_rows")
 def trunk_forward(
-    n: TrunkArrays, w: Scratch, cells: Rows, shift: FloatRows, saved: Activations, out: FloatRows, pooled: FloatRows
+    n: TrunkWeightArrays,
+    w: Scratch,
+    cells: Rows,
+    shift: FloatRows,
+    saved: Activations,
+    out: FloatRows,
+    pooled: FloatRows,
 ) -> None:
     """Write the output [k][cell][channel] of the trunk and its pooled features [k][2][channel]."""
     for group in range(len(saved)):
@@ -139,7 +145,9 @@ def add_outer_product(s: GradScratch, x: int, grad: int, inputs: int, out: Float
 
 
 @kernel
-def add_conv_gradient(t: TrunkArrays, s: GradScratch, x: FloatRows, grad: FloatRows, out: Floats, start: int) -> None:
+def add_conv_gradient(
+    t: TrunkWeightArrays, s: GradScratch, x: FloatRows, grad: FloatRows, out: Floats, start: int
+) -> None:
     """Add the gradient of the weights of a convolution of x, given that of its result."""
     transpose_panels(x, OUTPUTS, s.inputs)
     transpose_panels(grad, LANES, s.outputs)
@@ -152,7 +160,13 @@ def add_conv_gradient(t: TrunkArrays, s: GradScratch, x: FloatRows, grad: FloatR
 
 @kernel
 def block_backward(
-    t: TrunkArrays, s: GradScratch, block: int, active: FloatRows, hidden: FloatRows, out: Floats, biases: FloatRows
+    t: TrunkWeightArrays,
+    s: GradScratch,
+    block: int,
+    active: FloatRows,
+    hidden: FloatRows,
+    out: Floats,
+    biases: FloatRows,
 ) -> None:
     """Turn the gradient of x after a block into that before it; add those of its weights to `out` and `biases`."""
     matrices, channels, shift = t.blocks[block], len(s.turned) // LANES, s.shift[0]
@@ -184,7 +198,7 @@ def block_backward(
 
 @kernel
 def stem_backward(
-    t: TrunkArrays, s: GradScratch, cells: Rows, start: int, count: int, table: FloatRows, shift: FloatRows
+    t: TrunkWeightArrays, s: GradScratch, cells: Rows, start: int, count: int, table: FloatRows, shift: FloatRows
 ) -> None:
     """The gradient of the first layer, from that of x."""
     channels = len(s.turned) // LANES
@@ -201,7 +215,7 @@ def stem_backward(
 
 @entry("trunk slopes bytes kept floats_rows floats_rows floats_rows floats_rows floats floats_rows")
 def trunk_backward(
-    t: TrunkArrays, s: GradScratch, cells: Rows, saved: Activations, out: FloatRows, pooled: FloatRows,
+    t: TrunkWeightArrays, s: GradScratch, cells: Rows, saved: Activations, out: FloatRows, pooled: FloatRows,
     shift: FloatRows, table: FloatRows, matrices: Floats, biases: FloatRows,
 ) -> None:  # fmt: skip
     """Add to the last four the gradients of the weights, given those of trunk_forward's `out` and `pooled`.

@@ -6,10 +6,10 @@ so that the naming cell does not matter.
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
-from ringrift_core.game.rules.lines import marker_run_length, next_on_axis
+from ringrift_core.game.rules.lines import marker_run_length, next_cell_on_axis
 from ringrift_core.game.rules.observation import observe_cells, observe_globals
 from ringrift_core.game.rules.recovery import line_after_slide
-from ringrift_core.game.rules.territory import fill_region
+from ringrift_core.game.rules.territory import queue_region_cells
 
 
 @entry("g states longs bytes states")
@@ -32,7 +32,7 @@ def write_line_cells(g: Table, s: Words, w: Words, rest: int, whole: bool) -> in
         length = marker_run_length(g, s, cell, axis)
     for i in range(length):
         w[i] = cell
-        cell = next_on_axis(g, cell, axis)
+        cell = next_cell_on_axis(g, cell, axis)
     return length
 
 
@@ -43,7 +43,7 @@ def write_action_cells(g: Table, s: Words, w: Words, action: int) -> int:
         return 0
     if action >= g[at.REGION_ID]:
         rest = action - g[at.REGION_ID]
-        return fill_region(g, s, w, g[at.CELLS] + 1, rest // at.REGION_COLOURS, rest % at.REGION_COLOURS)
+        return queue_region_cells(g, s, w, g[at.CELLS] + 1, rest // at.REGION_COLOURS, rest % at.REGION_COLOURS)
     if action >= g[at.ELIM_ID] or action < g[at.LINE_ALL_ID]:
         return 0
     if action >= g[at.LINE_SEG_ID]:

@@ -11,9 +11,9 @@ from numba import types
 from numba.core import cgutils
 from numba.extending import intrinsic
 
-from ringrift_core.game.rules.jit_cache import target_cpu
+from ringrift_core.game.rules.jit_cache import target_cpu_signature
 
-HAS_WIDE_REGISTERS = "+avx512f" in target_cpu()[2]
+HAS_WIDE_REGISTERS = "+avx512f" in target_cpu_signature()[2]
 LANES = 32 if HAS_WIDE_REGISTERS else 16  # positions that are computed at once
 OUTPUTS = 8 if HAS_WIDE_REGISTERS else 4  # sums per position that are computed at once
 TILE = LANES * OUTPUTS

@@ -4,7 +4,7 @@ from ringrift_core.game.rules.jit import Rows, Words, entry, kernel
 from ringrift_core.nn.kernels import layers as at
 from ringrift_core.nn.kernels.float_matmul import LANES
 from ringrift_core.nn.kernels.int8_trunk import run_int8_trunk
-from ringrift_core.nn.kernels.layers import FloatRows, Floats, Int8Trunk, PolicyArrays, Scratch, TrunkArrays
+from ringrift_core.nn.kernels.layers import FloatRows, Floats, Int8Trunk, PolicyHeadArrays, Scratch, TrunkWeightArrays
 from ringrift_core.nn.kernels.simd_rows import transpose
 from ringrift_core.nn.kernels.trunk import add_matmul, embed_cell, mean_max_pool, relu, run_residual_block
 
@@ -13,7 +13,7 @@ SCALE = 0.25  # of their product
 
 
 @kernel
-def run_stem(n: TrunkArrays, w: Scratch, cells: Rows, shift: FloatRows, start: int, count: int) -> None:
+def run_stem(n: TrunkWeightArrays, w: Scratch, cells: Rows, shift: FloatRows, start: int, count: int) -> None:
     """The first layer for a group of positions."""
     channels = len(w.turned) // LANES
     for i in range(count * channels, len(w.turned)):
@@ -25,7 +25,7 @@ def run_stem(n: TrunkArrays, w: Scratch, cells: Rows, shift: FloatRows, start: i
 
 
 @kernel
-def compute_policy_planes(n: TrunkArrays, p: PolicyArrays, w: Scratch) -> None:
+def compute_policy_planes(n: TrunkWeightArrays, p: PolicyHeadArrays, w: Scratch) -> None:
     """What logits are read from: the planes of each cell, and the SPECIAL ids."""
     channels = len(w.turned) // LANES
     for cell in range(len(w.x)):
@@ -40,7 +40,7 @@ def compute_policy_planes(n: TrunkArrays, p: PolicyArrays, w: Scratch) -> None:
 
 
 @kernel
-def action_logit(p: PolicyArrays, w: Scratch, lane: int, action: int) -> float:
+def action_logit(p: PolicyHeadArrays, w: Scratch, lane: int, action: int) -> float:
     """The logit of an id, as if it were about one cell."""
     read = p.ids[action]
     source, plane = w.planes[read[at.CELL]], read[at.PLANE]
@@ -54,7 +54,7 @@ def action_logit(p: PolicyArrays, w: Scratch, lane: int, action: int) -> float:
 
 @kernel
 def mean_logit_over_cells(
-    p: PolicyArrays, w: Scratch, lane: int, action: int, member_of: Words, cells: Words, first: int
+    p: PolicyHeadArrays, w: Scratch, lane: int, action: int, member_of: Words, cells: Words, first: int
 ) -> tuple[float, int]:
     """The mean of the plane of an id over its cells, which begin at number `first`, and their number."""
     total, member = 0.0, first
@@ -66,7 +66,7 @@ def mean_logit_over_cells(
 
 @entry("trunk rounded policy work bytes floats_rows longs ints longs longs floats floats_rows")
 def run_forward_pass(
-    n: TrunkArrays, r: Int8Trunk, p: PolicyArrays, w: Scratch, cells: Rows, shift: FloatRows, offsets: Words,
+    n: TrunkWeightArrays, r: Int8Trunk, p: PolicyHeadArrays, w: Scratch, cells: Rows, shift: FloatRows, offsets: Words,
     ids: Words, member_of: Words, member_cell: Words, logits: Floats, pooled: FloatRows,
 ) -> None:  # fmt: skip
     """Write the logits [legal] and the pooled features [k][2 * channels] of k positions.

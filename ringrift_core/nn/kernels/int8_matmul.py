@@ -9,7 +9,7 @@ from numba import types
 from numba.core import cgutils
 from numba.extending import intrinsic
 
-from ringrift_core.game.rules.jit_cache import target_cpu
+from ringrift_core.game.rules.jit_cache import target_cpu_signature
 from ringrift_core.nn.kernels.float_matmul import FLOAT, HAS_WIDE_REGISTERS, INT, LANES, LONG, OUTPUTS, Value
 
 BYTE_MAX = 127
@@ -19,7 +19,7 @@ WORDS = 16 if HAS_WIDE_REGISTERS else 8  # in a register
 
 SUMS, FLOATS = ir.VectorType(INT, WORDS), ir.VectorType(FLOAT, WORDS)
 SHORTS, BYTES = ir.VectorType(ir.IntType(16), 2 * WORDS), ir.VectorType(ir.IntType(8), QUAD * WORDS)
-FEATURES = {*target_cpu()[2].split(","), *(["+avx2"] if target_cpu()[1] == "x86-64-v3" else [])}
+FEATURES = {*target_cpu_signature()[2].split(","), *(["+avx2"] if target_cpu_signature()[1] == "x86-64-v3" else [])}
 
 
 @intrinsic  # type: ignore[untyped-decorator]

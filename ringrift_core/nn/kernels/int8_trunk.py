@@ -12,7 +12,7 @@ from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.nn.kernels import layers as at
 from ringrift_core.nn.kernels.float_matmul import LANES
 from ringrift_core.nn.kernels.int8_matmul import BYTE_MAX, CELLS, CHANNELS, convolve_tile
-from ringrift_core.nn.kernels.layers import ZERO, FloatRows, Floats, Int8Trunk, Single, TrunkArrays
+from ringrift_core.nn.kernels.layers import ZERO, FloatRows, Floats, Int8Trunk, Single, TrunkWeightArrays
 from ringrift_core.nn.kernels.simd_rows import add_rectified_row, copy_row, maximise_row, multiply_row
 from ringrift_core.nn.kernels.trunk import embed_cell
 
@@ -75,7 +75,7 @@ def convolve_int8(r: Int8Trunk, number: int, x: Floats, out: Floats, adds: bool)
 
 
 @kernel
-def run_int8_block(n: TrunkArrays, r: Int8Trunk, block: int, cells: int) -> None:
+def run_int8_block(n: TrunkWeightArrays, r: Int8Trunk, block: int, cells: int) -> None:
     """Add to x the residual of a block."""
     for step in range(2):
         number, is_second = 2 * block + step, step == 1
@@ -88,7 +88,7 @@ def run_int8_block(n: TrunkArrays, r: Int8Trunk, block: int, cells: int) -> None
 
 
 @kernel
-def run_int8_trunk(n: TrunkArrays, r: Int8Trunk, seen: Words, shift: Floats, out: FloatRows, lane: int) -> None:
+def run_int8_trunk(n: TrunkWeightArrays, r: Int8Trunk, seen: Words, shift: Floats, out: FloatRows, lane: int) -> None:
     """Write the output of the blocks for one position to a lane of out[cell][lane][channel]."""
     cells, channels = len(out), len(shift)
     for cell in range(cells):

@@ -30,7 +30,7 @@ NONE = -1
 TAPS = 9  # of a convolution; hex boards use seven of them
 
 
-class TrunkArrays(NamedTuple):
+class TrunkWeightArrays(NamedTuple):
     """The first layer and the residual blocks on a board."""
 
     table: FloatRows  # [value of a cell field][channel]
@@ -42,7 +42,7 @@ class TrunkArrays(NamedTuple):
     first: Words  # int64 [cells + 1] the first pair of each cell
 
 
-class PolicyArrays(NamedTuple):
+class PolicyHeadArrays(NamedTuple):
     """The policy head."""
 
     planes: int  # where their matrix begins
@@ -84,10 +84,10 @@ class Int8Trunk(NamedTuple):
 
 FLOATS, FLOAT_ROWS, LONGS, LONG_ROWS = (ARGUMENTS[it] for it in ("floats", "floats_rows", "longs", "longs_rows"))
 ARGUMENTS["trunk"] = types.NamedTuple(
-    (FLOAT_ROWS, LONG_ROWS, FLOATS, LONG_ROWS, FLOAT_ROWS, LONG_ROWS, LONGS), TrunkArrays
+    (FLOAT_ROWS, LONG_ROWS, FLOATS, LONG_ROWS, FLOAT_ROWS, LONG_ROWS, LONGS), TrunkWeightArrays
 )
 ARGUMENTS["policy"] = types.NamedTuple(
-    (ARGUMENTS["int"], FLOATS, ARGUMENTS["int"], FLOATS, FLOATS, ARGUMENTS["ints_rows"]), PolicyArrays
+    (ARGUMENTS["int"], FLOATS, ARGUMENTS["int"], FLOATS, FLOATS, ARGUMENTS["ints_rows"]), PolicyHeadArrays
 )
 ARGUMENTS["rounded"] = types.NamedTuple(
     (

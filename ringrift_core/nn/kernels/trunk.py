@@ -3,12 +3,12 @@
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.nn.kernels import layers as at
 from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS, TILE, matmul_tile
-from ringrift_core.nn.kernels.layers import ZERO, FloatRows, Floats, Scratch, TrunkArrays
+from ringrift_core.nn.kernels.layers import ZERO, FloatRows, Floats, Scratch, TrunkWeightArrays
 from ringrift_core.nn.kernels.simd_rows import add_row, copy_row, maximise_row
 
 
 @kernel
-def embed_cell(n: TrunkArrays, seen: Words, cell: int, shift: Floats, out: Floats) -> None:
+def embed_cell(n: TrunkWeightArrays, seen: Words, cell: int, shift: Floats, out: Floats) -> None:
     """The first layer for a cell of one position: the sum of the shift and the table rows of its fields."""
     cells = len(n.first) - 1
     copy_row(out, shift)
@@ -43,14 +43,14 @@ def mean_max_pool(x: FloatRows, pooled: FloatRows) -> None:
 
 
 @kernel
-def add_matmul(n: TrunkArrays, x: FloatRows, start: int, depth: int, matrix: int, out: Floats) -> None:
+def add_matmul(n: TrunkWeightArrays, x: FloatRows, start: int, depth: int, matrix: int, out: Floats) -> None:
     """Add to out[number][lane] the products of x[start:][depth][lane] with a matrix."""
     for part in range(len(out) // TILE):
         matmul_tile(out, part * TILE, x, start, n.matrices, matrix + part * depth * OUTPUTS, depth)
 
 
 @kernel
-def convolve(n: TrunkArrays, x: FloatRows, matrix: int, shift: Floats, out: FloatRows, adds: bool) -> None:
+def convolve(n: TrunkWeightArrays, x: FloatRows, matrix: int, shift: Floats, out: FloatRows, adds: bool) -> None:
     """Set `out` to the shift and the products with all neighbours of each cell, or add them to it."""
     channels = len(shift) // LANES
     for cell in range(len(x)):
@@ -66,7 +66,7 @@ def convolve(n: TrunkArrays, x: FloatRows, matrix: int, shift: Floats, out: Floa
 
 @kernel
 def run_residual_block(
-    n: TrunkArrays, block: int, w: Scratch, x: FloatRows, active: FloatRows, hidden: FloatRows
+    n: TrunkWeightArrays, block: int, w: Scratch, x: FloatRows, active: FloatRows, hidden: FloatRows
 ) -> None:
     """Add to x the residual that a block computes from `active`, which is relu(x)."""
     matrices, bias = n.blocks[block], n.biases[2 * block]

@@ -6,12 +6,12 @@ scan of the cells, and for each stack its rays up to the first obstacle.
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.lines import next_on_axis
+from ringrift_core.game.rules.lines import next_cell_on_axis
 from ringrift_core.game.rules.movement import first_obstacle
 from ringrift_core.game.rules.outcome import rings_to_win, territory_to_win
 from ringrift_core.game.rules.stacks import cap_height, height
-from ringrift_core.players.kernels.pocket_threats import can_set_up_pocket, count_closed_sides, has_pocket_threat
-from ringrift_core.players.kernels.regions import claim_after_leaving, open_direction_mask
+from ringrift_core.players.kernels.pocket_threats import can_create_pocket_threat, count_closed_sides, has_pocket_threat
+from ringrift_core.players.kernels.regions import claim_value_after_move, open_direction_mask
 
 # ---- indices into `weights` ----
 ELIMINATED = 0  # rings credited to the seat
@@ -58,7 +58,7 @@ def score_seats(g: Table, s: Words, w: Words, weights: Words, claims: Words, sea
     acting = next_seat_to_act(s)
     for seat in range(1, n + 1):
         claim = weights[CLAIM_NEXT] if seat == acting else weights[CLAIM_LATER]
-        seats[seat - 1] = score_counters(g, s, weights, seat) + claim * claims[seat - 1]
+        seats[seat - 1] = score_seat_counters(g, s, weights, seat) + claim * claims[seat - 1]
     only = s[at.ACTIVE] if s[at.ACTIVE] != at.NONE else s[at.MUST_MOVE]
     short = False  # somebody has rings but no stack: every region passes the colour test (R142)
     for seat in range(1, n + 1):
@@ -70,7 +70,7 @@ def score_seats(g: Table, s: Words, w: Words, weights: Words, claims: Words, sea
         if code == at.EMPTY or code > at.STACK_LAST:
             continue
         if code <= at.MARKER_LAST:
-            seats[code - 1] += score_marker(g, s, weights, cell)
+            seats[code - 1] += score_marker_runs(g, s, weights, cell)
             continue
         seat = code - at.STACK
         soon = seat == acting and (only == at.NONE or only == cell)
@@ -84,7 +84,7 @@ def score_seats(g: Table, s: Words, w: Words, weights: Words, claims: Words, sea
         else:
             seats[seat - 1] += weights[STUCK]
     if weights[CUT_NEXT] != 0 and s[at.PHASE] == at.MOVEMENT and s[at.MUST_MOVE] != at.NONE:
-        seats[acting - 1] += weights[CUT_NEXT] * claim_after_leaving(g, s, w, s[at.MUST_MOVE])
+        seats[acting - 1] += weights[CUT_NEXT] * claim_value_after_move(g, s, w, s[at.MUST_MOVE])
     for seat in range(1, n + 1):
         if s[at.HAND + seat] == 0 and (able >> seat) & 1 == 0:
             seats[seat - 1] += weights[FROZEN]
@@ -99,7 +99,7 @@ def next_seat_to_act(s: Words) -> int:
 
 
 @kernel
-def score_counters(g: Table, s: Words, weights: Words, seat: int) -> int:
+def score_seat_counters(g: Table, s: Words, weights: Words, seat: int) -> int:
     """The part of a seat's score that depends only on its counters."""
     eliminated = s[at.ELIMINATED + seat]
     territory = s[at.TERRITORY + seat]
@@ -118,15 +118,15 @@ def score_counters(g: Table, s: Words, weights: Words, seat: int) -> int:
 
 
 @kernel
-def score_marker(g: Table, s: Words, weights: Words, cell: int) -> int:
+def score_marker_runs(g: Table, s: Words, weights: Words, cell: int) -> int:
     """The score for the runs of two and three markers that begin on `cell`."""
     code = s[at.CODE + cell]
     value = 0
     for axis in range(g[at.AXES]):
-        second = next_on_axis(g, cell, axis)
+        second = next_cell_on_axis(g, cell, axis)
         if s[at.CODE + second] == code:
             value += weights[PAIR]
-            if s[at.CODE + next_on_axis(g, second, axis)] == code:
+            if s[at.CODE + next_cell_on_axis(g, second, axis)] == code:
                 value += weights[TRIPLE]
     return value
 
@@ -173,6 +173,6 @@ def score_enclosure(g: Table, s: Words, w: Words, weights: Words, cell: int, soo
     value = weights[WALLS] * closed * closed
     if has_pocket_threat(g, s, w, cell, seat, tall, at.NONE, mask):
         value += weights[SNARE_NEXT if soon else SNARE_LATER]
-    elif near and can_set_up_pocket(g, s, w, cell, seat, tall):
+    elif near and can_create_pocket_threat(g, s, w, cell, seat, tall):
         value += weights[NEAR_NEXT if soon else NEAR_LATER]
     return value

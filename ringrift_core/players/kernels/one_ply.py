@@ -12,7 +12,12 @@ from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.phases import apply_action, list_legal
 from ringrift_core.game.rules.stacks import cap_height
 from ringrift_core.players.kernels.features import score_seats
-from ringrift_core.players.kernels.regions import find_best_claims, is_board_connected, largest_region, may_cut_region
+from ringrift_core.players.kernels.regions import (
+    is_board_connected,
+    largest_region,
+    may_cut_region,
+    write_best_claim_values,
+)
 
 FORCED_MAX = 32  # forced decisions played after one that is scored
 
@@ -43,9 +48,9 @@ def score_decisions(
     for i in range(len(rows)):
         s = states[rows[i]]
         whole = is_board_connected(g, s, w)
-        clear_claims(before)
+        zero_claim_values(before)
         if not whole:
-            find_best_claims(g, s, w, before)
+            write_best_claim_values(g, s, w, before)
         score_seats(g, s, w, weights, before, values[i])
         agent = s[at.AGENT + s[at.PLAYER]]
         for j in range(offsets[i], offsets[i + 1]):
@@ -53,17 +58,17 @@ def score_decisions(
                 trial[word] = s[word]
             apply_action(g, trial, w, out, ids[j])
             cut = not whole or trial[at.RECOVERY_TURN] == 1 or may_cut_region(g, trial, ids[j])
-            finish_turn(g, trial, w, out, cut)
+            autoplay_rest_of_turn(g, trial, w, out, cut)
             if ids[j] < g[at.RAY_ID] or not cut:  # a placement cuts nothing off
                 score_seats(g, trial, w, weights, before, seats)
             else:
-                find_best_claims(g, trial, w, after)
+                write_best_claim_values(g, trial, w, after)
                 score_seats(g, trial, w, weights, after, seats)
             scores[j] = score_vs_opponents(trial, seats, agent)
 
 
 @kernel
-def clear_claims(claims: Words) -> None:
+def zero_claim_values(claims: Words) -> None:
     """Set every seat's claim to 0."""
     for seat in range(4):
         claims[seat] = 0
@@ -85,7 +90,7 @@ def score_vs_opponents(s: Words, seats: Words, agent: int) -> int:
 
 
 @kernel
-def finish_turn(g: Table, s: Words, w: Words, out: Words, cut: bool) -> None:
+def autoplay_rest_of_turn(g: Table, s: Words, w: Words, out: Words, cut: bool) -> None:
     """Play on to a choice of placement, movement or capture or to the end of the turn; `cut`: perhaps a region."""
     turn = s[at.TURN]
     for _ in range(FORCED_MAX):

@@ -7,7 +7,7 @@ outside, with every ring there, and usually wins at once.
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.movement import first_obstacle
-from ringrift_core.players.kernels.regions import count_open_sides, open_direction_mask
+from ringrift_core.players.kernels.regions import count_open_neighbour_groups, open_direction_mask
 
 POCKET_MAX = 6  # cells; a larger pocket takes so many markers that the search for it would be too expensive
 
@@ -28,7 +28,7 @@ def has_pocket_threat(g: Table, s: Words, w: Words, cell: int, seat: int, tall: 
 
     `marked` is a cell taken to hold a marker of the seat, or NONE; `mask` the open directions of `cell` for the seat.
     """
-    if marked == at.NONE and count_open_sides(g, mask) < 2:
+    if marked == at.NONE and count_open_neighbour_groups(g, mask) < 2:
         return False
     dirs = g[at.DIRS]
     for direction in range(0, dirs, dirs // g[at.SIDES]):
@@ -47,7 +47,7 @@ def has_pocket_threat(g: Table, s: Words, w: Words, cell: int, seat: int, tall: 
 
 
 @kernel
-def can_set_up_pocket(g: Table, s: Words, w: Words, cell: int, seat: int, tall: int) -> bool:
+def can_create_pocket_threat(g: Table, s: Words, w: Words, cell: int, seat: int, tall: int) -> bool:
     """True when the shortest move of the stack in some direction creates a pocket threat."""
     slot = g[at.RAY_START] + cell * g[at.DIRS]
     for direction in range(g[at.DIRS]):

@@ -7,7 +7,7 @@ those moves that leave a barrier between two sides which do not touch each other
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.stacks import height
-from ringrift_core.game.rules.territory import BLOCKED, UNSEEN, fill_region, flood_fill, label_passable
+from ringrift_core.game.rules.territory import BLOCKED, UNSEEN, flood_fill, mark_passable_cells, queue_region_cells
 
 
 @kernel
@@ -17,7 +17,7 @@ def is_board_connected(g: Table, s: Words, w: Words) -> bool:
     for colour in range(s[at.SEATS] + 1):
         if colour > 0 and s[at.MARKERS + colour] == 0:
             continue
-        passable = label_passable(g, s, w, labels, colour if colour > 0 else at.NONE)
+        passable = mark_passable_cells(g, s, w, labels, colour if colour > 0 else at.NONE)
         cell = 0
         while cell < g[at.CELLS] and w[labels + cell] != UNSEEN:
             cell += 1
@@ -27,7 +27,7 @@ def is_board_connected(g: Table, s: Words, w: Words) -> bool:
 
 
 @kernel
-def find_best_claims(g: Table, s: Words, w: Words, claims: Words) -> None:
+def write_best_claim_values(g: Table, s: Words, w: Words, claims: Words) -> None:
     """Write what the best region that each seat could claim now is worth, in cells and rings (R140-R145)."""
     for seat in range(4):
         claims[seat] = 0
@@ -36,7 +36,7 @@ def find_best_claims(g: Table, s: Words, w: Words, claims: Words) -> None:
     for colour in range(s[at.SEATS] + 1):
         if colour > 0 and s[at.MARKERS + colour] == 0:
             continue
-        passable = label_passable(g, s, w, labels, colour if colour > 0 else at.NONE)
+        passable = mark_passable_cells(g, s, w, labels, colour if colour > 0 else at.NONE)
         for cell in range(g[at.CELLS]):
             if w[labels + cell] != UNSEEN:
                 continue
@@ -59,7 +59,7 @@ def count_ring_owners(s: Words) -> int:
 @kernel
 def update_best_claims(g: Table, s: Words, w: Words, size: int, present: int, borderless: bool, claims: Words) -> None:
     """Raise the claims of the seats that may claim the component in the queue: colour test, and a stack outside."""
-    stacks, here, rings = count_stacks(g, s, w, size)
+    stacks, here, rings = count_stacks_in_region(g, s, w, size)
     if here >= present or (borderless and here != 1):
         return
     for seat in range(1, s[at.SEATS] + 1):
@@ -68,7 +68,7 @@ def update_best_claims(g: Table, s: Words, w: Words, size: int, present: int, bo
 
 
 @kernel
-def count_stacks(g: Table, s: Words, w: Words, size: int) -> tuple[int, int, int]:
+def count_stacks_in_region(g: Table, s: Words, w: Words, size: int) -> tuple[int, int, int]:
     """Of the component in the queue: stacks, ten bits for the number of each seat; their controllers; their rings."""
     stacks = 0
     rings = 0
@@ -85,17 +85,17 @@ def count_stacks(g: Table, s: Words, w: Words, size: int) -> tuple[int, int, int
 
 
 @kernel
-def claim_after_leaving(g: Table, s: Words, w: Words, cell: int) -> int:
+def claim_value_after_move(g: Table, s: Words, w: Words, cell: int) -> int:
     """The best region, in cells and rings, that the mover may claim once its stack on `cell` left a marker there.
 
     The stack is taken to stay outside of it.
     """
     seat = s[at.PLAYER]
-    if count_open_sides(g, open_direction_mask(g, s, cell, seat)) < 2:
+    if count_open_neighbour_groups(g, open_direction_mask(g, s, cell, seat)) < 2:
         return 0
     present = count_ring_owners(s)
     labels = g[at.CELLS] + 1
-    rest = label_passable(g, s, w, labels, seat) - 1
+    rest = mark_passable_cells(g, s, w, labels, seat) - 1
     w[labels + cell] = BLOCKED
     best = 0
     for side in range(g[at.SIDES]):
@@ -105,7 +105,7 @@ def claim_after_leaving(g: Table, s: Words, w: Words, cell: int) -> int:
         size = flood_fill(g, w, labels, start, 1)
         if size == rest:
             return 0
-        _, here, rings = count_stacks(g, s, w, size)
+        _, here, rings = count_stacks_in_region(g, s, w, size)
         if here < present:
             best = max(best, size + rings)
     return best
@@ -120,7 +120,7 @@ def largest_region(g: Table, s: Words, w: Words, out: Words, count: int) -> int:
         if out[i] >= g[at.SPECIAL_ID]:
             break
         rest = out[i] - g[at.REGION_ID]
-        size = fill_region(g, s, w, g[at.CELLS] + 1, rest // at.REGION_COLOURS, rest % at.REGION_COLOURS)
+        size = queue_region_cells(g, s, w, g[at.CELLS] + 1, rest // at.REGION_COLOURS, rest % at.REGION_COLOURS)
         if size > most:
             most = size
             chosen = out[i]
@@ -150,10 +150,12 @@ def is_choke_point(g: Table, s: Words, cell: int) -> bool:
     code = s[at.CODE + cell]
     if code > at.COLLAPSED:
         for marker in range(s[at.SEATS] + 1):
-            if count_open_sides(g, open_direction_mask(g, s, cell, marker if marker > 0 else at.NONE)) > 1:
+            if count_open_neighbour_groups(g, open_direction_mask(g, s, cell, marker if marker > 0 else at.NONE)) > 1:
                 return True
         return False
-    return at.EMPTY < code <= at.MARKER_LAST and count_open_sides(g, open_direction_mask(g, s, cell, code)) > 1
+    return (
+        at.EMPTY < code <= at.MARKER_LAST and count_open_neighbour_groups(g, open_direction_mask(g, s, cell, code)) > 1
+    )
 
 
 @kernel
@@ -172,7 +174,7 @@ def open_direction_mask(g: Table, s: Words, cell: int, marker: int) -> int:
 
 
 @kernel
-def count_open_sides(g: Table, mask: int) -> int:
+def count_open_neighbour_groups(g: Table, mask: int) -> int:
     """Groups of open territory neighbours around a cell, from its `open_direction_mask`.
 
     Ray directions go around the cell; on square boards every second one is a diagonal, which joins its two neighbours

@@ -57,14 +57,14 @@ highest_bit = define_intrinsic(
 
 
 @kernel
-def free_ray_up(ray: int, blocked: int) -> int:
+def clip_ascending_ray(ray: int, blocked: int) -> int:
     """The part of a ray towards higher cells before its first blocked cell."""
     hits = ray & blocked
     return ray & ~(hits | -hits)
 
 
 @kernel
-def free_ray_down(ray: int, blocked: int) -> int:
+def clip_descending_ray(ray: int, blocked: int) -> int:
     """The part of a ray towards lower cells before its first blocked cell."""
     hits = ray & blocked
     return ray & ~hits & (-1 << highest_bit(hits | 1))
@@ -75,7 +75,9 @@ def reachable_cells(tables: Words, cell: int, blocked: int) -> int:
     """The cells on the rays of a cell before the first blocked ones."""
     cells = 0
     for ray in range(cell * DIRECTIONS, (cell + 1) * DIRECTIONS):
-        cells |= free_ray_up(tables[RAY_UP + ray], blocked) | free_ray_down(tables[RAY_DOWN + ray], blocked)
+        cells |= clip_ascending_ray(tables[RAY_UP + ray], blocked) | clip_descending_ray(
+            tables[RAY_DOWN + ray], blocked
+        )
     return cells
 
 
@@ -105,7 +107,7 @@ def memo_offset(memo: int, cells: int) -> int:
 
 
 @kernel
-def first_component(tables: Words, cells: int) -> int:
+def lowest_connected_component(tables: Words, cells: int) -> int:
     """The connected component of a set that contains its lowest cell."""
     entry = memo_offset(COMPONENT_MEMO, cells)
     if tables[entry] != cells:
@@ -125,7 +127,7 @@ def longest_run(tables: Words, markers: int) -> int:
             cell = lowest_bit(remaining)
             remaining ^= bit(cell)
             for ray in range(cell * DIRECTIONS, (cell + 1) * DIRECTIONS):
-                longest = max(longest, 1 + popcount(free_ray_up(tables[RAY_UP + ray], ~markers)))
+                longest = max(longest, 1 + popcount(clip_ascending_ray(tables[RAY_UP + ray], ~markers)))
         tables[entry] = markers
         tables[entry + 1] = longest
     return tables[entry + 1]

@@ -80,7 +80,7 @@ class Graph(NamedTuple):
     path: Words  # int32 [nodes] the edges of the current descent
 
 
-class Graphs(NamedTuple):
+class AllSlotGraphs(NamedTuple):
     """The same arrays for all slots."""
 
     slot: Rows
@@ -101,12 +101,12 @@ ARGUMENTS["graphs"] = types.NamedTuple(
         *(types.Array(kind, 3, "C") for kind in (types.int16, types.int64, types.float32, types.int32)),
         *(ARGUMENTS[name] for name in ("lists", "floats_rows", "ints_rows", "ints_rows")),
     ),
-    Graphs,
+    AllSlotGraphs,
 )
 
 
 @kernel
-def slot_graph(graphs: Graphs, i: int) -> Graph:
+def get_slot_graph(graphs: AllSlotGraphs, i: int) -> Graph:
     """The graph of slot `i`."""
     slot, states, node, stat, edge, ids, priors, table, path = graphs
     return Graph(slot[i], states[i], node[i], stat[i], edge[i], ids[i], priors[i], table[i], path[i])
@@ -171,7 +171,7 @@ def add_node(graph: Graph, legal: Words, count: int) -> None:
 
 
 @kernel
-def next_choice(graph: Graph, node: int) -> int:
+def next_unexpanded_choice(graph: Graph, node: int) -> int:
     """The best choice of a node that has no edge yet, or NONE."""
     row = graph.node[node]
     return row[FIRST_CHOICE] + row[EDGE_COUNT] if row[EDGE_COUNT] < row[CHOICE_COUNT] else at.NONE
@@ -185,9 +185,9 @@ def swap_choices(graph: Graph, one: int, other: int) -> None:
 
 
 @kernel
-def sort_next_choice(graph: Graph, node: int) -> None:
+def move_best_choice_to_front(graph: Graph, node: int) -> None:
     """Move the best choice without an edge to the front of those: one step of a selection sort."""
-    best = first = next_choice(graph, node)
+    best = first = next_unexpanded_choice(graph, node)
     if first != at.NONE:
         highest = graph.priors[first]
         for choice in range(first + 1, graph.node[node][FIRST_CHOICE] + graph.node[node][CHOICE_COUNT]):
@@ -203,7 +203,7 @@ def add_edge(graph: Graph, parent: int, child: int) -> int:
     row = graph.edge[edge]
     row[PARENT] = parent
     row[CHILD] = child
-    row[CHOICE] = next_choice(graph, parent)
+    row[CHOICE] = next_unexpanded_choice(graph, parent)
     row[EDGE_VISITS] = 0
     row[PREVIOUS] = graph.node[parent][LAST_EDGE]
     graph.node[parent][LAST_EDGE] = edge

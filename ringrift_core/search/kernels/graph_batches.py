@@ -10,9 +10,9 @@ from ringrift_core.game.rules.jit import Table, Words, entry, kernel
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels import tree
 from ringrift_core.search.kernels.evaluation_cache import EvaluationCache, cache_key, find_evaluation, store_evaluation
-from ringrift_core.search.kernels.graph import ROOT, Graph, Graphs, PuctParameters
-from ringrift_core.search.kernels.graph_proofs import SharedArrays
-from ringrift_core.search.kernels.graph_search import evaluate_leaf, play_next_choice, run_until_cache_miss
+from ringrift_core.search.kernels.graph import ROOT, AllSlotGraphs, Graph, PuctParameters
+from ringrift_core.search.kernels.graph_proofs import CrossSlotArrays
+from ringrift_core.search.kernels.graph_search import apply_leaf_evaluation, play_next_choice, run_until_cache_miss
 from ringrift_core.search.kernels.tree import NODES, FloatRows, Floats
 from ringrift_core.search.kernels.tree_search import append_leaf
 
@@ -21,9 +21,9 @@ RECENT_NODES = 8
 
 
 @kernel
-def prefetch_child(g: Table, graph: Graph, shared: SharedArrays, parent: int, spare: int) -> int:
+def prefetch_child(g: Table, graph: Graph, shared: CrossSlotArrays, parent: int, spare: int) -> int:
     """Put the position after a node's next choice into a spare node; its number of decisions, or 0 if not needed."""
-    row, choice = graph.node[parent], gr.next_choice(graph, parent)
+    row, choice = graph.node[parent], gr.next_unexpanded_choice(graph, parent)
     if choice <= row[gr.PREFETCHED] or row[gr.WINNER] != at.NONE:
         return 0
     row[gr.PREFETCHED] = choice
@@ -35,7 +35,7 @@ def prefetch_child(g: Table, graph: Graph, shared: SharedArrays, parent: int, sp
 
 @entry("g graphs shared parameters int longs ids longs longs")
 def collect_leaves(
-    g: Table, graphs: Graphs, shared: SharedArrays, p: PuctParameters, prefetch: int, slots: Words, ids: Words,
+    g: Table, graphs: AllSlotGraphs, shared: CrossSlotArrays, p: PuctParameters, prefetch: int, slots: Words, ids: Words,
     leaves: Words, offsets: Words,
 ) -> int:  # fmt: skip
     """Run each slot up to its next leaf, and add up to `prefetch` positions for each; return how many there are.
@@ -44,7 +44,7 @@ def collect_leaves(
     """
     k = 0
     for i in range(len(slots)):
-        graph = gr.slot_graph(graphs, slots[i])
+        graph = gr.get_slot_graph(graphs, slots[i])
         run_until_cache_miss(g, graph, shared, p)
         if graph.slot[tree.WAITING] == 0:
             continue
@@ -67,16 +67,16 @@ def collect_leaves(
 
 @entry("graphs cache parameters longs longs longs floats floats_rows")
 def feed_leaves(
-    graphs: Graphs, cache: EvaluationCache, p: PuctParameters, slots: Words, nodes: Words, offsets: Words,
+    graphs: AllSlotGraphs, cache: EvaluationCache, p: PuctParameters, slots: Words, nodes: Words, offsets: Words,
     logits: Floats, values: FloatRows,
 ) -> None:  # fmt: skip
     """Apply the evaluations of the collected positions; values are by seat, [k, AGENTS_MAX]."""
     for i in range(len(slots)):
-        graph = gr.slot_graph(graphs, slots[i])
+        graph = gr.get_slot_graph(graphs, slots[i])
         if graph.slot[tree.WAITING] == 0:  # another search has begun here
             continue
         key = cache_key(graph.node[nodes[i]][gr.HASH], graph.slot[tree.EVALUATOR])
         store_evaluation(cache, key, logits, offsets[i], offsets[i + 1] - offsets[i], values[i])
         if nodes[i] < graph.slot[NODES]:
             graph.slot[tree.WAITING] = 0
-            evaluate_leaf(graph, p, logits[offsets[i] :], values[i])
+            apply_leaf_evaluation(graph, p, logits[offsets[i] :], values[i])

@@ -22,7 +22,7 @@ VERDICT_BITS = 2
 KEY_MASK = (1 << 60) - 1
 
 
-class SharedArrays(NamedTuple):
+class CrossSlotArrays(NamedTuple):
     """What all slots of a search share."""
 
     cache: EvaluationCache
@@ -33,12 +33,12 @@ class SharedArrays(NamedTuple):
 
 
 ARGUMENTS["shared"] = types.NamedTuple(
-    tuple(ARGUMENTS[name] for name in ("cache", "longs", "solver", "ids", "longs")), SharedArrays
+    tuple(ARGUMENTS[name] for name in ("cache", "longs", "solver", "ids", "longs")), CrossSlotArrays
 )
 
 
 @kernel
-def quantize_effort(shared: SharedArrays, s: Words, wanted: float) -> int:
+def quantize_effort(shared: CrossSlotArrays, s: Words, wanted: float) -> int:
     """The solver's effort for a state: 0 or a power of EFFORT_STEP, so that later searches find it in the cache."""
     wanted = min(wanted, EFFORT_MAX) * (1 if s[at.PHASE] == at.PLACEMENT else MID_TURN_FACTOR)
     if shared.solver.tables[BOARD] == 0:
@@ -50,7 +50,7 @@ def quantize_effort(shared: SharedArrays, s: Words, wanted: float) -> int:
 
 
 @kernel
-def solve_node(g: Table, graph: Graph, shared: SharedArrays, node: int, wanted: float) -> bool:
+def try_prove_node_win(g: Table, graph: Graph, shared: CrossSlotArrays, node: int, wanted: float) -> bool:
     """Whether the solver finds a win within the turn; False at once if the node has had that much effort."""
     row = graph.node[node]
     effort = quantize_effort(shared, graph.states[node], wanted)
@@ -66,9 +66,9 @@ def solve_node(g: Table, graph: Graph, shared: SharedArrays, node: int, wanted: 
 
 
 @kernel
-def solve_root(g: Table, graph: Graph, shared: SharedArrays, wanted: float) -> None:
+def try_prove_root_win(g: Table, graph: Graph, shared: CrossSlotArrays, wanted: float) -> None:
     """If the mover can win within the turn, prove the root, and give an edge to each decision that keeps the win."""
-    if not solve_node(g, graph, shared, ROOT, wanted):
+    if not try_prove_node_win(g, graph, shared, ROOT, wanted):
         return
     row, before, s = graph.node[ROOT], graph.states[ROOT], graph.states[graph.slot[NODES]]
     for choice in range(row[gr.FIRST_CHOICE], row[gr.FIRST_CHOICE] + row[gr.CHOICE_COUNT]):
@@ -78,6 +78,6 @@ def solve_root(g: Table, graph: Graph, shared: SharedArrays, wanted: float) -> N
             seat = s[at.WINNER]
         if seat > 0 and s[at.AGENT + seat] - 1 == row[gr.AGENT] and graph.slot[gr.DESCENTS_LEFT] > 0:
             graph.slot[gr.DESCENTS_LEFT] -= 1
-            gr.swap_choices(graph, choice, gr.next_choice(graph, ROOT))
+            gr.swap_choices(graph, choice, gr.next_unexpanded_choice(graph, ROOT))
             graph.edge[gr.add_edge(graph, ROOT, row[gr.AGENT])][gr.EDGE_VISITS] = 1
             gr.mark_proven_win(graph, ROOT, row[gr.AGENT])

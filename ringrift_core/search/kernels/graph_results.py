@@ -6,8 +6,8 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Words, entry, kernel
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
 from ringrift_core.search.kernels import graph as gr
-from ringrift_core.search.kernels.graph import ROOT, Graph, Graphs, PuctParameters, edge_statistics
-from ringrift_core.search.kernels.puct import best_edge, value_std_dev
+from ringrift_core.search.kernels.graph import ROOT, AllSlotGraphs, Graph, PuctParameters, edge_statistics
+from ringrift_core.search.kernels.puct import select_final_edge, value_std_dev
 from ringrift_core.search.kernels.tree import AGENTS_MAX, FloatRows, Floats
 
 EXPONENT_MAX = 60.0  # keeps the weights within float32
@@ -23,7 +23,7 @@ def legal_index(graph: Graph, edge: int) -> int:
 
 
 @kernel
-def mixed_value(graph: Graph) -> float:
+def unvisited_action_value(graph: Graph) -> float:
     """The value of the root's unvisited decisions: its evaluation, mixed with the policy's mean of the visited ones."""
     agent = graph.node[ROOT][gr.AGENT]
     total = 0
@@ -45,7 +45,7 @@ def write_policy_target(graph: Graph, p: PuctParameters, target: Floats, visits:
     searches converge on one target. Proven wins take all of it, and proven losses none.
     """
     agent, winner = graph.node[ROOT][gr.AGENT], graph.node[ROOT][gr.WINNER]
-    baseline, weight = mixed_value(graph), p.target_weight / value_std_dev(graph, ROOT)
+    baseline, weight = unvisited_action_value(graph), p.target_weight / value_std_dev(graph, ROOT)
     for i in range(len(target)):
         target[i] = graph.priors[i] if winner == at.NONE else 0.0
     mass = 0.0
@@ -69,7 +69,7 @@ def write_policy_target(graph: Graph, p: PuctParameters, target: Floats, visits:
 
 
 @kernel
-def normalise_target(graph: Graph, target: Floats) -> tuple[float, int]:
+def normalise_and_sample_target(graph: Graph, target: Floats) -> tuple[float, int]:
     """Make the target a distribution; return its divergence from the policy in nats, and a decision drawn from it."""
     total = surprise = 0.0
     for i in range(len(target)):
@@ -87,16 +87,16 @@ def normalise_target(graph: Graph, target: Floats) -> tuple[float, int]:
 
 @entry("graphs parameters longs longs ids floats longs floats_rows floats longs longs")
 def read_results(
-    graphs: Graphs, p: PuctParameters, slots: Words, offsets: Words, ids: Words, targets: Floats, visits: Words,
+    graphs: AllSlotGraphs, p: PuctParameters, slots: Words, offsets: Words, ids: Words, targets: Floats, visits: Words,
     values: FloatRows, surprise: Floats, best: Words, drawn: Words,
 ) -> None:  # fmt: skip
     """Write the fields of `RootResults` for finished slots; `visits` and `values` must be zero before."""
     for i in range(len(slots)):
-        graph = gr.slot_graph(graphs, slots[i])
+        graph = gr.get_slot_graph(graphs, slots[i])
         first, end = offsets[i], offsets[i + 1]
         for j in range(end - first):
             ids[first + j] = graph.ids[j]
         write_policy_target(graph, p, targets[first:end], visits[first:end], values[i])
-        surprise[i], drawn[i] = normalise_target(graph, targets[first:end])
-        edge = best_edge(graph, p, ROOT)
-        best[i] = graph.ids[gr.next_choice(graph, ROOT) if edge == at.NONE else graph.edge[edge][gr.CHOICE]]
+        surprise[i], drawn[i] = normalise_and_sample_target(graph, targets[first:end])
+        edge = select_final_edge(graph, p, ROOT)
+        best[i] = graph.ids[gr.next_unexpanded_choice(graph, ROOT) if edge == at.NONE else graph.edge[edge][gr.CHOICE]]

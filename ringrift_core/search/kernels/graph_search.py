@@ -15,8 +15,13 @@ from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels import tree
 from ringrift_core.search.kernels.evaluation_cache import cache_key, find_evaluation, logits_offset
 from ringrift_core.search.kernels.graph import ROOT, Graph, PuctParameters
-from ringrift_core.search.kernels.graph_proofs import EFFORT_STEP, SharedArrays, solve_node, solve_root
-from ringrift_core.search.kernels.puct import back_up_path, best_edge, select_edge, should_stop_search
+from ringrift_core.search.kernels.graph_proofs import (
+    EFFORT_STEP,
+    CrossSlotArrays,
+    try_prove_node_win,
+    try_prove_root_win,
+)
+from ringrift_core.search.kernels.puct import back_up_path, select_edge, select_final_edge, should_stop_search
 from ringrift_core.search.kernels.tree import BUDGET, CHOICES, NODES, Floats
 
 EXCLUDED_LOGIT = -1e9  # of a root decision that must not be chosen
@@ -43,7 +48,7 @@ def softmax(logits: Floats, priors: Floats, temperature: float) -> None:
 
 
 @kernel
-def copy_root_choices(graph: Graph, logits: Floats) -> None:
+def init_noisy_root_choices(graph: Graph, logits: Floats) -> None:
     """Keep the root's policy, and give the root a copy of its allowed choices, with noisy logits as priors."""
     row = graph.node[ROOT]
     count = end = row[gr.CHOICE_COUNT]
@@ -61,7 +66,7 @@ def copy_root_choices(graph: Graph, logits: Floats) -> None:
 
 
 @kernel
-def evaluate_leaf(graph: Graph, p: PuctParameters, logits: Floats, values: Floats) -> None:
+def apply_leaf_evaluation(graph: Graph, p: PuctParameters, logits: Floats, values: Floats) -> None:
     """Give the newest node its logits and its values by seat, and finish the simulation."""
     node = graph.slot[NODES] - 1
     s, row, stat = graph.states[node], graph.node[node], graph.stat[node]
@@ -71,28 +76,28 @@ def evaluate_leaf(graph: Graph, p: PuctParameters, logits: Floats, values: Float
         agent = s[at.AGENT + 1 + seat] - 1
         stat[gr.VALUE + agent] = stat[gr.MEAN + agent] = min(max(values[seat], 0.0), 1.0)
     if node == ROOT:
-        copy_root_choices(graph, logits)
+        init_noisy_root_choices(graph, logits)
         logits = graph.priors[row[gr.FIRST_CHOICE] :]
     else:
         graph.slot[tree.DONE] += 1
     softmax(logits, graph.priors[row[gr.FIRST_CHOICE] : graph.slot[CHOICES]], p.policy_temperature)
-    gr.sort_next_choice(graph, node)
+    gr.move_best_choice_to_front(graph, node)
     row[gr.VISITS] = 1
     back_up_path(graph)
 
 
 @kernel
-def play_next_choice(g: Table, graph: Graph, shared: SharedArrays, parent: int, s: Words) -> int:
+def play_next_choice(g: Table, graph: Graph, shared: CrossSlotArrays, parent: int, s: Words) -> int:
     """Write the state after a node's next choice to `s`, and its decisions to `shared.legal`; return their number."""
     before = graph.states[parent]
     for i in range(len(s)):
         s[i] = before[i]
-    apply_action(g, s, shared.solver.scratch, shared.legal, graph.ids[gr.next_choice(graph, parent)])
+    apply_action(g, s, shared.solver.scratch, shared.legal, graph.ids[gr.next_unexpanded_choice(graph, parent)])
     return play_forced_decisions(g, s, shared.solver.scratch, shared.legal)
 
 
 @kernel
-def find_or_add_child(g: Table, graph: Graph, shared: SharedArrays, p: PuctParameters, parent: int) -> int:
+def find_or_add_child(g: Table, graph: Graph, shared: CrossSlotArrays, p: PuctParameters, parent: int) -> int:
     """The node that the next choice of `parent` leads to: a winner, a transposition, or a new one."""
     s = graph.states[graph.slot[NODES]]
     count = play_next_choice(g, graph, shared, parent, s)
@@ -105,23 +110,23 @@ def find_or_add_child(g: Table, graph: Graph, shared: SharedArrays, p: PuctParam
         return known
     if s[at.TURN] == graph.node[parent][gr.TURN] and graph.node[parent][gr.EFFORT] == gr.SOLVED:
         row[gr.EFFORT] = gr.SOLVED
-    if solve_node(g, graph, shared, node, p.solver_effort):
+    if try_prove_node_win(g, graph, shared, node, p.solver_effort):
         return row[gr.AGENT]
     gr.add_node(graph, shared.legal, count)
     return node
 
 
 @kernel
-def descend_graph(g: Table, graph: Graph, shared: SharedArrays, p: PuctParameters) -> int:
+def descend_graph(g: Table, graph: Graph, shared: CrossSlotArrays, p: PuctParameters) -> int:
     """Go from the root to a new edge or a proof, and return the node there; NONE once the best line is verified."""
     is_verifying = should_stop_search(graph, p)
     node = ROOT
     graph.slot[gr.DEPTH] = 0
     while True:
-        edge = best_edge(graph, p, node) if is_verifying else select_edge(graph, p, node)
+        edge = select_final_edge(graph, p, node) if is_verifying else select_edge(graph, p, node)
         if edge == at.NONE:
             edge = gr.add_edge(graph, node, find_or_add_child(g, graph, shared, p, node))
-            gr.sort_next_choice(graph, node)
+            gr.move_best_choice_to_front(graph, node)
         graph.path[graph.slot[gr.DEPTH]] = edge
         graph.slot[gr.DEPTH] += 1
         node = graph.edge[edge][gr.CHILD]
@@ -129,7 +134,9 @@ def descend_graph(g: Table, graph: Graph, shared: SharedArrays, p: PuctParameter
         if row[gr.WINNER] != at.NONE or graph.edge[edge][gr.EDGE_VISITS] == 0:
             return node
         is_reply = is_verifying and row[gr.TURN] != graph.node[ROOT][gr.TURN]
-        if solve_node(g, graph, shared, node, p.solver_effort * (graph.slot[BUDGET] if is_reply else row[gr.VISITS])):
+        if try_prove_node_win(
+            g, graph, shared, node, p.solver_effort * (graph.slot[BUDGET] if is_reply else row[gr.VISITS])
+        ):
             gr.mark_proven_win(graph, node, row[gr.AGENT])
             return node
         if is_reply:
@@ -137,7 +144,7 @@ def descend_graph(g: Table, graph: Graph, shared: SharedArrays, p: PuctParameter
 
 
 @kernel
-def next_leaf(g: Table, graph: Graph, shared: SharedArrays, p: PuctParameters) -> int:
+def search_to_next_leaf(g: Table, graph: Graph, shared: CrossSlotArrays, p: PuctParameters) -> int:
     """Search until there is a new node, and return it; NONE when the search is over."""
     slot = graph.slot
     if slot[NODES] == 0:
@@ -148,7 +155,7 @@ def next_leaf(g: Table, graph: Graph, shared: SharedArrays, p: PuctParameters) -
         )
         return ROOT
     if slot[gr.EDGES] == 0:
-        solve_root(g, graph, shared, EFFORT_STEP * p.solver_effort * slot[BUDGET])
+        try_prove_root_win(g, graph, shared, EFFORT_STEP * p.solver_effort * slot[BUDGET])
     has_room = slot[NODES] < slot[gr.NODE_LIMIT] and slot[CHOICES] <= slot[gr.CHOICE_LIMIT]
     while has_room and slot[gr.DESCENTS_LEFT] > 0 and graph.node[ROOT][gr.WINNER] == at.NONE:
         slot[gr.DESCENTS_LEFT] -= 1
@@ -161,11 +168,11 @@ def next_leaf(g: Table, graph: Graph, shared: SharedArrays, p: PuctParameters) -
 
 
 @kernel
-def run_until_cache_miss(g: Table, graph: Graph, shared: SharedArrays, p: PuctParameters) -> None:
+def run_until_cache_miss(g: Table, graph: Graph, shared: CrossSlotArrays, p: PuctParameters) -> None:
     """Search until the newest node needs an evaluation that the cache lacks, or the search is over."""
     cache = shared.cache
     while graph.slot[tree.WAITING] == 0 and graph.slot[gr.IS_FINISHED] == 0:
-        node = next_leaf(g, graph, shared, p)
+        node = search_to_next_leaf(g, graph, shared, p)
         if node == at.NONE:
             graph.slot[gr.IS_FINISHED] = 1
             return
@@ -175,5 +182,5 @@ def run_until_cache_miss(g: Table, graph: Graph, shared: SharedArrays, p: PuctPa
             graph.slot[tree.WAITING] = 1
             shared.counters[tree.EVALUATED] += 1
         else:
-            evaluate_leaf(graph, p, cache.logits[logits_offset(cache, hit) :], cache.values[hit])
+            apply_leaf_evaluation(graph, p, cache.logits[logits_offset(cache, hit) :], cache.values[hit])
             shared.counters[tree.CACHED] += 1

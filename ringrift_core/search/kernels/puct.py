@@ -54,7 +54,7 @@ def select_edge(graph: Graph, p: PuctParameters, node: int) -> int:
             return at.NONE
         reduction = p.fpu_reduction * std_dev * math.sqrt(mass / remaining_mass)
         urgency = graph.stat[node][gr.MEAN + row[gr.AGENT]] - reduction
-        highest = urgency + exploration * graph.priors[gr.next_choice(graph, node)]
+        highest = urgency + exploration * graph.priors[gr.next_unexpanded_choice(graph, node)]
     edge = row[gr.LAST_EDGE]
     while edge != at.NONE:
         visits, prior, value, is_lost = edge_statistics(graph, edge, row[gr.AGENT])
@@ -66,7 +66,7 @@ def select_edge(graph: Graph, p: PuctParameters, node: int) -> int:
 
 
 @kernel
-def best_edge(graph: Graph, p: PuctParameters, node: int) -> int:
+def select_final_edge(graph: Graph, p: PuctParameters, node: int) -> int:
     """The edge to play: a proven win, else the best lower confidence bound, else the loss that took longest to prove.
 
     NONE stands for the node's next choice, if all its edges are lost.
@@ -153,7 +153,7 @@ def should_stop_search(graph: Graph, p: PuctParameters) -> bool:
     remaining = graph.slot[BUDGET] - graph.slot[DONE]
     if remaining <= 0 or p.early_stop * graph.node[ROOT][gr.VISITS] <= remaining:
         return remaining <= 0
-    best = best_edge(graph, p, ROOT)
+    best = select_final_edge(graph, p, ROOT)
     if best == at.NONE:
         return False
     runner_up = 0

@@ -179,7 +179,7 @@ def set_terminal_value(t: Tree, node: int) -> None:
 
 
 @kernel
-def set_value(t: Tree, node: int, values: Floats) -> None:
+def set_node_value(t: Tree, node: int, values: Floats) -> None:
     """Write the evaluator's values, which are given by seat, seat 1 first."""
     s = t.states[node]
     for agent in range(AGENTS_MAX):

@@ -66,7 +66,7 @@ def insert_sorted(t: Tree, first: int, end: int, decision: int, score: float) ->
 
 
 @kernel
-def visits_left(t: Tree, slot: int, node: int) -> int:
+def max_future_visits(t: Tree, slot: int, node: int) -> int:
     """How many simulations may still come to a new node below the root: an upper bound.
 
     The schedule ends with the visits that a decision of the root has before its last one, and a node has no more than

@@ -25,7 +25,7 @@ from ringrift_core.search.kernels.tree_choices import (
     best_unvisited_choice,
     exponentiate_logits,
     keep_top_priors,
-    visits_left,
+    max_future_visits,
 )
 
 
@@ -34,11 +34,11 @@ def apply_evaluation(
     t: Tree, slot: int, node: int, ids: Words, start: int, logits: Floats, first: int, values: Floats
 ) -> None:
     """Give a node its evaluation: logits[first:] of its legal ids ids[start:], values by seat."""
-    tree.set_value(t, node, values)
+    tree.set_node_value(t, node, values)
     if node == tree.root_index(t, slot):
         expand_root(t, slot, logits, first)
         return
-    capacity = visits_left(t, slot, node)
+    capacity = max_future_visits(t, slot, node)
     if capacity > 0:
         total = exponentiate_logits(t, logits, first, t.node[node][tree.COUNT])
         keep_top_priors(t, slot, node, ids, start, total, capacity)

@@ -6,7 +6,7 @@ Frames that wait form a stack behind the queue of turn_moves.py. Functions that 
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.search.kernels import bitboard as bb
 from ringrift_core.search.kernels import turn_frames as tf
-from ringrift_core.search.kernels.bitboard import bit, first_component, lowest_bit, popcount
+from ringrift_core.search.kernels.bitboard import bit, lowest_bit, lowest_connected_component, popcount
 from ringrift_core.search.kernels.turn_frames import CLAIMED, COLLAPSED, CURRENT, MARKERS, STACKS
 
 PENDING_MAX = 512  # frames on the stack
@@ -21,13 +21,13 @@ def has_line_or_region(tables: Words, f: Words, frame: int, new_markers: int) ->
     uncollapsed = tables[bb.BOARD] & ~f[frame + COLLAPSED]
     for border in range(f[tf.PLAYERS]):
         passable = uncollapsed & ~(own if border == 0 else f[frame + MARKERS + border])
-        if first_component(tables, passable) != passable:
+        if lowest_connected_component(tables, passable) != passable:
             return True
-    return first_component(tables, uncollapsed) != uncollapsed
+    return lowest_connected_component(tables, uncollapsed) != uncollapsed
 
 
 @kernel
-def push_claimed_frame(f: Words, top: int, payer: int, rings: int) -> int:
+def push_frame_after_payment(f: Words, top: int, payer: int, rings: int) -> int:
     """Push the frame CLAIMED, after the stack in its word `payer` has paid with so many rings."""
     if top >= f[tf.QUEUE_END] + PENDING_MAX * f[tf.FRAME_WORDS]:
         f[tf.IS_INCOMPLETE] = 1
@@ -40,14 +40,16 @@ def push_claimed_frame(f: Words, top: int, payer: int, rings: int) -> int:
 
 
 @kernel
-def push_payments(f: Words, top: int) -> int:
+def push_payment_options(f: Words, top: int) -> int:
     """Push CLAIMED once for each stack that can pay: a ring for a line, its cap for a region (R122, R145)."""
     first = top
     for stack in range(STACKS, f[tf.FRAME_WORDS]):
         rings = f[CLAIMED + stack] >> tf.CELL_BITS
         if rings & tf.MOVER != 0:
-            top = push_claimed_frame(f, top, stack, tf.cap_height(rings) if f[CLAIMED + tf.LINES_DONE] == 1 else 1)
-    return top if top > first else push_claimed_frame(f, top, 0, 0)
+            top = push_frame_after_payment(
+                f, top, stack, tf.cap_height(rings) if f[CLAIMED + tf.LINES_DONE] == 1 else 1
+            )
+    return top if top > first else push_frame_after_payment(f, top, 0, 0)
 
 
 @kernel
@@ -65,7 +67,7 @@ def collapse_cells(f: Words, cells: int) -> None:
 
 
 @kernel
-def push_lines(tables: Words, f: Words, top: int) -> int:
+def push_line_options(tables: Words, f: Words, top: int) -> int:
     """Push each way to process a line of CURRENT: all of it for a ring, or part of a longer one for free (R122)."""
     markers = remaining = f[CURRENT + MARKERS]
     length = f[tf.LINE_LENGTH]
@@ -73,16 +75,16 @@ def push_lines(tables: Words, f: Words, top: int) -> int:
         cell = lowest_bit(remaining)
         remaining ^= bit(cell)
         for ray in range(cell * bb.DIRECTIONS, (cell + 1) * bb.DIRECTIONS):
-            run = bit(cell) | bb.free_ray_up(tables[bb.RAY_UP + ray], ~markers)
+            run = bit(cell) | bb.clip_ascending_ray(tables[bb.RAY_UP + ray], ~markers)
             if popcount(run) < length:
                 continue
-            is_whole = bb.free_ray_down(tables[bb.RAY_DOWN + ray], ~markers) == 0
+            is_whole = bb.clip_descending_ray(tables[bb.RAY_DOWN + ray], ~markers) == 0
             if is_whole:
                 collapse_cells(f, run)
-                top = push_payments(f, top)
+                top = push_payment_options(f, top)
             if popcount(run) > length or not is_whole:
                 collapse_cells(f, run & ~tables[bb.DISTANT + cell * bb.HEIGHTS + length])
-                top = push_claimed_frame(f, top, 0, 0)
+                top = push_frame_after_payment(f, top, 0, 0)
     return top
 
 
@@ -109,7 +111,7 @@ def own_cells_and_colours(f: Words) -> tuple[int, int]:
 
 
 @kernel
-def push_regions(tables: Words, f: Words, top: int, own: int, present: int) -> int:
+def push_region_options(tables: Words, f: Words, top: int, own: int, present: int) -> int:
     """Push each way to claim and pay for a region of CURRENT (R141-R145); arguments from `own_cells_and_colours`."""
     pushed = 0  # cells of regions that are the same for every border colour
     for border in range(f[tf.PLAYERS] + 1):
@@ -119,7 +121,7 @@ def push_regions(tables: Words, f: Words, top: int, own: int, present: int) -> i
             continue
         remaining = tables[bb.BOARD] & ~f[CURRENT + COLLAPSED] & ~markers
         while remaining != 0:
-            region = first_component(tables, remaining)
+            region = lowest_connected_component(tables, remaining)
             remaining ^= region
             if own & ~region == 0 or region & pushed != 0:
                 continue
@@ -131,7 +133,7 @@ def push_regions(tables: Words, f: Words, top: int, own: int, present: int) -> i
             if adjacent == 0 and outside == tf.all_markers(f, CURRENT):
                 pushed |= region
             collapse_cells(f, region | bb.flood_fill(tables, bb.BORDER_STEP, adjacent, outside))
-            top = push_payments(f, top)
+            top = push_payment_options(f, top)
     return top
 
 
@@ -152,7 +154,7 @@ def wins_by_ending_turn(tables: Words, f: Words, own: int, present: int) -> bool
 
 
 @kernel
-def wins_by_claims(tables: Words, f: Words, frame: int) -> bool:
+def wins_by_lines_or_regions(tables: Words, f: Words, frame: int) -> bool:
     """Whether the mover can win from a frame in which its movement is over."""
     bottom = top = f[tf.QUEUE_END] + f[tf.FRAME_WORDS]
     while not tf.has_won(f, frame):
@@ -162,14 +164,14 @@ def wins_by_claims(tables: Words, f: Words, frame: int) -> bool:
         f[tf.CLAIMS_LEFT] -= 1
         tf.copy_frame(f, frame, CURRENT)
         if f[CURRENT + tf.LINES_DONE] == 0 and bb.longest_run(tables, f[CURRENT + MARKERS]) >= f[tf.LINE_LENGTH]:
-            top = push_lines(tables, f, top)
+            top = push_line_options(tables, f, top)
         else:
             f[CURRENT + tf.LINES_DONE] = 1
             own, present = own_cells_and_colours(f)
             if wins_by_ending_turn(tables, f, own, present):
                 return True
             if own != 0:
-                top = push_regions(tables, f, top, own, present)
+                top = push_region_options(tables, f, top, own, present)
         if top == bottom:
             return False
         top -= f[tf.FRAME_WORDS]

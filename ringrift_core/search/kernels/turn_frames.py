@@ -8,7 +8,7 @@ ring from the top, of which the bit of its colour is set. The first stack of a f
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.outcome import rings_to_win, territory_to_win
-from ringrift_core.game.rules.stacks import height, ring_below, ring_owner, top
+from ringrift_core.game.rules.stacks import height, ring_below, ring_owner, top_ring_index
 from ringrift_core.search.kernels.bitboard import CELLS, bit, lowest_bit, popcount
 
 CELL_BITS = 8
@@ -131,7 +131,7 @@ def load_position(g: Table, s: Words, f: Words) -> None:
             f[NEEDS_RULES] |= int(height(g, s, cell) > HEIGHT_MAX)
             f[START + OCCUPIED] |= bit(cell)
             f[START + words] = cell
-            ring = top(g, s, cell)
+            ring = top_ring_index(g, s, cell)
             for depth in range(min(height(g, s, cell), HEIGHT_MAX)):
                 f[START + words] |= bit(CELL_BITS + RING_BITS * depth + (ring_owner(g, s, ring) + shift) % seats)
                 ring = ring_below(g, s, ring)

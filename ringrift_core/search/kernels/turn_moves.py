@@ -9,7 +9,7 @@ from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.search.kernels import bitboard as bb
 from ringrift_core.search.kernels import turn_frames as tf
 from ringrift_core.search.kernels.bitboard import bit, lowest_bit, popcount
-from ringrift_core.search.kernels.turn_claims import has_line_or_region, wins_by_claims
+from ringrift_core.search.kernels.turn_claims import has_line_or_region, wins_by_lines_or_regions
 from ringrift_core.search.kernels.turn_frames import CELL_BITS, CELL_MASK, COLLAPSED, OCCUPIED, QUEUE, STACKS, START
 
 CLAIMS_PER_EFFORT = 8
@@ -25,7 +25,7 @@ def capture_landings(tables: Words, cell: int, rings: int, target: int, blocked:
         return 0
     if tf.cap_height(target >> CELL_BITS) > tf.cap_height(rings):
         return 0
-    free = bb.free_ray_up(ray, blocked) if target & CELL_MASK > cell else bb.free_ray_down(ray, blocked)
+    free = bb.clip_ascending_ray(ray, blocked) if target & CELL_MASK > cell else bb.clip_descending_ray(ray, blocked)
     return free & tables[bb.DISTANT + cell * bb.HEIGHTS + popcount(rings)]
 
 
@@ -81,7 +81,7 @@ def wins_at_any_landing(tables: Words, f: Words, frame: int, target: int, landin
         continues = can_capture(tables, f, child, landing, f[child + STACKS] >> CELL_BITS)
         if not is_quiet and (is_move or not continues):  # a chain of captures must be completed (R103)
             if f[child + OCCUPIED] == 0 or has_line_or_region(tables, f, child, 0):
-                if wins_by_claims(tables, f, child):
+                if wins_by_lines_or_regions(tables, f, child):
                     return True
             elif is_move:
                 f[tf.QUIET_LANDINGS] |= bit(landing)
@@ -112,7 +112,7 @@ def queue_starting_stack(f: Words, cell: int, placed: int, effort: int) -> int:
 
 
 @kernel
-def wins_from_queue(tables: Words, f: Words, moves: int) -> bool:
+def queued_stack_can_win(tables: Words, f: Words, moves: int) -> bool:
     """Whether the queued stack wins after a capture, or after a move to one of the cells `moves`."""
     frame = QUEUE
     while frame < f[tf.QUEUE_END]:
@@ -131,7 +131,7 @@ def wins_from_queue(tables: Words, f: Words, moves: int) -> bool:
 
 
 @kernel
-def attacking_cells(tables: Words, f: Words, height: int) -> int:
+def cells_that_can_capture(tables: Words, f: Words, height: int) -> int:
     """The cells of START from which a new stack of this height could capture."""
     rings = tf.EACH_RING & ~(-1 << (tf.RING_BITS * height))
     blocked = f[START + OCCUPIED] | f[START + COLLAPSED]
@@ -148,7 +148,7 @@ def attacking_cells(tables: Words, f: Words, height: int) -> int:
 
 @kernel
 def wins_from_cell(s: Words, tables: Words, f: Words, cell: int, attacks: tuple[int, int, int], effort: int) -> bool:
-    """Whether a turn that starts on a cell wins. `attacks`: `attacking_cells` for stacks of one to three rings."""
+    """Whether a turn that starts on a cell wins. `attacks`: `cells_that_can_capture` for stacks of one to three rings."""
     hand = s[at.HAND + s[at.PLAYER]]
     is_empty = s[at.CODE + cell] == at.EMPTY
     fewest = 0 if s[at.CODE + cell] == at.STACK + s[at.PLAYER] else 1
@@ -167,7 +167,7 @@ def wins_from_cell(s: Words, tables: Words, f: Words, cell: int, attacks: tuple[
         if is_empty:  # a stack that lands on a marker loses a ring
             attacking = attacks[placed - 1] & ~markers | (attacks[placed - 2] & markers if placed > 1 else 0)
             moves &= attacking | ~f[tf.QUIET_LANDINGS]
-        if wins_from_queue(tables, f, moves):
+        if queued_stack_can_win(tables, f, moves):
             return True
     return False
 
@@ -177,7 +177,9 @@ def wins_by_moving(s: Words, tables: Words, f: Words, effort: int) -> bool:
     """Whether a win was found for the loaded state, whose phase is placement, movement, capture or chain capture."""
     if s[at.PHASE] >= at.CAPTURE:
         queue_starting_stack(f, s[at.ACTIVE], 0, effort)
-        return (s[at.PHASE] == at.CAPTURE and wins_by_claims(tables, f, QUEUE)) or wins_from_queue(tables, f, 0)
+        return (s[at.PHASE] == at.CAPTURE and wins_by_lines_or_regions(tables, f, QUEUE)) or queued_stack_can_win(
+            tables, f, 0
+        )
     cells = f[START + OCCUPIED]
     attacks = (ALL_CELLS, ALL_CELLS, ALL_CELLS)
     if s[at.PHASE] == at.MOVEMENT and s[at.MUST_MOVE] != at.NONE:
@@ -185,7 +187,11 @@ def wins_by_moving(s: Words, tables: Words, f: Words, effort: int) -> bool:
     elif s[at.PHASE] == at.PLACEMENT and f[tf.OWN_HAND] > 0:
         cells = tables[bb.BOARD] & ~f[START + COLLAPSED] & ~tf.all_markers(f, START)
         if effort > 1:
-            attacks = (attacking_cells(tables, f, 1), attacking_cells(tables, f, 2), attacking_cells(tables, f, 3))
+            attacks = (
+                cells_that_can_capture(tables, f, 1),
+                cells_that_can_capture(tables, f, 2),
+                cells_that_can_capture(tables, f, 3),
+            )
     while cells != 0:
         cell = f[tf.LAST_WINNING_CELL] if cells & bit(f[tf.LAST_WINNING_CELL]) != 0 else lowest_bit(cells)
         cells ^= bit(cell)

@@ -40,7 +40,7 @@ ARGUMENTS["solver"] = types.NamedTuple(
 
 
 @kernel
-def solve_with_rules(g: Table, s: Words, solver: SolverArrays, lowest_id: int, positions: int) -> int:
+def solve_with_full_rules(g: Table, s: Words, solver: SolverArrays, lowest_id: int, positions: int) -> int:
     """Try the ways to finish the turn that start with `lowest_id` or a higher decision, depth first."""
     path, lists, untried = solver.path, solver.lists, solver.untried
     verdict = NO_WIN
@@ -84,7 +84,7 @@ def solve_turn(g: Table, s: Words, solver: SolverArrays, effort: int) -> int:
             if not can_recover(s):
                 return verdict
             lowest_id = g[at.SPECIAL_ID]  # a recovery starts by skipping the placement
-    by_rules = solve_with_rules(g, s, solver, lowest_id, POSITIONS_PER_EFFORT * effort)
+    by_rules = solve_with_full_rules(g, s, solver, lowest_id, POSITIONS_PER_EFFORT * effort)
     return verdict if by_rules == NO_WIN else by_rules
 
 

@@ -29,7 +29,7 @@ RANKS = 4
 
 
 @kernel
-def contains_sorted(ids: Words, count: int, action: int) -> bool:
+def binary_search_contains(ids: Words, count: int, action: int) -> bool:
     """True when an ascending list holds the id."""
     low = 0
     high = count
@@ -88,7 +88,7 @@ def replay_games(
             action = choices[where]
             if count == 0:
                 problem = ENDED_EARLY
-            elif not contains_sorted(out, count, action):
+            elif not binary_search_contains(out, count, action):
                 problem = ILLEGAL
             elif flags[where] & FULL_FLAG:
                 if policy_counts[row] == count:

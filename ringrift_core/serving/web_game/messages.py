@@ -21,18 +21,18 @@ Difficulty = Annotated[int, Meta(ge=1, le=10)]
 BOUNDED = Meta(max_length=ITEMS_MAX)
 
 
-class WebCaller(StrEnum):
+class WebCallerKind(StrEnum):
     """The two parts of the game that request moves; they accept different ones."""
 
     SERVER = "server"  # online games
     SANDBOX = "sandbox"  # games in the browser
 
 
-class WebMessage(Struct, rename="camel", omit_defaults=True, frozen=True):
+class WebStructBase(Struct, rename="camel", omit_defaults=True, frozen=True):
     """An object of the game. Unset fields are omitted, because the game distinguishes null from absent."""
 
 
-class Point(WebMessage, frozen=True):
+class Point(WebStructBase, frozen=True):
     """A cell or a direction; only hex boards have `z`."""
 
     x: int
@@ -43,7 +43,7 @@ class Point(WebMessage, frozen=True):
 Points = Annotated[tuple[Point, ...], BOUNDED]
 
 
-class MarkerLine(WebMessage, frozen=True):
+class MarkerLine(WebStructBase, frozen=True):
     """A run of markers."""
 
     positions: Points
@@ -52,7 +52,7 @@ class MarkerLine(WebMessage, frozen=True):
     direction: Point | None = None
 
 
-class Region(WebMessage, frozen=True):
+class Region(WebStructBase, frozen=True):
     """A disconnected region; `controlling_player` is the colour of its border."""
 
     spaces: Points
@@ -60,7 +60,7 @@ class Region(WebMessage, frozen=True):
     is_disconnected: bool = False
 
 
-class Elimination(WebMessage, frozen=True):
+class Elimination(WebStructBase, frozen=True):
     """The stack that loses rings."""
 
     position: Point
@@ -68,7 +68,7 @@ class Elimination(WebMessage, frozen=True):
     total_height: int | None = None
 
 
-class PastMove(WebMessage, frozen=True):
+class PastMove(WebStructBase, frozen=True):
     """A move of the history."""
 
     type: Name
@@ -95,19 +95,19 @@ class Move(PastMove, frozen=True):
     extraction_stacks: Annotated[tuple[Name, ...], BOUNDED] | None = None
 
 
-class Stack(WebMessage, frozen=True):
+class Stack(WebStructBase, frozen=True):
     """The owners of a stack's rings, from the top down."""
 
     rings: Annotated[tuple[Seat, ...], BOUNDED]
 
 
-class Marker(WebMessage, frozen=True):
+class Marker(WebStructBase, frozen=True):
     """A marker's owner."""
 
     player: Seat
 
 
-class BoardState(WebMessage, frozen=True):
+class BoardState(WebStructBase, frozen=True):
     """The occupied cells, by keys such as "1,-4,3"."""
 
     stacks: Annotated[dict[Name, Stack], BOUNDED]
@@ -115,7 +115,7 @@ class BoardState(WebMessage, frozen=True):
     collapsed_spaces: Annotated[dict[Name, Seat], BOUNDED]
 
 
-class PlayerState(WebMessage, frozen=True):
+class PlayerState(WebStructBase, frozen=True):
     """The counters of a seat."""
 
     player_number: Seat
@@ -124,14 +124,14 @@ class PlayerState(WebMessage, frozen=True):
     territory_spaces: Count
 
 
-class RulesOptions(WebMessage, frozen=True):
+class RulesOptions(WebStructBase, frozen=True):
     """The options of a game."""
 
     swap_rule_enabled: bool | None = None
     rings_per_player: int | None = None
 
 
-class GameState(WebMessage, frozen=True):
+class GameState(WebStructBase, frozen=True):
     """A position in any phase."""
 
     board_type: Name
@@ -146,7 +146,7 @@ class GameState(WebMessage, frozen=True):
     chain_capture_position: Point | None = None
     must_move_from_stack_key: Name | None = None
     rules_options: RulesOptions | None = None
-    lps_tracking: WebMessage | None = None  # only its presence matters
+    lps_tracking: WebStructBase | None = None  # only its presence matters
 
     @property
     def key(self) -> ConfigKey:
@@ -179,12 +179,16 @@ class WebMoveRequest(SeatScoreRequest, frozen=True):
     seed: int | None = None  # the same for a whole game
 
     @property
-    def caller(self) -> WebCaller:
+    def caller(self) -> WebCallerKind:
         """The part of the game that has sent the request."""
-        return WebCaller.SANDBOX if self.ai_type is None and self.game_state.lps_tracking is None else WebCaller.SERVER
+        return (
+            WebCallerKind.SANDBOX
+            if self.ai_type is None and self.game_state.lps_tracking is None
+            else WebCallerKind.SERVER
+        )
 
 
-class ValidationRequest(WebPositionRequest, frozen=True):
+class MoveValidationRequest(WebPositionRequest, frozen=True):
     """The body of `/rules/evaluate_move`."""
 
     move: Move
@@ -197,7 +201,7 @@ class ChoiceRequest(Struct, frozen=True):
     difficulty: Difficulty = 5
 
 
-class LadderQuery(Struct, frozen=True):
+class LadderHealthQuery(Struct, frozen=True):
     """The filters of `/internal/ladder/health`."""
 
     board_type: Name | None = None

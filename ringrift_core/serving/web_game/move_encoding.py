@@ -11,7 +11,7 @@ from ringrift_core.game.notation import Ids, Position, format_ply
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import entry_points
 from ringrift_core.game.state_vector import rings_at
-from ringrift_core.serving.web_game.messages import Elimination, MarkerLine, Move, Point, Region, WebCaller
+from ringrift_core.serving.web_game.messages import Elimination, MarkerLine, Move, Point, Region, WebCallerKind
 
 NO_CELL = Point(0, 0)  # without z on hex boards too
 SQUARE_FLOOD_ORDER = ((0, 1), (1, 0), (0, -1), (-1, 0))
@@ -29,18 +29,18 @@ CELL_FREE_TYPES = {
 ELIMINATION_CONTEXTS = {"EL": "line", "ET": "territory", "ER": "recovery", "F": None}
 
 
-def encode_move(position: Position, ids: Ids, caller: WebCaller = WebCaller.SERVER) -> Move:
+def encode_move(position: Position, ids: Ids, caller: WebCallerKind = WebCallerKind.SERVER) -> Move:
     """The move of a legal ply. A recovery slide may have only its first decision; the game then chooses the payment."""
     board, seat, action = position.board, position.fields[at.PLAYER], position.board.decode(ids[0])
     match action.kind:
         case ActionKind.PLACE:
             move = Move("place_ring", seat, encode_cell(board, action.cell))
-            if caller is WebCaller.SANDBOX:
+            if caller is WebCallerKind.SANDBOX:
                 return move
             on_stack = position.fields[at.CODE + action.cell] != at.EMPTY
             return replace(move, placement_count=action.number, placed_on_stack=on_stack)
         case ActionKind.RAY:
-            is_slide = position.leaves_ply_open(ids[0])
+            is_slide = position.leaves_ply_unfinished(ids[0])
             return _encode_slide(position, ids) if is_slide else _encode_stack_move(position, ids[0])
         case ActionKind.LINE_ALL | ActionKind.LINE_SEG:
             return _encode_line(position, ids[0])

@@ -16,15 +16,15 @@ def find_violation(state: GameState, move: Move) -> str | None:
         return "the game is over"
     if move.player != state.current_player:
         return f"seat {state.current_player} is to move, not seat {move.player}"
-    position, required, details = build_position(state), _required_fields(move), _optional_fields(move)
+    position, required, details = build_position(state), _move_comparison_key(move), _stated_move_details(move)
     for ids in iter_legal_plies(position):
         legal = encode_move(position, ids)
-        if _required_fields(legal) == required and details.items() <= _optional_fields(legal).items():
+        if _move_comparison_key(legal) == required and details.items() <= _stated_move_details(legal).items():
             return None
     return f"this {move.type} is not legal in {state.current_phase}"
 
 
-def _required_fields(move: Move) -> tuple[object, ...]:
+def _move_comparison_key(move: Move) -> tuple[object, ...]:
     name = TYPE_ALIASES.get(move.type, move.type)
     if name in {*CELL_FREE_TYPES.values(), "process_line", "choose_territory_option"}:
         return (name,)
@@ -33,7 +33,7 @@ def _required_fields(move: Move) -> tuple[object, ...]:
     return name, _cell_set([move.to]), _cell_set([move.source]), _cell_set([move.capture_target])
 
 
-def _optional_fields(move: Move) -> dict[str, object]:
+def _stated_move_details(move: Move) -> dict[str, object]:
     """The details that a move states; the game fills in the others."""
     line = _cell_set(move.formed_lines[0].positions if move.formed_lines else ())
     option = move.recovery_option or move.option

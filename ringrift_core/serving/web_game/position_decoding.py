@@ -34,8 +34,8 @@ def build_position(state: GameState) -> Position:
     line_length = HEX_LINE_LENGTH if board.shape.hexagonal else board.line_length(players)
     position = Position(board, state_vector.initial_state(board, state_vector.GameVariant(players, line_length, swap)))
     _write_board(position, state)
-    _write_turn(position, state)
-    reset_last_standing(position.state)
+    _restore_mid_turn_state(position, state)
+    reset_last_standing_rounds(position.state)
     _defer_territory_win(position)
     if not position.legal_decisions():
         raise RulesError(f"seat {state.current_player} has no legal move in {state.current_phase}")
@@ -53,7 +53,7 @@ def current_turn_moves(state: GameState) -> list[PastMove]:
     return turn[::-1]
 
 
-def reset_last_standing(state: state_vector.StateVector) -> None:
+def reset_last_standing_rounds(state: state_vector.StateVector) -> None:
     """Count no rounds toward last player standing, and fill in the current round, which is an input of the nets."""
     seats = [seat for seat in range(1, state[at.SEATS] + 1) if state[at.HAND + seat] or state[at.RINGS + seat]]
     state[at.LPS_FIRST] = min(seats, default=0)
@@ -90,7 +90,7 @@ def _write_board(position: Position, state: GameState) -> None:
         position.state[at.TERRITORY + player.player_number] = player.territory_spaces
 
 
-def _write_turn(position: Position, state: GameState) -> None:
+def _restore_mid_turn_state(position: Position, state: GameState) -> None:
     vector, phase, turn = position.state, position.fields[at.PHASE], current_turn_moves(state)
     types = {move.type for move in turn}
     last = turn[-1] if turn else PastMove("", state.current_player)

@@ -51,7 +51,7 @@ def build_move_response(
     }
 
 
-def build_position_response(
+def build_evaluation_response(
     state: messages.GameState, result: WebTaskResult, champion: ServedPlayer | None, now: str
 ) -> Response:
     """The response of `/ai/evaluate_position`; `now` is in ISO 8601."""
@@ -62,13 +62,15 @@ def build_position_response(
         "move_number": len(state.move_history),
         "generated_at": now,
         "evaluation_scale": "zero_sum_margin",
-        "per_player": {str(seat): _describe_seat(state, result, seat) for seat in range(1, len(state.players) + 1)},
+        "per_player": {
+            str(seat): _seat_evaluation_dict(state, result, seat) for seat in range(1, len(state.players) + 1)
+        },
     }
 
 
 def build_score_response(request: messages.SeatScoreRequest, result: WebTaskResult) -> Response:
     """The response of `/ai/evaluate`; InvalidArgumentError if the game does not have the seat."""
-    breakdown = _describe_seat(request.game_state, result, request.player_number)
+    breakdown = _seat_evaluation_dict(request.game_state, result, request.player_number)
     return {"score": breakdown["totalEval"], "breakdown": breakdown}
 
 
@@ -86,8 +88,8 @@ def build_choice_response(name: str, request: messages.ChoiceRequest) -> Respons
     return {"selectedOption": option, "aiType": "heuristic", "difficulty": request.difficulty}
 
 
-def build_ladder_response(
-    query: messages.LadderQuery, get_champion: Callable[[str], ServedPlayer | None], now: str
+def build_ladder_health(
+    query: messages.LadderHealthQuery, get_champion: Callable[[str], ServedPlayer | None], now: str
 ) -> Response:
     """The response of `/internal/ladder/health`. No file can be missing: every tier can use the expert's net."""
     tiers = [
@@ -119,7 +121,7 @@ def _describe_tier(key: ConfigKey, difficulty: int, champion: ServedPlayer | Non
     }
 
 
-def _describe_seat(state: messages.GameState, result: WebTaskResult, seat: int) -> dict[str, float]:
+def _seat_evaluation_dict(state: messages.GameState, result: WebTaskResult, seat: int) -> dict[str, float]:
     players = state.players
     own = next((player for player in players if player.player_number == seat), None)
     if own is None or seat > len(players):

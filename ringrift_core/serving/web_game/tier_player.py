@@ -15,11 +15,11 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import GameVariant
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.level_player import PLAUSIBLE_PRIOR_MIN
-from ringrift_core.search.turn_solver import can_find_wins, winning_decisions
+from ringrift_core.search.turn_solver import is_small_enough_to_solve, winning_decision_mask
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
-from ringrift_core.serving.web_game.accepted_moves import HangDetector
+from ringrift_core.serving.web_game.accepted_moves import HangingMoveLookahead
 from ringrift_core.serving.web_game.difficulty_ladder import DifficultyTier
-from ringrift_core.serving.web_game.messages import WebCaller
+from ringrift_core.serving.web_game.messages import WebCallerKind
 
 SQUARE8_CENTRE = range(2, 6)
 IMPLAUSIBLE_PENALTY = 1000.0  # in logits: such decisions are played only if all others hang the game
@@ -42,18 +42,18 @@ class TierPlayer:
     deadline: float
 
     def choose(
-        self, position: Position, accepted: list[int], caller: WebCaller, rng: np.random.Generator
+        self, position: Position, accepted: list[int], caller: WebCallerKind, rng: np.random.Generator
     ) -> Generator[SearchQuery, SearchResult | None, ChosenDecision]:
         """Choose one of the accepted decisions; one that hangs the game only if all do."""
-        if self.tier.temperature is not None and (openings := _central_openings(position, accepted)):
+        if self.tier.temperature is not None and (openings := _tallest_central_placements(position, accepted)):
             accepted = [int(rng.choice(openings))]
         if len(accepted) == 1:
-            return ChosenDecision(accepted[0], (yield from self.evaluate(position, sims=0)))
+            return ChosenDecision(accepted[0], (yield from self.estimate_win_chances(position, sims=0)))
         game = _build_game(position)
         policy = yield from self._run_net(game)
         scores = self._noisy_logits(policy, accepted, rng)
         ranking, count = sorted(scores, key=scores.__getitem__, reverse=True), self.tier.considered
-        is_safe = HangDetector(position, caller).is_safe
+        is_safe = HangingMoveLookahead(position, caller).avoids_hang
         if self.tier.finds_wins and (wins := _winning_decisions(game)):
             ranking = [decision for decision in ranking if decision in wins and is_safe(decision)] or ranking
         candidates = list(islice(filter(is_safe, ranking), count)) or ranking[:count]
@@ -63,7 +63,9 @@ class TierPlayer:
                 return ChosenDecision(result.best, result.values, result.sims)
         return ChosenDecision(candidates[0], policy.values)
 
-    def evaluate(self, position: Position, sims: int) -> Generator[SearchQuery, SearchResult | None, list[float]]:
+    def estimate_win_chances(
+        self, position: Position, sims: int
+    ) -> Generator[SearchQuery, SearchResult | None, list[float]]:
         """Each agent's win probability, at the next decision with a choice."""
         game = _build_game(position)
         game.advance()
@@ -90,12 +92,12 @@ class TierPlayer:
 
 def _winning_decisions(game: Game) -> set[int]:
     """The decisions that win in this turn. With more players, the web game does not award all of our wins."""
-    if game.variant.players != 2 or not can_find_wins(game.config_key):
+    if game.variant.players != 2 or not is_small_enough_to_solve(game.config_key):
         return set()
-    return set(compress(game.legal_decisions(), winning_decisions(GameBatch.of(game), np.array([0]))))
+    return set(compress(game.legal_decisions(), winning_decision_mask(GameBatch.of(game), np.array([0]))))
 
 
-def _central_openings(position: Position, accepted: list[int]) -> list[int]:
+def _tallest_central_placements(position: Position, accepted: list[int]) -> list[int]:
     """The tallest central placements on the empty board of square8_2p; none in any other position.
 
     There the choice of expert-v1 starts a forced race of eliminations at a corner, which it loses in turn 36, beyond

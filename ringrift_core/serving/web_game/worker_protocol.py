@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from ringrift_core.serving.web_game.messages import GameState, Move, ValidationRequest, WebMoveRequest
+from ringrift_core.serving.web_game.messages import GameState, Move, MoveValidationRequest, WebMoveRequest
 
 
 class SearchTask(Struct, frozen=True, tag=True):
@@ -27,7 +27,7 @@ class EvaluatePosition(SearchTask, frozen=True):
 class ValidateMove(Struct, frozen=True, tag=True):
     """Check whether a move is legal."""
 
-    request: ValidationRequest
+    request: MoveValidationRequest
 
 
 WebTask = ChooseMove | EvaluatePosition | ValidateMove

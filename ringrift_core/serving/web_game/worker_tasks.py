@@ -63,7 +63,7 @@ def _evaluate_position(task: EvaluatePosition, evaluators: EvaluatorCache) -> _T
         winners = [state.winner] if state.winner in seats else seats
         return WebTaskResult(tuple((seat in winners) / len(winners) for seat in seats))
     player = _build_player(EVALUATION_TIER, task, state, evaluators)
-    return WebTaskResult(tuple((yield from player.evaluate(build_position(state), EVALUATION_TIER.sims))))
+    return WebTaskResult(tuple((yield from player.estimate_win_chances(build_position(state), EVALUATION_TIER.sims))))
 
 
 def _build_player(tier: DifficultyTier, task: SearchTask, state: GameState, evaluators: EvaluatorCache) -> TierPlayer:

@@ -51,7 +51,7 @@ class BufferLayout:
     spans: Mapping[str, ArraySpan]
 
     @classmethod
-    def from_arrays(cls, arrays: Mapping[str, npt.NDArray[Any]]) -> Self:
+    def for_arrays(cls, arrays: Mapping[str, npt.NDArray[Any]]) -> Self:
         """A layout for these arrays."""
         return cls.from_shapes({name: (it.dtype.str, it.shape) for name, it in arrays.items()})
 
@@ -91,7 +91,7 @@ class SharedBatchBuffer:
 
     def write(self, slot: int, arrays: Mapping[str, npt.NDArray[Any]]) -> int:
         """Write a batch; returns its size in bytes."""
-        layout, first = BufferLayout.from_arrays(arrays), slot * SLOT_BYTES
+        layout, first = BufferLayout.for_arrays(arrays), slot * SLOT_BYTES
         self._write_at(first, layout.to_json().ljust(HEADER_BYTES))
         for name, span in layout.spans.items():
             content = np.ascontiguousarray(arrays[name]).reshape(-1).view(np.uint8)

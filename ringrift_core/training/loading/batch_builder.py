@@ -11,7 +11,7 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import NetInputs
 from ringrift_core.training.loading.batch_buffer import BufferLayout
-from ringrift_core.training.loading.batch_encoder import BatchArrays, BatchEncoder
+from ringrift_core.training.loading.batch_encoder import AugmentedBatchEncoder, BatchArrays
 from ringrift_core.training.loading.sample_stream import TrainingSamples
 
 
@@ -29,7 +29,7 @@ class TrainingTargets:
 Batch = tuple[NetInputs, TrainingTargets, IntArray]  # the last one: `sample_offsets`, in this process's memory
 
 
-class BatchBuilder(BatchEncoder):
+class BatchTensorBuilder(AugmentedBatchEncoder):
     """Makes batches for one configuration, as tensors on a device."""
 
     def __init__(self, key: ConfigKey, device: torch.device, net_version: int = NET_VERSION) -> None:
@@ -44,7 +44,7 @@ class BatchBuilder(BatchEncoder):
         """The arrays of a batch as tensors on the device."""
         if self._device.type == "cpu":
             return split_inputs_targets({name: torch.from_numpy(array) for name, array in arrays.items()})
-        layout = BufferLayout.from_arrays(arrays)
+        layout = BufferLayout.for_arrays(arrays)
         block = self.allocate_buffer(layout)
         for name, view in layout.array_views(block.numpy()).items():
             view[...] = arrays[name]

@@ -1,4 +1,4 @@
-"""BatchEncoder: turns samples into the arrays of a batch, each sample mapped by a random symmetry of the board.
+"""AugmentedBatchEncoder: turns samples into the arrays of a batch, each sample mapped by a random symmetry of the board.
 
 Every symmetry preserves the legal decisions. On hex8, eight of the twelve can change which border markers a claim
 takes, but the variety gains more than that error costs. Version 1 keeps to the exact four, so that the runs of earlier
@@ -24,7 +24,7 @@ SYMMETRIES = 1 << 63  # generator counters with this bit draw symmetries; those 
 BatchArrays = Mapping[str, npt.NDArray[Any]]
 
 
-class BatchEncoder:
+class AugmentedBatchEncoder:
     """Makes the arrays of batches for one configuration."""
 
     def __init__(self, key: ConfigKey, net_version: int = NET_VERSION) -> None:

@@ -18,9 +18,9 @@ import numpy as np
 import torch
 
 from ringrift_core.errors import RingriftError, StorageError, TrainingError
-from ringrift_core.training.loader import EMPTY_BLOCK, LoaderSpec, TrainingEnded, receive_int, send_int
+from ringrift_core.training.loader import EMPTY_BLOCK, LoaderSpec, PipeClosedError, receive_int, send_int
 from ringrift_core.training.loading.batch_buffer import SharedBatchBuffer, create_memory_file
-from ringrift_core.training.loading.batch_builder import Batch, BatchBuilder
+from ringrift_core.training.loading.batch_builder import Batch, BatchTensorBuilder
 from ringrift_core.training.loading.batch_encoder import sample_offsets
 from ringrift_core.training.loading.sample_stream import SampleStream
 from ringrift_core.training.process_rank import Rank
@@ -35,10 +35,10 @@ LOADERS_MAX = 4  # replaying takes three times as long as encoding, and only one
 class LoaderPool:
     """Loader processes for one run; `with` starts and stops them."""
 
-    def __init__(self, stream: SampleStream, builder: BatchBuilder, rank: Rank, step: int, count: int) -> None:
+    def __init__(self, stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int, count: int) -> None:
         """Prepares what follows the stream's cursor; `step` is the number of the next step."""
         self._stream, self._builder, self._rank, self._step, self._count = stream, builder, rank, step, count
-        self._loaders: list[LoaderProcess] = []
+        self._loaders: list[LoaderProcessHandle] = []
         self._running = ExitStack()
 
     def __enter__(self) -> Self:
@@ -48,7 +48,7 @@ class LoaderPool:
             send_int(ring[0][1], self._step)
             for number in range(self._count):
                 pipes = ring[number][0], ring[(number + 1) % self._count][1]
-                loader = LoaderProcess(self._build_loader_spec(number), pipes)
+                loader = LoaderProcessHandle(self._build_loader_spec(number), pipes)
                 self._running.callback(loader.kill)
                 self._loaders.append(loader)
         except BaseException:
@@ -95,7 +95,7 @@ class LoaderPool:
         )
 
 
-class LoaderProcess:
+class LoaderProcessHandle:
     """One loader, as the process that trains sees it."""
 
     def __init__(self, spec: LoaderSpec, ring: tuple[int, int]) -> None:
@@ -134,10 +134,10 @@ class LoaderProcess:
             )
         try:
             return receive_int(self._slots.fileno())
-        except TrainingEnded:
+        except PipeClosedError:
             raise self._exit_error() from None
 
-    def read_batch(self, slot: int, builder: BatchBuilder) -> Batch:
+    def read_batch(self, slot: int, builder: BatchTensorBuilder) -> Batch:
         """Copy the batch in a slot to the device, and free the slot."""
         layout = self._file.read_layout(slot)
         block = builder.allocate_buffer(layout)
@@ -180,7 +180,7 @@ def choose_loader_count(device: torch.device, cores: int) -> int:
 
 @contextmanager
 def open_batch_feed(
-    stream: SampleStream, builder: BatchBuilder, rank: Rank, step: int, loaders: int
+    stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int, loaders: int
 ) -> Iterator[Iterator[Batch]]:
     """The rank's batches from the cursor of a stream on, without end; `step` is the number of the next one.
 
@@ -193,7 +193,7 @@ def open_batch_feed(
         yield pool.batches()
 
 
-def in_process_batches(stream: SampleStream, builder: BatchBuilder, rank: Rank, step: int) -> Iterator[Batch]:
+def in_process_batches(stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int) -> Iterator[Batch]:
     """The batches, prepared in this process."""
     for number, samples in enumerate(stream.batches(), start=step):
         symmetries = builder.draw_step_symmetries(len(samples), stream.seed, number)

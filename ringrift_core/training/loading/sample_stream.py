@@ -46,7 +46,7 @@ class StreamCursor:
 
 
 @dataclass(frozen=True, slots=True)
-class StreamSegment:
+class ShardGameRange:
     """Games first .. last - 1 of a shard."""
 
     shard: WindowShard
@@ -117,7 +117,7 @@ class SampleStream:
     root_share: float
     cursor: StreamCursor = field(default_factory=StreamCursor)
     blocks: int = field(init=False)  # in a pass
-    _segments: list[StreamSegment] = field(init=False)
+    _segments: list[ShardGameRange] = field(init=False)
 
     def __post_init__(self) -> None:
         """Cut the window into segments."""
@@ -145,7 +145,9 @@ class SampleStream:
     def load_block(self, at: StreamCursor) -> "ShuffledBlock":
         """Replay the block of a cursor and draw its samples; StorageError when a shard is not what the window names."""
         samples = self._load_training_samples(self._block_segments(at.epoch, at.block))
-        return ShuffledBlock(samples, draw_sample_indices(samples, self._make_rng(at.epoch, at.block + 1)), self.batch)
+        return ShuffledBlock(
+            samples, draw_weighted_indices(samples, self._make_rng(at.epoch, at.block + 1)), self.batch
+        )
 
     def next_block_cursor(self, at: StreamCursor) -> StreamCursor:
         """The beginning of the next block."""
@@ -158,7 +160,7 @@ class SampleStream:
             f"batch of {self.batch}: play more games, or choose a smaller batch"
         )
 
-    def _block_segments(self, epoch: int, block: int) -> list[StreamSegment]:
+    def _block_segments(self, epoch: int, block: int) -> list[ShardGameRange]:
         """The segments of one block of a pass; all blocks have about the same number of them."""
         order = self._make_rng(epoch, 0).permutation(len(self._segments))
         return [self._segments[number] for number in np.array_split(order, self.blocks)[block]]
@@ -172,13 +174,13 @@ class SampleStream:
                 break
         return concatenate_samples(parts)
 
-    def _load_training_samples(self, segments: list[StreamSegment]) -> TrainingSamples:
+    def _load_training_samples(self, segments: list[ShardGameRange]) -> TrainingSamples:
         """The samples for training in some segments, in their order; each shard is read once and then forgotten."""
         order = sorted(range(len(segments)), key=lambda number: segments[number].shard.sha256)
         replayed = zip(order, self._replay_segments([segments[it] for it in order], validation=False), strict=True)
         return concatenate_samples([samples for _, samples in sorted(replayed, key=itemgetter(0))])
 
-    def _replay_segments(self, segments: Iterable[StreamSegment], *, validation: bool) -> Iterator[TrainingSamples]:
+    def _replay_segments(self, segments: Iterable[ShardGameRange], *, validation: bool) -> Iterator[TrainingSamples]:
         """Yield the samples of each segment; a shard is read once for all of its segments that follow each other."""
         for _, group in groupby(segments, key=lambda it: it.shard.sha256):
             same = list(group)
@@ -200,35 +202,35 @@ def philox_key(seed: int, counter: int) -> npt.NDArray[np.uint64]:
     return np.array([seed, counter], np.uint64)
 
 
-def split_into_segments(shard: WindowShard) -> list[StreamSegment]:
+def split_into_segments(shard: WindowShard) -> list[ShardGameRange]:
     """Cut a shard's games into segments of about SEGMENT_SAMPLES samples."""
     games = max(1, shard.games * SEGMENT_SAMPLES // max(1, shard.samples))
-    return [StreamSegment(shard, first, min(first + games, shard.games)) for first in range(0, shard.games, games)]
+    return [ShardGameRange(shard, first, min(first + games, shard.games)) for first in range(0, shard.games, games)]
 
 
 def add_training_targets(samples: Samples, root_share: float) -> TrainingSamples:
-    """Add the training targets to a shard's samples; `root_share` as for `value_targets`."""
+    """Add the training targets to a shard's samples; `root_share` as for `td_value_targets`."""
     return TrainingSamples(
         samples.states,
         samples.legal,
         samples.policy,
-        value_targets(samples, root_share),
+        td_value_targets(samples, root_share),
         samples.ownership,
         samples.score,
-        finish_targets(samples),
+        win_within_rounds_targets(samples),
         samples.surprise,
         samples.states.astype(np.int64) @ hash_multipliers(samples.states.shape[1]),
     )
 
 
-def finish_targets(samples: Samples) -> Float32Array:
+def win_within_rounds_targets(samples: Samples) -> Float32Array:
     """1 where a seat has won within so many rounds, counted from this turn; [R, players, FINISH_ROUNDS]."""
     turns = samples.win.shape[1] * np.array(FINISH_ROUNDS)
     targets: Float32Array = samples.win[:, :, None] * (samples.turns_left[:, None, None] < turns)
     return targets
 
 
-def value_targets(samples: Samples, root_share: float) -> Float32Array:
+def td_value_targets(samples: Samples, root_share: float) -> Float32Array:
     """Temporal-difference targets, [R, players]: `root_share` of a sample's root value, the rest the next one's target.
 
     The winner follows the last sample of a game. So a position is evaluated by what the search found in the decisions
@@ -285,7 +287,7 @@ def sampling_weights(samples: TrainingSamples) -> Float32Array:
     return capped
 
 
-def draw_sample_indices(samples: TrainingSamples, rng: np.random.Generator) -> IntArray:
+def draw_weighted_indices(samples: TrainingSamples, rng: np.random.Generator) -> IntArray:
     """Sample numbers in random order, repeated by weight: 2.3 means twice, and a third time with probability 0.3."""
     weights = sampling_weights(samples)
     times = np.floor(weights).astype(np.int64)

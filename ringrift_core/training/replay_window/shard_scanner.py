@@ -78,10 +78,12 @@ class ShardScanner:
         """Yield what `ShardSelector.order_by_priority` would for all shards, and read manifests as they are needed."""
         for drawn in (True, False):
             ready = [
-                (newest_first_key(it), it) for stem, it in self._scanned.items() if selector.is_drawn(stem) is drawn
+                (newest_first_key(it), it)
+                for stem, it in self._scanned.items()
+                if selector.is_shard_sampled(stem) is drawn
             ]
             heapify(ready)
-            stems = [stem for stem in self._unread if selector.is_drawn(stem) is drawn]
+            stems = [stem for stem in self._unread if selector.is_shard_sampled(stem) is drawn]
             unread = sorted((self._manifest_mtime(stem), stem) for stem in stems)
             while ready or unread:
                 while unread and (not ready or ready[0][1].at <= unread[-1][0]):

@@ -101,18 +101,18 @@ class ShardSelector:
         return int(hashlib.sha256(str(self.seed).encode()).hexdigest()[:STEM_DIGITS], 16)
 
     @cached_property
-    def _draw_threshold(self) -> int:
+    def _sampling_hash_threshold(self) -> int:
         """The part of all names that is drawn: that of the window's samples which the run reads."""
         return (self.samples_to_read << STEM_BITS) // self.window_samples
 
-    def is_drawn(self, stem: str) -> bool:
+    def is_shard_sampled(self, stem: str) -> bool:
         """Whether the shard of this name is drawn; others are taken only if the drawn ones have too few samples."""
-        return int(stem, 16) ^ self._seed_hash < self._draw_threshold
+        return int(stem, 16) ^ self._seed_hash < self._sampling_hash_threshold
 
     def order_by_priority(self, shards: Collection[Shard]) -> Iterator[Shard]:
         """Yield shards in the order in which a run takes them: the drawn ones, then the others, newest first."""
         for drawn in (True, False):
-            group = (it for it in shards if self.is_drawn(it.sha256[:STEM_DIGITS]) is drawn)
+            group = (it for it in shards if self.is_shard_sampled(it.sha256[:STEM_DIGITS]) is drawn)
             yield from sorted(group, key=newest_first_key)
 
     def select_shards(

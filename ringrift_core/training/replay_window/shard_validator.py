@@ -35,7 +35,7 @@ class ShardValidator:
         self._pool, self._cores = pool, cores
         self._checks: dict[str, Future[list[str]]] = {}
 
-    def prefetch_checks(self, shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:
+    def iter_validating_ahead(self, shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:
         """Yield shards, and let the other cores check the next ones meanwhile."""
         next_ones = deque[ScannedShard]()
         for it in shards:

@@ -33,13 +33,13 @@ Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
 Count = Annotated[int, Field(ge=0, le=1 << 53)]  # exact as a float
 
 
-class WindowRecord(BaseModel):
+class BaseWindowRecord(BaseModel):
     """Base of the records in a window's file."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
 
-class WindowShard(WindowRecord):
+class WindowShard(BaseWindowRecord):
     """A shard of the window."""
 
     sha256: Digest  # of the `.npz`
@@ -60,14 +60,14 @@ class WindowShard(WindowRecord):
         return f"{self.sha256[:STEM_DIGITS]}{ARRAYS_SUFFIX}"
 
 
-class RejectedShard(WindowRecord):
+class RejectedShard(BaseWindowRecord):
     """A shard that was left out, and why."""
 
     file: str
     reason: str
 
 
-class ReplayWindow(WindowRecord):
+class ReplayWindow(BaseWindowRecord):
     """A committed window. Totals count all shards in the store that were not refused, also those outside the window."""
 
     form: Literal["ringrift.window/1"] = "ringrift.window/1"
@@ -142,7 +142,7 @@ class ShardReader:
 
 
 @dataclass(frozen=True, slots=True)
-class DataTotals:
+class GeneratedDataTotals:
     """How much data had been generated when a net was trained, according to its checkpoint."""
 
     samples: int = 0
@@ -155,7 +155,7 @@ def build_replay_window(
     now: datetime,
     age_max: timedelta | None,
     choice: ShardSelector = WHOLE_WINDOW,
-    past: DataTotals = DataTotals(),
+    past: GeneratedDataTotals = GeneratedDataTotals(),
     cores: int = 1,
 ) -> ReplayWindow:
     """Choose the window of a store; StorageError when there is nothing to train on.
@@ -170,7 +170,7 @@ def build_replay_window(
         choice = replace(choice, rows_made=sum(it.rows for it in scanner.scanned_shards))
     with ThreadPoolExecutor(cores) as pool:
         validator = ShardValidator(pool, cores)
-        ordered = validator.prefetch_checks(_prefer_net_shards(scanner.iter_by_priority(choice)))
+        ordered = validator.iter_validating_ahead(_prefer_net_over_heuristic(scanner.iter_by_priority(choice)))
         chosen = choice.select_shards(ordered, validator.is_usable)
         pool.shutdown(cancel_futures=True)
     refused = sorted([*((path.name, reason) for path, reason in scanner.refused.items()), *validator.refused.values()])
@@ -199,7 +199,7 @@ def build_replay_window(
         oldest_at=chosen[-1].manifest.header.created_at,
         games_total=sum(it.manifest.counts.games for it in known) * rows_total // sum(it.rows for it in known),
         rows_total=rows_total,
-        evaluations_total=_estimate_evaluations(known, rows_total, past),
+        evaluations_total=_estimate_total_net_evals(known, rows_total, past),
         refused=tuple(RejectedShard(file=file, reason=reason) for file, reason in refused),
     )
 
@@ -214,7 +214,7 @@ def _to_window_shard(it: ScannedShard, duplicates: tuple[int, ...]) -> WindowSha
     )
 
 
-def _prefer_net_shards(shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:
+def _prefer_net_over_heuristic(shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:
     """The shards that nets have made; then those of the heuristic, if nets have made few samples."""
     others, samples = list[ScannedShard](), 0
     for it in shards:
@@ -227,7 +227,7 @@ def _prefer_net_shards(shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]
         yield from others
 
 
-def _estimate_evaluations(shards: list[ScannedShard], rows_total: int, past: DataTotals) -> int:
+def _estimate_total_net_evals(shards: list[ScannedShard], rows_total: int, past: GeneratedDataTotals) -> int:
     """Positions that nets evaluated in all selfplay, for which `shards` were read.
 
     Where these are not all, the samples made since the parent was trained count as much as those of nets in `shards`.
@@ -236,5 +236,5 @@ def _estimate_evaluations(shards: list[ScannedShard], rows_total: int, past: Dat
     counted = sum(it.manifest.header.evaluations for it in by_nets)
     if sum(it.rows for it in shards) >= rows_total:
         return counted
-    since = past if past.samples <= rows_total else DataTotals()
+    since = past if past.samples <= rows_total else GeneratedDataTotals()
     return since.evaluations + (rows_total - since.samples) * counted // max(1, sum(it.rows for it in by_nets))

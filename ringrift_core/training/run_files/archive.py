@@ -34,7 +34,7 @@ class RunArchiveHeader(BaseModel):
     step: Annotated[int, Field(ge=1, lt=1 << 31)]
 
 
-def archive_bytes_max(folder: Path) -> int:
+def estimate_archive_bytes_max(folder: Path) -> int:
     """The largest possible size of an archive of the run in a folder; StorageError when a file is missing."""
     with _as_storage_errors(folder):
         return sum((folder / name).stat().st_size for name in ARCHIVED_FILES) + 2 * HEADER_BYTES_MAX

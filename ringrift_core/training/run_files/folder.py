@@ -30,7 +30,7 @@ CHANGEABLE_FIELDS = frozenset({  # fields of a spec that may change when a run i
 })  # fmt: skip
 
 
-def parse_fixed_settings(content: bytes) -> object:
+def parse_immutable_settings(content: bytes) -> object:
     """The content of a `run.json` without the settings that may change; None if it is not JSON."""
     try:
         run = json.loads(content)
@@ -54,9 +54,9 @@ def read_run_settings(path: Path) -> Mapping[str, Any]:
     raise StorageError(f"{path}: damaged; choose another folder")
 
 
-def default_net_version(folder: Path) -> int:
+def run_or_newest_net_version(folder: Path) -> int:
     """The net version of the run that has begun in a folder, else the newest."""
-    match exists(folder / RUN_FILE) and parse_fixed_settings(read_bounded(folder / RUN_FILE, RUN_BYTES_MAX)):
+    match exists(folder / RUN_FILE) and parse_immutable_settings(read_bounded(folder / RUN_FILE, RUN_BYTES_MAX)):
         case {"spec": {"net_version": int(version)}} if 1 <= version <= NET_VERSION:
             return version
         case {"spec": _}:
@@ -64,7 +64,7 @@ def default_net_version(folder: Path) -> int:
     return NET_VERSION
 
 
-def read_window_digests(folder: Path) -> tuple[str, ...]:
+def read_window_shard_digests(folder: Path) -> tuple[str, ...]:
     """The digests of the shards that a run reads, empty before it has a window; StorageError when that is damaged.
 
     Without checking the rest of the window, which needs the compiler (replay_window/window.py).

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p.membership.addresses.monitor import AddressMonitor
+from p2p.membership.addresses.monitor import OwnAddressMonitor
 from p2p.node.display import NullDisplay
 from p2p.node.running import NodeRunOptions, run_node
 from ringrift_core.config.loading import load_settings
@@ -21,7 +21,7 @@ SOON_S = 90.0
 def test_the_next_record_of_a_node_names_where_it_was_reached(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     records: dict[int, tuple[tuple[str, ...], str]] = {}  # addresses, by session
 
-    async def look(whereabouts: AddressMonitor) -> None:
+    async def look(whereabouts: OwnAddressMonitor) -> None:
         own = whereabouts._source.state.members["here"]
         records[own.session] = own.addresses, own.raft_address
         if len(records) == 1:
@@ -33,7 +33,7 @@ def test_the_next_record_of_a_node_names_where_it_was_reached(tmp_path: Path, mo
         async with asyncio.timeout(SOON_S):
             return await run_node(settings, NodeRunOptions(must_listen=True), NullDisplay())
 
-    monkeypatch.setattr(AddressMonitor, "check_addresses", look)
+    monkeypatch.setattr(OwnAddressMonitor, "check_own_reachability", look)
     monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", "admin-token-of-the-test")
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = int(listener.getsockname()[1])

@@ -11,15 +11,15 @@ import pytest
 
 from managers.cluster.machine_reports import OWN_VERSIONS, PROTOCOL
 from managers.machine.state_manager import StateManager
-from managers.state.commands import FoundCluster, Join
+from managers.state.commands import InitClusterId, Join
 from p2p.api.listener_security import ListenerSecurity
 from p2p.api.peer.join import join_handlers, reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
-from p2p.api.server import ServerDependencies, open_listeners
+from p2p.api.server import ServerDependencies, serve_on_listeners
 from p2p.auth.credentials import Credentials, SecretToken
 from p2p.doctor.peer_probe import probe_peers
 from p2p.membership.addresses.reachability import DialBackService
-from p2p.membership.join.bootstrap import BootstrapResult, BootstrapRole
+from p2p.membership.join.bootstrap import BootstrapResult, FoundOrJoin
 from p2p.membership.join.peer_client import KeyProofClient
 from p2p.membership.join.stored_membership import load_own_addresses
 from p2p.node.cluster_link import wall_clock
@@ -69,7 +69,7 @@ async def reached(node: NodeSettings) -> tuple[str, ...] | None:
 async def member(stack: AsyncExitStack, node: NodeSettings, cluster_id: str, *, tries: bool = False) -> StateBuilder:
     """A member that lets others in, at its port; one of an earlier version does not try where they are reached."""
     cluster = StateBuilder()
-    cluster.do(FoundCluster(cluster_id=cluster_id))
+    cluster.do(InitClusterId(cluster_id=cluster_id))
     cluster.do(Join(node=node.node_id, session=1, cores=1, public_key=node_key(node.node_id).text))
     gate = access().build_auth_context(wall_clock, time.monotonic)
     handlers = join_handlers(build_admission(cluster, node.node_id, wall_clock))
@@ -78,7 +78,7 @@ async def member(stack: AsyncExitStack, node: NodeSettings, cluster_id: str, *, 
         handlers = {**handlers, **reachability_handlers(node_key(node.node_id), trials)}
     node.data_dir.mkdir(exist_ok=True)
     answering = ServerDependencies(handlers, access(), gate, RequestMetrics(gate.refusals.counts))
-    await stack.enter_async_context(open_listeners(answering, node, lambda _text: None, must_listen=True))
+    await stack.enter_async_context(serve_on_listeners(answering, node, lambda _text: None, must_listen=True))
     return cluster
 
 
@@ -89,12 +89,12 @@ def test_three_nodes_found_one_cluster_and_the_others_are_let_in(tmp_path: Path)
         said: list[str] = []
         others = [asyncio.ensure_future(entering(node, said)) for node in nodes[1:]]
         first = await entering(nodes[0], said)
-        assert first.kind is BootstrapRole.FOUNDER
+        assert first.kind is FoundOrJoin.FOUNDER
         async with AsyncExitStack() as stack:
             cluster = await member(stack, nodes[0], first.cluster_id)
             found = await asyncio.gather(*others)
             for entry in found:
-                assert (entry.kind, entry.cluster_id) == (BootstrapRole.FOLLOWER, first.cluster_id)
+                assert (entry.kind, entry.cluster_id) == (FoundOrJoin.FOLLOWER, first.cluster_id)
                 assert [it.node for it in entry.contacts] == ["a"]
             assert sorted(cluster.state.members) == ["a", "b", "c"]
             again = await entering(nodes[1], said)
@@ -120,7 +120,7 @@ def test_a_node_that_listens_everywhere_learns_where_it_is_reached_from_members_
             await member(stack, there, "c" * 32, tries=tries)
             told = {"host": everywhere, "peers": (f"{here}:{there.port}",)}
             node = settings(tmp_path, "n", free_port()).model_copy(update=told)
-            assert (await entering(node, [])).kind is BootstrapRole.FOLLOWER
+            assert (await entering(node, [])).kind is FoundOrJoin.FOLLOWER
             assert await reached(node) == ((f"{here}:{node.port}",) if tries else None)
 
     asyncio.run(run())
@@ -143,7 +143,7 @@ def test_nodes_find_themselves_in_the_list_and_each_other_before_there_is_a_clus
             for name, port in zip("abc", ports, strict=True)
         ]
         others = [asyncio.ensure_future(entering(node, [])) for node in nodes[1:]]
-        assert (await entering(nodes[0], [])).kind is BootstrapRole.FOUNDER
+        assert (await entering(nodes[0], [])).kind is FoundOrJoin.FOUNDER
         for task in others:
             task.cancel()
         await asyncio.gather(*others, return_exceptions=True)

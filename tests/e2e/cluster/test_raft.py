@@ -173,7 +173,7 @@ async def alone(group: RaftGroup) -> None:
         child = served._child
         assert child is not None
         child._writer.transport.abort()  # as if the control process had been killed
-        await until(lambda: served.pid not in {None, pid})
+        await until(lambda: served.raft_process_pid not in {None, pid})
         assert child._popen.poll() == 0
         await write(served, b"z")
         assert served.state == (b"from", b"before", b"x", b"y", b"z")

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from managers.state.commands import AddNet, Command, CommandPayload, FoundCluster, Promote, encode
-from p2p.node.data_folder import open_stopped_state
+from managers.state.commands import AddNet, CommandEnvelope, CommandPayload, InitClusterId, Promote, encode
+from p2p.node.data_folder import open_stopped_node_state
 from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry
 from tests.support.builders.cluster_state import GAME
@@ -38,15 +38,15 @@ def crowned(folder: Path) -> str:
     net = saved_net(folder.parent, 1)
     ModelRegistry(NodeFolder(folder).models).register(net.path, NOW)
     bodies: tuple[CommandPayload, ...] = (
-        FoundCluster(cluster_id=OLD),
+        InitClusterId(cluster_id=OLD),
         AddNet(game=GAME, sha256=net.sha256, version=1, parent=None, size_bytes=1, evaluations=0, samples_total=0),
         Promote(game=GAME, candidate=net.sha256, expected=None, how="manual", reason="a test", evidence=None),
     )
 
     async def write() -> None:
-        async with open_stopped_state(Settings.model_validate({"node": {"data_dir": str(folder)}})) as consensus:
+        async with open_stopped_node_state(Settings.model_validate({"node": {"data_dir": str(folder)}})) as consensus:
             for number, body in enumerate(bodies, 1):
-                command = Command(client="test", sequence=number, at=1e9, body=body)
+                command = CommandEnvelope(client="test", sequence=number, at=1e9, body=body)
                 result = await consensus.propose(encode(command), 10.0)
                 assert result.accepted, result.reason
 

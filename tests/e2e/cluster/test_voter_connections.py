@@ -95,11 +95,11 @@ def test_two_voters_connect_whichever_can_dial():
             await until(lambda: (A, b"there") in b.told.heard)
             assert b.links.send(A, b"x" * 3_000_000)
             await until(lambda: (B, b"x" * 3_000_000) in a.told.heard)
-            assert a.links.measure_round_trip_s() > 0
+            assert a.links.longest_round_trip_s() > 0
             a.links.disconnect(B, "")
-            assert a.links.measure_round_trip_s() > 0, "timeouts must not shrink when a distant voter is lost"
+            assert a.links.longest_round_trip_s() > 0, "timeouts must not shrink when a distant voter is lost"
             a.links.set_peers([])
-            assert a.links.measure_round_trip_s() == 0
+            assert a.links.longest_round_trip_s() == 0
 
     for dials in ((True, True), (True, False), (False, True)):
         asyncio.run(run(*dials))
@@ -125,9 +125,9 @@ def test_the_smaller_ids_dial_takes_the_place_of_the_larger_ones():
             a.links.set_peers([b.nowhere()])
             b.links.set_peers([a.peer()])
             await until(lambda: a.links.connected_peers and b.links.connected_peers)
-            assert a.links._live[B].dialler == B
+            assert a.links._live[B].dialler_id == B
             link = await dial(a.links, b)
-            await until(lambda: b.links._live.get(A) is not None and b.links._live[A].dialler == A)
+            await until(lambda: b.links._live.get(A) is not None and b.links._live[A].dialler_id == A)
             assert a.links._live[B] is link
             for end, other in ((a, B), (b, A)):
                 assert [what for _, what in end.told.heard] == ["+", "-", "+"]
@@ -148,7 +148,7 @@ async def dial(links: VoterConnections, to: End) -> module.VoterConnection:
 
 
 def same_dialler(a: End, b: End) -> bool:
-    return a.links._live[b.node].dialler == b.links._live[a.node].dialler
+    return a.links._live[b.node].dialler_id == b.links._live[a.node].dialler_id
 
 
 def test_a_peer_that_goes_is_told_of_and_comes_back_by_itself():
@@ -291,9 +291,9 @@ def test_a_voter_that_is_too_old_for_the_log_is_disconnected_at_once(monkeypatch
             a.links.set_peers([b.peer()])
             b.links.set_peers([a.peer()])
             await until(lambda: a.links.connected_peers)
-            a.links.require_schema(1)
+            a.links.enforce_min_schema(1)
             assert a.links.send(B, b"schema 1")
-            a.links.require_schema(2)
+            a.links.enforce_min_schema(2)
             assert not a.links.send(B, b"schema 2")
             assert not (await dial(b.links, a)).handshake_done.done()
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from p2p.api.peer.file_exchange import download_parent_handlers
+from p2p.api.peer.file_exchange import chain_parent_handlers
 from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
 from p2p.exchange.transfer.chain_download import STARVED_S
 from p2p.exchange.transfer.chain_planner import RelayChainPlanner
@@ -43,7 +43,7 @@ class Swarm:
         self.fetchers: dict[str, FileFetcher] = {}
         path = folder / "net.pth"
         path.write_bytes(NET)
-        self.holders["maker"].catalogue.serve_unlisted(SHA256, path)
+        self.holders["maker"].catalogue.add_unlisted_file(SHA256, path)
 
     async def start(self, stack: AsyncExitStack, name: str, blob: Handler | None = None) -> None:
         """Let a node answer and fetch; `blob` answers in its place when it is asked for chunks."""
@@ -55,7 +55,7 @@ class Swarm:
         self.fetchers[name] = fetcher
         handlers = {
             **holder.handlers(),
-            **download_parent_handlers(plans),
+            **chain_parent_handlers(plans),
             **({"GET /blobs/{sha256}": blob} if blob else {}),
         }
         await stack.enter_async_context(self.mesh.serving(name, handlers))
@@ -153,7 +153,7 @@ def test_a_net_that_waits_in_the_chain_holds_no_slot(tmp_path: Path, monkeypatch
 
     async def test(swarm: Swarm) -> None:
         (path := tmp_path / "weights").write_bytes(b"weights")
-        swarm.holders["maker"].catalogue.serve_unlisted(sha256 := hashlib.sha256(b"weights").hexdigest(), path)
+        swarm.holders["maker"].catalogue.add_unlisted_file(sha256 := hashlib.sha256(b"weights").hexdigest(), path)
         net = asyncio.ensure_future(swarm.fetch("node-0"))
         await waiting.wait()
         await asyncio.wait_for(swarm.fetchers["node-0"].fetch(sha256, "weights", GAME, ["maker"]), 20)

@@ -9,10 +9,10 @@ import pytest
 
 from managers.cluster.net_reports import PendingNetDownload
 from managers.jobs.spec_builder import build_job_spec
-from managers.state.commands import Cancel, Leave
+from managers.state.commands import Cancel, RemoveMember
 from managers.state.ports import LaunchError
-from managers.state.records.tasks import GateOptions, GauntletTask, SelfplayTask
-from p2p.exchange.messages import ChunkList
+from managers.state.records.tasks import GauntletOptions, GauntletTask, SelfplayTask
+from p2p.exchange.messages import ChunkDigestList
 from p2p.exchange.replication import shard_replicator
 from p2p.exchange.transfer.incoming_files import PartialFile
 from p2p.file_services import job_inputs
@@ -69,9 +69,9 @@ def test_a_shard_that_is_offered_at_once_is_copied_without_a_pass(tmp_path: Path
         new, cluster = world["n1"].exchange.new_shards, world.mesh.cluster
         job = cluster.job(cluster.enqueue(selfplay()))
         for number in (1, 2):
-            new.on_report(job, {"event": "shard", "name": f"{world['n1'].make(number)}.npz"})
-        new.on_report(job, {"event": "progress", "games": 3})
-        new.on_report(job, {"event": "shard", "name": "missing.npz"})
+            new.queue_reported_shard(job, {"event": "shard", "name": f"{world['n1'].make(number)}.npz"})
+        new.queue_reported_shard(job, {"event": "progress", "games": 3})
+        new.queue_reported_shard(job, {"event": "shard", "name": "missing.npz"})
         await new.push_pending()
         assert sorted([*world["n2"].shards(), *world["n3"].shards()]) == sorted(world["n1"].shards())
         await world.look()
@@ -84,9 +84,9 @@ def test_a_shard_that_is_offered_at_once_is_copied_without_a_pass(tmp_path: Path
 def test_a_pass_looks_at_the_shards_only_when_something_has_changed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """There may be a million of them."""
     compared = []
-    wanted_here = shard_replicator.shards_to_replicate
+    wanted_here = shard_replicator.missing_assigned_shards
     monkeypatch.setattr(
-        shard_replicator, "shards_to_replicate", lambda *given: compared.append(given) or wanted_here(*given)
+        shard_replicator, "missing_assigned_shards", lambda *given: compared.append(given) or wanted_here(*given)
     )
 
     async def test(world: ExchangeCluster) -> None:
@@ -202,7 +202,7 @@ def test_a_champion_comes_from_its_maker_and_is_told_by_everybody(tmp_path: Path
             assert await world[name].exchange.models.fetch_missing() == 0
             world[name].champions[GAME] = sha256
         await world["n1"].exchange.peers.refresh()
-        assert world["n1"].exchange.peers.champions == {"n2": {GAME: sha256}, "n3": {GAME: sha256}}
+        assert world["n1"].exchange.peers.installed_champions == {"n2": {GAME: sha256}, "n3": {GAME: sha256}}
 
     run(tmp_path, test)
 
@@ -217,13 +217,13 @@ def test_every_node_knows_how_far_a_champion_is_on_the_others_and_why_it_does_no
 
         async def told() -> PendingNetDownload | None:
             await first.peers.refresh()
-            return first.awaited_nets["n2"].get(blob.sha256)
+            return first.awaited_champions_by_node["n2"].get(blob.sha256)
 
         await second.models.fetch_missing()
         found = await told()
         assert found is not None
         assert (found.share, "cannot be fetched" in found.problem) == (0.0, True)
-        content = ChunkList(size_bytes=blob.size_bytes, chunks=digests)
+        content = ChunkDigestList(size_bytes=blob.size_bytes, chunks=digests)
         part = PartialFile(second_folder := world["n2"].folder.incoming_nets, blob.sha256, content)
         make_folder(second_folder)
         async with second.fetcher.incoming.track_download(part, lingers=False) as file:
@@ -246,7 +246,7 @@ def test_a_champion_whose_maker_is_gone_comes_from_whoever_has_it(tmp_path: Path
     async def test(world: ExchangeCluster) -> None:
         sha256 = world["n3"].put_net(random_content(0.5))
         world.mesh.cluster.add_champion(sha256)
-        world.mesh.cluster.do(Leave(node="n1"))
+        world.mesh.cluster.do(RemoveMember(node="n1"))
         assert await world["n2"].exchange.models.fetch_missing() == 1
 
     run(tmp_path, test)
@@ -255,7 +255,7 @@ def test_a_champion_whose_maker_is_gone_comes_from_whoever_has_it(tmp_path: Path
 def test_a_gauntlet_that_was_played_elsewhere_comes_to_whoever_decides(tmp_path: Path):
     async def test(world: ExchangeCluster) -> None:
         task = GauntletTask(
-            game=GAME, candidate=digest(7), champion=None, candidate_number=1, seed=1, form=GateOptions()
+            game=GAME, candidate=digest(7), champion=None, candidate_number=1, seed=1, form=GauntletOptions()
         )
         path = write_gauntlet(world["n1"].folder.results(GAME), played(task))
         world.mesh.cluster.train_and_gate(digest(7), result=path.stem)

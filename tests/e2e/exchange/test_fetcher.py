@@ -42,7 +42,7 @@ def exchange(tmp_path: Path, holders: dict[str, FileHolder], test: Test) -> None
         mesh.join("me", *holders)
         async with AsyncExitStack() as stack:
             for name, holder in holders.items():
-                await asyncio.to_thread(holder.catalogue.read_contents)
+                await asyncio.to_thread(holder.catalogue.scan_if_stale)
                 await stack.enter_async_context(mesh.serving(name, holder.handlers()))
             calls = await stack.enter_async_context(mesh.calls("me"))
             await test(build_fetcher(calls, tmp_path / "me"), holders)
@@ -61,7 +61,7 @@ def holding(tmp_path: Path, names: str, content: bytes = BIG) -> dict[str, FileH
 
 def only(holder: FileHolder) -> FileRef:
     """The one file that a node holds."""
-    (ref,) = holder.catalogue.read_contents().refs
+    (ref,) = holder.catalogue.scan_if_stale().refs
     return ref
 
 
@@ -208,7 +208,7 @@ def test_a_manifest_of_another_shard_is_refused(tmp_path: Path):
     write_fake_shard(holders["a"].folder.shards(GAME), b"another one")
 
     async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
-        big, small = sorted(holders["a"].catalogue.read_contents().refs, key=lambda ref: -ref.size_bytes)
+        big, small = sorted(holders["a"].catalogue.scan_if_stale().refs, key=lambda ref: -ref.size_bytes)
         with pytest.raises(FetchError, match="is for a different shard"):
             await fetched(fetcher, holders, big.model_copy(update={"manifest": small.manifest}))
         with pytest.raises(FetchError, match="it belongs to hex8_2p"):
@@ -256,7 +256,7 @@ def test_shards_hold_no_slot_while_their_check_fetches_another_file(tmp_path: Pa
     holder, net = FileHolder(tmp_path / "a"), tmp_path / "net.pth"
     shards = [write_fake_shard(holder.folder.shards(GAME), bytes([number])).blob.sha256 for number in range(6)]
     net.write_bytes(b"net")
-    holder.catalogue.serve_unlisted(sha256 := hashlib.sha256(b"net").hexdigest(), net)
+    holder.catalogue.add_unlisted_file(sha256 := hashlib.sha256(b"net").hexdigest(), net)
 
     async def test(fetcher: FileFetcher, _holders: dict[str, FileHolder]) -> None:
         all_downloaded = asyncio.Barrier(len(shards))

@@ -34,7 +34,7 @@ def test_every_shard_gets_two_copies_also_after_a_loss_though_each_node_reads_th
         assert [await world.look() for _ in range(2)] == [len(NAMES), 0]
         assert copies(world) == made
         assert {world.count(name) for name in NAMES} == {2}
-        assert {len(world[name].exchange.peers.champions) for name in NAMES} == {3}
+        assert {len(world[name].exchange.peers.installed_champions) for name in NAMES} == {3}
         world.silent = {"n1"}
         for _ in range(2):
             await world.look(*NAMES[1:])
@@ -54,7 +54,7 @@ def test_a_training_gets_the_shards_of_all_nodes_and_their_lists_are_forgotten_l
         await world["n1"].exchange.inputs.fetch(cluster.job(cluster.enqueue(training())))
         assert world["n1"].shards() == made
         await world.look("n1", "n1")
-        assert len(world["n1"].exchange.peers.champions) == 3
+        assert len(world["n1"].exchange.peers.installed_champions) == 3
 
     run(tmp_path, test, NAMES)
 
@@ -92,7 +92,7 @@ def test_the_games_of_a_guest_count_once_when_its_keeper_changes(tmp_path: Path)
         real(world[GUEST], 1)
         for _ in range(2):
             await world.look()
-        world.mesh.cluster.do(*world[keeper(world)].counter.decide(world.mesh.state).commands)
+        world.mesh.cluster.do(*world[keeper(world)].counter.decide_count_updates(world.mesh.state).commands)
         world.silent = {name for name in NAMES[:6] if world[name].shards()}  # as unknown as distant nodes
         await world.look(keeper(world))
         assert counted(world[keeper(world)], world) == {}

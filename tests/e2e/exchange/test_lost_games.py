@@ -29,7 +29,7 @@ async def play(world: ExchangeCluster, node: str, numbers: range) -> None:
     for number in numbers:
         world[node].make(number, rows=1000)
     await world.look(node)
-    world.mesh.cluster.apply_decision(world[node].counter.decide(world.mesh.state))
+    world.mesh.cluster.apply_decision(world[node].counter.decide_count_updates(world.mesh.state))
 
 
 def queue_training(cluster: StateBuilder) -> list:
@@ -55,7 +55,7 @@ def test_lost_games_are_played_again(tmp_path, loss, left, has_net):
         if loss == "index":
             node.folder.shard_index.unlink()
             shards.mkdir()
-            node.counter.decide(cluster.state)
+            node.counter.decide_count_updates(cluster.state)
 
         for _ in range(job.attempts_max):
             assert cluster.learner().untrained_data.games == 8, "their machine may return"

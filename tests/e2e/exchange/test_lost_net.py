@@ -9,7 +9,7 @@ import pytest
 from managers.state.commands import TakeRole
 from p2p.exchange.replication import model_replicator
 from p2p.exchange.transfer.parallel_download import FetchError
-from ringrift_core.config.sections import ExchangeSettings
+from ringrift_core.config.sections import FileExchangeSettings
 from tests.e2e.exchange.test_exchange import ExchangeCluster
 from tests.support.nodes.file_holder import GAME, random_content
 
@@ -17,7 +17,7 @@ from tests.support.nodes.file_holder import GAME, random_content
 @pytest.fixture
 def world(tmp_path: Path, monkeypatch) -> ExchangeCluster:
     monkeypatch.setattr(model_replicator, "LOST_S", 0.0)
-    made = ExchangeCluster(tmp_path, ExchangeSettings())
+    made = ExchangeCluster(tmp_path, FileExchangeSettings())
     for name in ("n1", "n2"):
         made.join(name)
     made.mesh.cluster.do(TakeRole(role="LEADER", node="n1", session=1, lease_s=1000, term=1))
@@ -48,7 +48,7 @@ def test_a_net_that_nobody_can_send_is_lost_until_its_machine_is_back(world: Exc
 
 
 def test_a_net_is_not_lost_while_its_download_makes_progress(world: ExchangeCluster, monkeypatch):
-    download = SimpleNamespace(received_share=0.0, at=0.0)
+    download = SimpleNamespace(received_fraction=0.0, at=0.0)
     monkeypatch.setattr(model_replicator, "LOST_S", 60.0)
     monkeypatch.setattr(model_replicator, "PAUSE_PASSES", 0)
     monkeypatch.setattr(model_replicator, "monotonic", lambda: download.at)
@@ -66,7 +66,7 @@ def test_a_net_is_not_lost_while_its_download_makes_progress(world: ExchangeClus
             monkeypatch.setattr(leader.fetcher.incoming, "get", lambda _: download)
             world.mesh.cluster.train_net("a" * 64)
             for share in (0.0, 0.3, 0.6, 0.6):
-                download.received_share = share
+                download.received_fraction = share
                 await leader.models.fetch_missing()
             assert leader.lost == {"a" * 64}
 

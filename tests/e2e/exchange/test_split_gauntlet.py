@@ -6,7 +6,7 @@ from pathlib import Path
 
 from managers.state.commands import Assign, Cancel, Complete, Enqueue
 from managers.state.records.tasks import GauntletPartOutcome, GauntletPartTask, GauntletTask
-from ringrift_core.evaluation.gate.part_offer import OfferedPart, read_offer
+from ringrift_core.evaluation.gate.part_offer import DelegatedChunk, read_delegated_chunks
 from ringrift_core.evaluation.matches.stored_match import write_match
 from ringrift_core.storage import make_folder
 from tests.e2e.exchange.test_exchange import ExchangeCluster, run
@@ -46,13 +46,13 @@ class Judged:
         path = write_match(self.world[node].folder.parts(GAME), stored_match())
         return hashlib.sha256(path.read_bytes()).hexdigest(), path
 
-    async def look(self) -> tuple[OfferedPart, ...]:
+    async def look(self) -> tuple[DelegatedChunk, ...]:
         await self.world["n1"].exchange.parts.fetch_missing()
-        return read_offer(self.offered_parts).parts
+        return read_delegated_chunks(self.offered_parts).parts
 
 
-def claimed(first: int, file: Path | None = None) -> OfferedPart:
-    return OfferedPart(row=0, first=first, last=first + 3, file=None if file is None else str(file))
+def claimed(first: int, file: Path | None = None) -> DelegatedChunk:
+    return DelegatedChunk(row=0, first=first, last=first + 3, file=None if file is None else str(file))
 
 
 def test_a_part_is_claimed_while_it_is_played_and_here_once_it_was(tmp_path: Path):
@@ -65,7 +65,7 @@ def test_a_part_is_claimed_while_it_is_played_and_here_once_it_was(tmp_path: Pat
         here = world["n1"].folder.parts(GAME) / made.name
         assert await judged.look() == (claimed(25, here),)
         assert here.read_bytes() == made.read_bytes()
-        assert (await asyncio.to_thread(world["n2"].exchange.catalogue.read_contents)).refs == ()
+        assert (await asyncio.to_thread(world["n2"].exchange.catalogue.scan_if_stale)).refs == ()
 
     run(tmp_path, test, ("n1", "n2"))
 

@@ -14,7 +14,7 @@ from managers.state.commands import SetSyncStrategy, TakeRole
 from managers.state.records.members import LEADER
 from p2p.exchange import node_files
 from ringrift_core.config.schema import Settings
-from ringrift_core.config.sections import ExchangeSettings
+from ringrift_core.config.sections import FileExchangeSettings
 from ringrift_core.jobs.selfplay import REPORT_EVERY_S
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
 from tests.support.builders.cluster_state import StateBuilder
@@ -96,7 +96,7 @@ def test_an_ephemeral_champion_waits_for_no_poll(tmp_path: Path, strategy):
         before, models, installer = world.mesh.state, world["n2"].exchange.models, asyncio.Event()
         models.wake_installer = installer.set
         publish(world)
-        models.on_state_change(before, world.mesh.state)
+        models.wake_on_new_champion(before, world.mesh.state)
         assert await models.fetch_missing() == 1
         assert models.passes.wake.is_set() == installer.is_set() == (strategy == "ephemeral")
 
@@ -110,7 +110,7 @@ def test_neighbours_request_a_receipt_once(tmp_path: Path):
         world["n2"].champions[GAME] = sha256
         for _ in range(2):
             await world.look("n3")
-            assert world["n3"].exchange.all_receipts["n2"][sha256].bytes_from == {"n1": len(NET)}
+            assert world["n3"].exchange.download_receipts["n2"][sha256].bytes_from == {"n1": len(NET)}
             world["n2"].exchange.fetcher.receipts.clear()
 
     run(tmp_path, test)
@@ -120,7 +120,7 @@ def test_neighbours_request_a_receipt_once(tmp_path: Path):
 def test_an_ephemeral_node_offers_new_games_at_once(tmp_path: Path, strategy):
     async def test(world: ExchangeCluster) -> None:
         stem, new_shards = world["n1"].make(1), world["n1"].exchange.new_shards
-        new_shards.on_report(None, {"event": "shard", "name": stem})
+        new_shards.queue_reported_shard(None, {"event": "shard", "name": stem})
         await new_shards.push_pending()
         assert (stem in world["n2"].shards()) == (strategy == "ephemeral")
 
@@ -129,7 +129,7 @@ def test_an_ephemeral_node_offers_new_games_at_once(tmp_path: Path, strategy):
 
 @pytest.mark.parametrize("node", ["n1", GUEST])
 def test_ephemeral_jobs_write_their_games_in_time_for_a_copy(tmp_path: Path, node):
-    settings, job = Settings(exchange=ExchangeSettings(strategy="ephemeral")), SimpleNamespace(node=node, game=GAME)
+    settings, job = Settings(exchange=FileExchangeSettings(strategy="ephemeral")), SimpleNamespace(node=node, game=GAME)
     options = shard_writing_options(
         LiveSettings(settings, StateBuilder()), NodeFolder(tmp_path), job, is_guest=node == GUEST
     )

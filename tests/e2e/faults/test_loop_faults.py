@@ -16,7 +16,7 @@ import pytest
 
 from managers.cluster.self_report import OwnMemberFields
 from managers.events.event_router import EventRouter
-from managers.jobs.local.launcher import JOB_COMMAND, LauncherSettings, LocalLauncher
+from managers.jobs.local.launcher import JOB_COMMAND, LocalLauncher, WatchdogAndLogSettings
 from managers.local_node import NodeSession
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus
@@ -28,7 +28,7 @@ from managers.state.commands import AddNet, HaltAll, Promote, ResumeAll
 from managers.state.machine import StateMachine
 from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job, JobStatus
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
@@ -49,7 +49,7 @@ NO_TORCH = "raise ModuleNotFoundError(\"No module named 'torch'\", name='torch')
 class LoopFaults:
     """What a test may change under a running node."""
 
-    environment: Mapping[str, str] = field(default_factory=process_environment)
+    environment: Mapping[str, str] = field(default_factory=copy_environment)
     command: Sequence[str] = JOB_COMMAND  # of a job, before its spec
     speed: float = 1.0  # of the clock by which jobs are watched
     wall: Callable[[], float] = time.time
@@ -101,7 +101,7 @@ class FullFiles(DiskFolder):
 async def node(settings: Settings, world: LoopFaults, session: int = 1) -> AsyncIterator[Pipeline]:
     """As p2p/node/orchestrator.py puts a node together, in a world that can be changed."""
     folder = NodeFolder(settings.node.data_dir)
-    watch = LauncherSettings(hang_s=settings.jobs.hang_seconds, stop_s=settings.jobs.stop_seconds, sample_s=0.5)
+    watch = WatchdogAndLogSettings(hang_s=settings.jobs.hang_seconds, stop_s=settings.jobs.stop_seconds, sample_s=0.5)
 
     def on_report(job: Job, report: JobMessage) -> None:
         world.reports.append((job.id, report))
@@ -195,8 +195,8 @@ def test_without_torch_training_says_so_and_the_other_selfplay_goes_on(tmp_path:
     stand_in = tmp_path / "stand_in" / "torch"
     stand_in.mkdir(parents=True)
     (stand_in / "__init__.py").write_text(NO_TORCH)
-    paths = os.pathsep.join([str(stand_in.parent), *process_environment().get("PYTHONPATH", "").split(os.pathsep)])
-    world = LoopFaults(environment={**process_environment(), "PYTHONPATH": paths})
+    paths = os.pathsep.join([str(stand_in.parent), *copy_environment().get("PYTHONPATH", "").split(os.pathsep)])
+    world = LoopFaults(environment={**copy_environment(), "PYTHONPATH": paths})
     settings = tiny(
         tmp_path, {"node.cores": 2, "games": (GAME, OTHER), "selfplay.bootstrap_games": 16, "jobs.attempts_max": 1}
     )

@@ -19,8 +19,8 @@ from ringrift_core.players.names import UNIFORM_DIGEST
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.reader import handle_request
-from ringrift_core.selfplay.shard import write_columns
-from ringrift_core.selfplay.shard_manifest import ShardPart, ShardPlayer
+from ringrift_core.selfplay.shard import write_shard_columns
+from ringrift_core.selfplay.shard_manifest import MergedSourceShard, ShardPlayer
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
 from tests.support.builders.cluster_state import add_net_command, training
 from tests.support.nodes.file_holder import GAME, NOON
@@ -68,19 +68,22 @@ def play(world: ExchangeCluster, guest: str, games=4, fault="", seed=0) -> str:
         case "sims":
             head = replace(head, search={**head.search, "sims": 1})
         case "merged":
-            parts = ShardPart("a" * 16, games - 1, made.manifest.counts.samples, 0), ShardPart("b" * 16, 1, 0, 0)
-    return write_columns(world[guest].folder.shards(GAME), columns, head, parts).stem
+            parts = (
+                MergedSourceShard("a" * 16, games - 1, made.manifest.counts.samples, 0),
+                MergedSourceShard("b" * 16, 1, 0, 0),
+            )
+    return write_shard_columns(world[guest].folder.shards(GAME), columns, head, parts).stem
 
 
 async def count(world: ExchangeCluster) -> None:
     await world.look()
     for node in world.nodes.values():
-        world.mesh.cluster.apply_decision(node.counter.decide(world.mesh.state))
+        world.mesh.cluster.apply_decision(node.counter.decide_count_updates(world.mesh.state))
 
 
 async def fetch_for_training(world: ExchangeCluster, node: str) -> set[str]:
     cluster = world.mesh.cluster
-    (job,) = cluster.state.jobs.for_game(GAME, "training") or [cluster.job(cluster.enqueue(training()))]
+    (job,) = cluster.state.jobs.active_for_game(GAME, "training") or [cluster.job(cluster.enqueue(training()))]
     await world[node].exchange.inputs.fetch(job)
     return world[node].shards()
 
@@ -142,9 +145,9 @@ def test_other_guests_find_the_three_kinds_of_fault_and_the_games_are_retracted(
             world.elapsed_s += pause_s
             async with asyncio.TaskGroup() as tasks:
                 world[OWNER].exchange.audits.start_due_audits(tasks)
-        assert world[OWNER].exchange.accused.keys() == {C, D, E}
+        assert world[OWNER].exchange.audit_failures.keys() == {C, D, E}
         assert await fetch_for_training(world, A) == honest
-        assert not world[OWNER].exchange.policy.may_report_games(C)
+        assert not world[OWNER].exchange.policy.may_report_game_count(C)
         assert not any(it.shard.is_relative_to(tmp_path / OWNER) for it in questions)
 
     run(tmp_path, test, (OWNER, *GUESTS))
@@ -176,7 +179,7 @@ def test_a_guest_that_leaves_nothing_to_search_again_is_named_but_not_accused(tm
             made = played(tmp_path / "aside", evaluator, seed=seed, games=110, settings=FAST)
             head = replace(made.manifest.header, created_at=NOON, players=(ShardPlayer("net", NET_DIGEST),))
             takeovers = None if kept is None else tuple((made.columns.counts - kept).tolist())
-            write_columns(world[guest].folder.shards(GAME), made.columns, head, takeovers=takeovers)
+            write_shard_columns(world[guest].folder.shards(GAME), made.columns, head, takeovers=takeovers)
         await world.look(OWNER)
         owner = world[OWNER].exchange
         for pause_s in (0, INTERVAL_S):
@@ -184,10 +187,10 @@ def test_a_guest_that_leaves_nothing_to_search_again_is_named_but_not_accused(tm
             async with asyncio.TaskGroup() as tasks:
                 owner.audits.start_due_audits(tasks)
         assert {finding.node for finding in owner.conditions} == (set() if kept else {A, INVITED})
-        assert not owner.accused
+        assert not owner.audit_failures
         assert world[INVITED].shards() <= world[OWNER].shards()
 
-    monkeypatch.setattr(PeerFileExchange, "fetch_shard_player", fetch_player)
+    monkeypatch.setattr(PeerFileExchange, "fetch_shard_player_net", fetch_player)
     run(tmp_path, test, (OWNER, A, B, INVITED))
 
 
@@ -216,15 +219,15 @@ def test_beside_a_node_of_an_earlier_release_the_owner_verifies_and_counts_each_
         await count(world)
         async with world.mesh.serving(B, world[B].exchange.handlers):
             for name in (OWNER, A):
-                await world[name].exchange.policy.update()
-                assert not world[name].exchange.policy.is_audited(A)
+                await world[name].exchange.policy.decide_or_poll_policy()
+                assert not world[name].exchange.policy.is_audited_guest(A)
             assert [it.node for it in world[OWNER].exchange.conditions] == [B]
             stem = play(world, B)
             await world.look(OWNER)
             assert world[OWNER].shards() == {stem}
         world.silent.add(B)
-        await world[OWNER].exchange.policy.update()
-        assert world[OWNER].exchange.policy.is_audited(A)
+        await world[OWNER].exchange.policy.decide_or_poll_policy()
+        assert world[OWNER].exchange.policy.is_audited_guest(A)
 
     run(tmp_path, test, (OWNER, A, B))
 
@@ -237,10 +240,10 @@ def test_a_leader_of_an_earlier_release_is_asked_for_its_policy_once(tmp_path):
             await policy.poll_leader()
         world.mesh.addresses[OWNER] = address
         await policy.poll_leader()
-        assert not policy.is_audited(A)
+        assert not policy.is_audited_guest(A)
         world.mesh.cluster.do(TakeRole(role=LEADER, node=OWNER, session=1, lease_s=60, term=2))
         await policy.poll_leader()
-        assert policy.is_audited(A)
+        assert policy.is_audited_guest(A)
 
     run(tmp_path, test, (OWNER, A))
 
@@ -260,8 +263,8 @@ def test_all_nodes_take_who_is_audited_from_the_cluster_settings(tmp_path):
         policies = [node.exchange.policy for node in world.nodes.values()]
         for trusted, expected in (("own", False), ("rented", True)):
             for policy in policies:
-                await policy.update()
+                await policy.decide_or_poll_policy()
             world.mesh.cluster.configure({"jobs.trained_by": trusted})
-            assert {policy.is_audited(A) for policy in policies} == {expected}
+            assert {policy.is_audited_guest(A) for policy in policies} == {expected}
 
     run(tmp_path, test, (OWNER, A))

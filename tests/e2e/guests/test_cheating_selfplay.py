@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from managers.audit.member_reliability import MemberReliability
+from managers.audit.member_reliability import UnreliableMemberTracker
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Drain
 from managers.state.records.tasks import SelfplayTask
@@ -10,7 +10,7 @@ from p2p.exchange.audits import withdrawn_guests
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
-from ringrift_core.selfplay.shard import read_shard, write_columns
+from ringrift_core.selfplay.shard import read_shard, write_shard_columns
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, only_replay, run
 from tests.support.builders.training_shards import shard
 from tests.support.nodes.file_holder import GAME
@@ -37,7 +37,7 @@ def test_a_guest_that_plays_at_random_is_accused_and_gets_no_more_jobs(tmp_path,
         assert world[LIAR].shards().isdisjoint(world["n1"].shards() | world["n2"].shards()), "what it made is deleted"
         assert [it for it in caplog.messages if LIAR in it and "all other shards" in it]
 
-        reliance = MemberReliability(LiveSettings(Settings()))
+        reliance = UnreliableMemberTracker(LiveSettings(Settings()))
         assert reliance.drain_suspects(world.mesh.state, accused).commands == (Drain(node=LIAR),)
         assert LIAR in reliance.quarantined
         assert not reliance.drain_suspects(world.mesh.state, accused).commands, "a person may let it go on"
@@ -61,7 +61,7 @@ def test_a_guest_whose_games_do_not_replay_is_accused_until_a_person_lets_it_go_
         await world.look()
         made = read_shard(shard(world[LIAR].folder.root / "aside"))
         turned = replace(made.columns, winners=3 - made.columns.winners)
-        write_columns(world[LIAR].folder.shards(GAME), turned, made.manifest.header)
+        write_shard_columns(world[LIAR].folder.shards(GAME), turned, made.manifest.header)
         await world.look()
         assert "winner" in accused_by(world, "n1", "n2")[LIAR]
         monkeypatch.setattr(withdrawn_guests, "DRAIN_S", -1.0)
@@ -103,4 +103,4 @@ def test_the_games_of_a_withdrawn_guest_are_deleted_on_all_nodes_and_come_back_i
 
 
 def accused_by(world: ExchangeCluster, *names: str) -> dict[str, str]:
-    return {guest: why for name in names for guest, why in world[name].exchange.accused.items()}
+    return {guest: why for name in names for guest, why in world[name].exchange.audit_failures.items()}

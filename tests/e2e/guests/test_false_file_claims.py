@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from managers.files.file_ref import FileRef
-from managers.state.commands import ReportDataCount
+from managers.state.commands import ReportSelfplayCount
 from p2p.exchange.replication import placement
 from p2p.exchange.replication.placement import Holders
 from p2p.exchange.replication.shard_replicator import REFUSED_PASSES
-from ringrift_core.selfplay.shard import read_shard, write_columns
-from ringrift_core.selfplay.shard_manifest import PARTS_MAX, ShardPart
+from ringrift_core.selfplay.shard import read_shard, write_shard_columns
+from ringrift_core.selfplay.shard_manifest import PARTS_MAX, MergedSourceShard
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, ExchangeNode, only_replay, run
 from tests.support.builders.cluster_state import training
 from tests.support.builders.training_shards import games, shard
@@ -33,8 +33,8 @@ def replacing(node: ExchangeNode, stems: Sequence[str], first: int = 20) -> str:
     made = read_shard(shard(node.folder.root / "aside", games(count=40)[first : first + len(stems)]))
     counts = made.manifest.counts
     rows = [counts.samples, *[0] * (len(stems) - 1)]
-    parts = tuple(ShardPart(stem, 1, row, 0) for stem, row in zip(stems, rows, strict=True))
-    return write_columns(node.folder.shards(GAME), made.columns, made.manifest.header, parts).stem
+    parts = tuple(MergedSourceShard(stem, 1, row, 0) for stem, row in zip(stems, rows, strict=True))
+    return write_shard_columns(node.folder.shards(GAME), made.columns, made.manifest.header, parts).stem
 
 
 def real(node: ExchangeNode, number: int) -> str:
@@ -44,8 +44,8 @@ def real(node: ExchangeNode, number: int) -> str:
 
 def counted(node: ExchangeNode, world: ExchangeCluster) -> dict[str, int]:
     """The games that a node would report now, by their maker."""
-    bodies = node.counter.decide(world.mesh.state).commands
-    return {body.node: body.count.games for body in bodies if isinstance(body, ReportDataCount)}
+    bodies = node.counter.decide_count_updates(world.mesh.state).commands
+    return {body.node: body.count.games for body in bodies if isinstance(body, ReportSelfplayCount)}
 
 
 async def rounds(world: ExchangeCluster, count: int = 3) -> None:
@@ -76,8 +76,8 @@ def test_a_merged_shard_cannot_hide_further_games_behind_its_checked_parts(tmp_p
     async def test(world: ExchangeCluster) -> None:
         first, second = real(world[GUEST], 0), real(world[GUEST], 1)
         whole = read_shard(shard(tmp_path / "aside", games(count=40)))
-        parts = ShardPart(first, 2, 0, 0), ShardPart(second, 38, whole.manifest.counts.samples, 0)
-        write_columns(world[GUEST].folder.shards(GAME), whole.columns, whole.manifest.header, parts)
+        parts = MergedSourceShard(first, 2, 0, 0), MergedSourceShard(second, 38, whole.manifest.counts.samples, 0)
+        write_shard_columns(world[GUEST].folder.shards(GAME), whole.columns, whole.manifest.header, parts)
         await world.look()
         assert world["n1"].shards() == {first, second}
 
@@ -89,7 +89,7 @@ def test_a_text_that_calls_itself_a_merged_shard_of_others_is_not_even_kept(tmp_
         stems = [real(world["n1"], number) for number in range(2)]
         await world.look()
         manifest = write_fake_shard(world[GUEST].folder.shards(GAME), b"no games" * 14)
-        parts = tuple(ShardPart(stem, 1, 5, 0) for stem in stems)
+        parts = tuple(MergedSourceShard(stem, 1, 5, 0) for stem in stems)
         lie = replace(manifest, parts=parts)
         (world[GUEST].folder.shards(GAME) / f"{manifest.stem}.json").write_bytes(lie.to_json())
         await rounds(world)
@@ -182,7 +182,7 @@ def test_games_that_a_guest_offers_to_several_nodes_or_has_from_others_count_onc
         await world.look("n1", "n2")
         stolen = shard(world[GUEST].folder.shards(GAME), games(count=40)[2:4], hour=-1)
         assert stolen.stem == theirs
-        contents = await world[GUEST].exchange.catalogue.contents()
+        contents = await world[GUEST].exchange.catalogue.current_snapshot()
         for ref in contents.filter_refs("shard", GAME):
             for name in ("n1", "n2"):
                 for day in range(5):  # whatever it says of them

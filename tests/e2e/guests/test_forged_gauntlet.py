@@ -20,10 +20,10 @@ from managers.cluster.heartbeats import NodeReport
 from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.circuit_breaker import CircuitBreaker
-from managers.state.commands import Command, CommandPayload, Complete, Join, ReportDataCount, Start
-from managers.state.records.learners import DataCount
+from managers.state.commands import CommandEnvelope, CommandPayload, Complete, Join, MarkJobStarted, ReportSelfplayCount
+from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import GauntletOutcome, GauntletTask, TrainingOutcome
-from p2p.api.auth_middleware import AuthContext
+from p2p.api.auth_middleware import AuthDependencies
 from p2p.api.peer.join import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
@@ -85,7 +85,7 @@ class Liar:
 
     async def propose(self, body: CommandPayload) -> None:
         self.asked += 1
-        command = Command(client=f"{self.name}/1/lies", sequence=self.asked, at=time.time(), body=body)
+        command = CommandEnvelope(client=f"{self.name}/1/lies", sequence=self.asked, at=time.time(), body=body)
         answer = await self.post("/cluster/propose", command.model_dump_json())
         assert b'"accepted":true' in answer, answer
 
@@ -101,7 +101,7 @@ class Liar:
             for row in (await self.ask(f"/jobs?kind={kind}&status=active")).get("jobs", ()):
                 if row["node"] == self.name:
                     found = await self.ask(f"/jobs/{row['id']}")
-                    await self.propose(Start(job=str(found["id"]), fence=found["fence"]))
+                    await self.propose(MarkJobStarted(job=str(found["id"]), fence=found["fence"]))
                     return found
             await self.beat()
             await asyncio.sleep(0.5)
@@ -134,7 +134,7 @@ async def joined(cluster: ProcessCluster, folder: Path) -> AsyncIterator[Liar]:
     own = next(it for it in cluster.request("own", "GET", "/nodes")["nodes"] if it["node_id"] == "own")
     known = StateBuilder()
     known.do(Join(node="own", session=1, cores=1, public_key=own["public_key"]))
-    gate = AuthContext(
+    gate = AuthDependencies(
         credentials=Credentials(None, None),
         sessions=BrowserSessions(),
         refusals=RefusalLog(time.monotonic),
@@ -171,9 +171,9 @@ async def joined(cluster: ProcessCluster, folder: Path) -> AsyncIterator[Liar]:
 
 async def the_story(cluster: ProcessCluster, folder: Path) -> None:
     async with joined(cluster, folder) as liar:
-        count = DataCount(games=10**8, rows=10**10, evaluations=1, newest_at=time.time())
+        count = SelfplayCount(games=10**8, rows=10**10, evaluations=1, newest_at=time.time())
         with pytest.raises(CallRefusedError, match="403"):
-            await liar.propose(ReportDataCount(node=liar.name, game=GAME, count=count))
+            await liar.propose(ReportSelfplayCount(node=liar.name, game=GAME, count=count))
         training = await liar.job("training")
         net = saved_net(folder, 1)
         admit_net(liar.folder.models, net.path, KEY, NOW)

@@ -14,9 +14,18 @@ from managers.log.durable_log import DurableLog
 from managers.log.log_files import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from managers.state.bounds import COUNT_MAX
-from managers.state.commands import Assign, Command, CommandPayload, Complete, Enqueue, Join, ReportDataCount, encode
-from managers.state.records.learners import DataCount
-from managers.state.records.tasks import GateOptions
+from managers.state.commands import (
+    Assign,
+    CommandEnvelope,
+    CommandPayload,
+    Complete,
+    Enqueue,
+    Join,
+    ReportSelfplayCount,
+    encode,
+)
+from managers.state.records.learners import SelfplayCount
+from managers.state.records.tasks import GauntletOptions
 from tests.support.builders.cluster_state import (
     GAME,
     GAME_OF_THREE,
@@ -35,12 +44,12 @@ SETTINGS = (
 
 def claims() -> Iterator[CommandPayload]:
     """What the member w says, and a leader that believes it; each job is named after the seq that queues it."""
-    most = DataCount(games=COUNT_MAX, rows=COUNT_MAX, evaluations=COUNT_MAX)
+    most = SelfplayCount(games=COUNT_MAX, rows=COUNT_MAX, evaluations=COUNT_MAX)
     yield Join(node="w", session=1, cores=COUNT_MAX, gpus=COUNT_MAX, memory_bytes=COUNT_MAX)
     yield Join(node="x", session=1, cores=1)
-    yield ReportDataCount(game=GAME, node="w", count=most)
-    yield ReportDataCount(game=GAME, node="x", count=DataCount(games=1, rows=1))
-    task = training(GAME_OF_THREE, gate=GateOptions(), rows_made=COUNT_MAX)  # nobody could play on with its net
+    yield ReportSelfplayCount(game=GAME, node="w", count=most)
+    yield ReportSelfplayCount(game=GAME, node="x", count=SelfplayCount(games=1, rows=1))
+    task = training(GAME_OF_THREE, gate=GauntletOptions(), rows_made=COUNT_MAX)  # nobody could play on with its net
     yield Enqueue(task=task, priority=50)
     yield Assign(job=f"training-{GAME_OF_THREE}-5", node="w", session=1)
     losses = {f"loss {number}": 1.5 for number in range(30_000)}
@@ -57,7 +66,7 @@ def test_a_node_works_with_a_log_that_holds_what_no_machine_has(tmp_path: Path):
     NodeFolder(tmp_path).log.mkdir()
     log.recover()
     for number, body in enumerate(claims()):
-        log.append([encode(Command(client="w/1/X", sequence=number + 1, at=time.time(), body=body))])
+        log.append([encode(CommandEnvelope(client="w/1/X", sequence=number + 1, at=time.time(), body=body))])
     log.close()
 
     command = [str(BIN / "ringrift"), "loop", "--data-dir", str(tmp_path), "--game", GAME, "--json", "--cores", "1"]

@@ -13,7 +13,7 @@ from time import monotonic
 
 import pytest
 
-from p2p.rental.machine_order import PORT, build_machine_order
+from p2p.rental.machine_order import PORT, build_launch_spec
 from tests.clouds.container import Container
 from tests.soak.servers import HOSTS, ServerCluster, hosts, require_hosts, servers
 from tests.tidy import ROOT
@@ -44,7 +44,7 @@ def test_a_rented_machine_is_a_member_again_when_it_comes_back_with_other_ports(
     cluster.until(lambda found: found[0]["role"] == "leader")
     (row,) = cluster.request("a", "POST", "/admin/tokens", {})["tokens"]  # type: ignore[misc]
     source = f"http://{cluster.outside['a']}:{SOURCE_PORT}/ringrift.tar"
-    order = build_machine_order("rr-1", row["token"], source, options=OPTIONS)
+    order = build_launch_spec("rr-1", row["token"], source, options=OPTIONS)
     container = Container(tmp_path / "machine", "vast", "77", order)
     within = (str(HOSTS), "exec", "r")
 

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from managers.deciders.learning.transfer_budgets import transfer_bytes
+from managers.deciders.learning.transfer_budgets import estimate_net_transfer_bytes
 from managers.promotion.model_installer import ModelInstaller
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, TakeRole
@@ -35,7 +35,7 @@ def test_a_trained_net_arrives_unchanged_in_a_third_of_its_bytes(tmp_path: Path)
         sha256, sent = publish(world, content)
         await world[PLAYER].exchange.fetch_net(GAME, sha256)
         assert world[PLAYER].folder.net(sha256).read_bytes() == content
-        assert 0 < sum(sent[MAKER]) < 1.05 * transfer_bytes(len(content)) < 0.4 * len(content)
+        assert 0 < sum(sent[MAKER]) < 1.05 * estimate_net_transfer_bytes(len(content)) < 0.4 * len(content)
 
     run(tmp_path, test, NAMES)
 

@@ -17,7 +17,7 @@ from typer.testing import CliRunner
 
 from managers.machine.gpu_probe import GpuProbe
 from p2p.cli.node import app
-from p2p.doctor.gpu.benchmark import BenchmarkError, GpuBenchmarkPlan, count_running_jobs
+from p2p.doctor.gpu.benchmark import BenchmarkError, GpuBenchmarkPlan, count_ringrift_jobs_on_host
 from p2p.doctor.gpu.checks import SELFPLAY_BUSY
 from tests.fake_gpu.driver import FOLDER
 from tests.fake_gpu.nvml import SimulatedNvml
@@ -50,7 +50,7 @@ class Machine:
         monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
         monkeypatch.setitem(GpuProbe.__init__.__kwdefaults__ or {}, "nvml", nvml)
         monkeypatch.setattr("p2p.doctor.gpu.benchmark.GpuBenchmarkPlan", SHORT)
-        monkeypatch.setattr("p2p.doctor.gpu.benchmark.count_running_jobs", lambda: 0)  # of other tests
+        monkeypatch.setattr("p2p.doctor.gpu.benchmark.count_ringrift_jobs_on_host", lambda: 0)  # of other tests
         monkeypatch.setattr("p2p.doctor.gpu.benchmark.GAMES", 32)  # these cards do not learn from them
 
     def examine(self, planted: str = "", *options: str) -> tuple[int, dict[str, Any]]:
@@ -113,7 +113,7 @@ def test_preparations_that_fail_are_one_error(machine: Machine, monkeypatch: pyt
 
 
 def test_jobs_of_a_node_are_paused_first(machine: Machine, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("p2p.doctor.gpu.benchmark.count_running_jobs", lambda: 3)
+    monkeypatch.setattr("p2p.doctor.gpu.benchmark.count_ringrift_jobs_on_host", lambda: 3)
     done = CliRunner().invoke(app, ["doctor", "--gpu"])
     assert str(done.exception).startswith(
         "RingRift is running 3 jobs on this machine, which would distort the measurement;"
@@ -123,7 +123,7 @@ def test_jobs_of_a_node_are_paused_first(machine: Machine, monkeypatch: pytest.M
 def test_running_jobs_are_counted():
     command = [sys.executable, "-c", "import sys; sys.stdin.read()", "ringrift_core.jobs"]
     with subprocess.Popen(command, stdin=subprocess.PIPE) as job:
-        assert count_running_jobs() > 0
+        assert count_ringrift_jobs_on_host() > 0
         assert job.stdin is not None
         job.stdin.close()
 

@@ -15,8 +15,8 @@ from typing import Any
 import psutil
 import pytest
 
-from managers.jobs.local.child import LocalChild
-from managers.jobs.local.launcher import LauncherSettings, LocalLauncher
+from managers.jobs.local.child import LocalJobProcess
+from managers.jobs.local.launcher import LocalLauncher, WatchdogAndLogSettings
 from managers.jobs.local.orphan_sweeper import RECORD_FILE, SPEC_FILE
 from managers.jobs.local.process_group import OomKillDetector
 from managers.state.ports import ExitCause, JobExit, JobMessage, JobProcess, Launcher, LaunchError, LaunchRequest
@@ -39,14 +39,16 @@ SLOW_S = 60.0  # a deadline, not a measure
 class Node:
     """A launcher in a folder, and jobs that are small programs."""
 
-    def __init__(self, folder: Path, program: str = SLEEPING, settings: LauncherSettings | None = None) -> None:
+    def __init__(self, folder: Path, program: str = SLEEPING, settings: WatchdogAndLogSettings | None = None) -> None:
         self.jobs, self.logs = folder / "jobs", folder / "logs"
-        quick = LauncherSettings(stop_s=0.2, sample_s=0.05)
+        quick = WatchdogAndLogSettings(stop_s=0.2, sample_s=0.05)
         self.launcher = LocalLauncher(
             self.jobs, self.logs, settings or quick, command=(*PYTHON, HEAD + program), environment={"PATH": "/bin"}
         )
 
-    async def start(self, name: str = "job", spec: bytes = b"{}", memory_bytes_max: int | None = None) -> LocalChild:
+    async def start(
+        self, name: str = "job", spec: bytes = b"{}", memory_bytes_max: int | None = None
+    ) -> LocalJobProcess:
         order = LaunchRequest(name, 1, "selfplay", spec, self.jobs / name, memory_bytes_max=memory_bytes_max)
         return await self.launcher.start(order)
 
@@ -69,7 +71,9 @@ async def first(child: JobProcess) -> JobMessage:
     return await anext(child.reports())
 
 
-def lived(folder: Path, program: str, settings: LauncherSettings | None = None) -> tuple[list[JobMessage], JobExit]:
+def lived(
+    folder: Path, program: str, settings: WatchdogAndLogSettings | None = None
+) -> tuple[list[JobMessage], JobExit]:
     """The reports and the ending of one job."""
 
     async def work() -> tuple[list[JobMessage], JobExit]:
@@ -90,7 +94,7 @@ def gone(pid: int) -> bool:
         return True
 
 
-def typed(launcher: LocalLauncher, child: LocalChild) -> tuple[Launcher, JobProcess]:
+def typed(launcher: LocalLauncher, child: LocalJobProcess) -> tuple[Launcher, JobProcess]:
     """mypy checks that the classes fit their protocols."""
     return launcher, child
 
@@ -210,7 +214,7 @@ def test_nothing_of_a_job_is_left_when_it_has_ended(tmp_path: Path, rest, grace_
 
 
 def test_leaving_the_launcher_ends_its_jobs(tmp_path: Path):
-    async def work() -> list[LocalChild]:
+    async def work() -> list[LocalJobProcess]:
         node = Node(tmp_path)
         async with node.launcher:
             children = [await node.start(f"job-{number}") for number in range(3)]
@@ -235,7 +239,7 @@ class Sampled(Executor):
 @pytest.mark.parametrize("steps", range(6))
 def test_a_launcher_that_is_left_while_a_sample_arrives_stops_watching(tmp_path: Path, monkeypatch, steps):
     async def work() -> None:
-        node = Node(tmp_path, settings=LauncherSettings(stop_s=0.2, sample_s=0.0))
+        node = Node(tmp_path, settings=WatchdogAndLogSettings(stop_s=0.2, sample_s=0.0))
         async with node.launcher:
             child = await node.start()
             monkeypatch.setattr(node.launcher, "_sampler", Sampled())
@@ -274,7 +278,7 @@ time.sleep(60)
 @pytest.mark.parametrize("beats", ["0", "number"])
 def test_a_job_without_a_sign_of_work_is_hanging(tmp_path: Path, beats):
     program = f"for number in range(70): say('alive', beats={beats}); time.sleep(0.03)"
-    reports, ending = lived(tmp_path, program, LauncherSettings(stop_s=0.2, sample_s=0.05, hang_s=1.0))
+    reports, ending = lived(tmp_path, program, WatchdogAndLogSettings(stop_s=0.2, sample_s=0.05, hang_s=1.0))
     assert reports
     if beats == "0":
         assert (ending.cause, ending.error) == (
@@ -287,7 +291,7 @@ def test_a_job_without_a_sign_of_work_is_hanging(tmp_path: Path, beats):
 
 def test_a_job_whose_reader_is_slow_waits_and_is_not_hanging(tmp_path: Path):
     async def work() -> None:
-        settings = LauncherSettings(stop_s=0.2, sample_s=0.05, hang_s=0.8)
+        settings = WatchdogAndLogSettings(stop_s=0.2, sample_s=0.05, hang_s=0.8)
         node = Node(tmp_path, "for number in range(4000): say('shard', n=number, text='x' * 100)", settings)
         async with node.launcher:
             child = await node.start()
@@ -313,7 +317,7 @@ sys.exit("error: too much")
 """
 
     async def work() -> tuple[list[JobMessage], JobExit]:
-        node = Node(tmp_path, program, LauncherSettings(log_bytes_max=200_000))
+        node = Node(tmp_path, program, WatchdogAndLogSettings(log_bytes_max=200_000))
         async with node.launcher:
             child = await node.start()
             ending = await child.wait()

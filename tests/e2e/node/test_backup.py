@@ -16,12 +16,12 @@ from p2p.backup.header import read_backup_header
 from p2p.backup.restore import restore
 from p2p.backup.verify import verify_backup
 from p2p.consensus.nonvoter.state_copy import write_state_copy
-from p2p.membership.repair.quorum_recovery import prepare_recovery, recover_as_new_cluster
+from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery, recover_as_new_cluster
 from p2p.membership.repair.stopped_node import NON_VOTER_FACT, write_node_facts
-from p2p.node.running import running_node
+from p2p.node.running import run_embedded_node
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from ringrift_core.config.sections import ExchangeSettings, JobSettings
+from ringrift_core.config.sections import FileExchangeSettings, JobSettings
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX
 from tests.support.builders.training_shards import shard
@@ -69,8 +69,8 @@ def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Pa
 
     async def run() -> None:
         node = NodeSettings(node_id="other", data_dir=new, disable_local_tasks=True, disk_floor_gb=0)
-        exchange, jobs = ExchangeSettings(backup_folder=backup), JobSettings(stop_seconds=1)
-        async with running_node(Settings(node=node, games=(GAME,), jobs=jobs, exchange=exchange)) as pipeline:
+        exchange, jobs = FileExchangeSettings(backup_folder=backup), JobSettings(stop_seconds=1)
+        async with run_embedded_node(Settings(node=node, games=(GAME,), jobs=jobs, exchange=exchange)) as pipeline:
             state, canonical = pipeline.consensus.state, new / "models" / f"canonical_{GAME}.pth"
             champion = state.learner(GAME).champion
             assert champion is not None
@@ -109,7 +109,7 @@ def test_stopped_voters_and_non_voters_are_backed_up_even_after_a_recovery(old: 
     write_state_copy(non_voter.state_copy, 1, (backup / "state.json").read_bytes(), ("node-1",))
     assert backed_up(non_voter.root, backup, "--verify")["cluster_id"] == first["cluster_id"]
 
-    with prepare_recovery(voter) as member:
+    with lock_and_plan_recovery(voter) as member:
         recovered = recover_as_new_cluster(member, datetime.now(UTC))
     assert backed_up(voter, backup, "--verify")["cluster_id"] == recovered.cluster_id
 

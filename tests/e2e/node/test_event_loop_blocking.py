@@ -20,8 +20,8 @@ from p2p.api.listener_security import ListenerSecurity
 from p2p.api.routes import ROUTES
 from p2p.auth.credentials import Credentials
 from p2p.node.display import NullDisplay
-from p2p.node.node_server import NodeServer
-from p2p.node.orchestrator import open_node
+from p2p.node.node_server import NodeHttpServer
+from p2p.node.orchestrator import run_node_without_http
 from p2p.node.running import NodeRunOptions, serve_until_stopped
 from p2p.node.shutdown_signals import ShutdownState
 from ringrift_core.config.loading import load_settings
@@ -54,8 +54,8 @@ def settings_in(folder: Path) -> Settings:
 async def with_node(folder: Path, use: Callable[[int], Awaitable[None]]) -> None:
     """A whole node on this loop; `use` gets its port once it has started."""
     stop = ShutdownState()
-    async with open_node(settings_in(folder)) as node:
-        shell = NodeServer(node, ListenerSecurity(Credentials(), None, frozenset(), None), NullDisplay(), {})
+    async with run_node_without_http(settings_in(folder)) as node:
+        shell = NodeHttpServer(node, ListenerSecurity(Credentials(), None, frozenset(), None), NullDisplay(), {})
         running = asyncio.create_task(serve_until_stopped(shell, NodeRunOptions(must_listen=True), stop))
         try:
             async with asyncio.timeout(UP_S):

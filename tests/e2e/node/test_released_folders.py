@@ -12,7 +12,7 @@ import pytest
 
 from managers.state.cluster_state import ClusterState
 from p2p.cli.report.command import report
-from p2p.membership.repair.quorum_recovery import prepare_recovery
+from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.training.run_files.train_state import read_train_state
@@ -63,7 +63,7 @@ class ThisProcess:
 
 
 def state_of(node: Path) -> ClusterState:
-    with prepare_recovery(node) as found:
+    with lock_and_plan_recovery(node) as found:
         return found.state
 
 

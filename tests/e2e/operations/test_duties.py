@@ -19,7 +19,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from managers.jobs.local.launcher import JOB_COMMAND
-from managers.rental.cost_report import BudgetRequest
+from managers.rental.cost_report import BudgetChangeRequest
 from managers.rental.provider import ListedMachine, MachineStatus, ProviderError
 from managers.runtime.duty import DutySpec
 from managers.state.commands import Cancel, ChangeSettings, QueueGauntlet
@@ -29,12 +29,12 @@ from p2p.exchange.retention import shard_merger
 from p2p.exchange.shard_reader_process import ShardReaderProcess
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.node.display import NullDisplay
-from p2p.node.node_server import NodeServer
-from p2p.node.orchestrator import open_node
+from p2p.node.node_server import NodeHttpServer
+from p2p.node.orchestrator import run_node_without_http
 from p2p.serve.champion_cache import ChampionCache
-from p2p.serve.champion_sources import ChampionUpdateError, NodeSource
+from p2p.serve.champion_sources import ChampionUpdateError, NodeChampionSource
 from p2p.serve.champion_updater import ChampionUpdater
-from ringrift_core.config.sections import ExchangeSettings
+from ringrift_core.config.sections import FileExchangeSettings
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.reader import handle_request
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
@@ -108,7 +108,7 @@ class Harness:
     @asynccontextmanager
     async def peers(self, name, *nodes):
         """Loopback nodes; the duty `name` of the first takes the place of the real node's."""
-        world = ExchangeCluster(self.folder / name, ExchangeSettings())
+        world = ExchangeCluster(self.folder / name, FileExchangeSettings())
         for node in nodes:
             world.join(node)
         async with world.running(*nodes):
@@ -170,7 +170,7 @@ async def repeat(work):
 
 async def selfplay(harness):
     await harness.check("selfplay")
-    await until(lambda: harness.local.state.jobs.for_game(GAME, "training"), limit_s=WAIT_S)
+    await until(lambda: harness.local.state.jobs.active_for_game(GAME, "training"), limit_s=WAIT_S)
     (harness.faults / "selfplay").write_text("hang")  # further games would only slow the test down
 
 
@@ -210,7 +210,7 @@ async def backup(harness):
 
 
 async def following(harness):
-    source = NodeSource(harness.http._base_url, None)
+    source = NodeChampionSource(harness.http._base_url, None)
     follower = ChampionUpdater([source], ChampionCache(harness.folder / "serve", FakeWorkers()), harness.local.duties)
     harness.break_method("following", source, "list_champions", ChampionUpdateError)
     await harness.check("following", work=follower.refresh)
@@ -311,7 +311,7 @@ async def rental(harness):
     renting = harness.node.renting
     provider = renting._providers["vast"] = Provider(renting.ledger.machine_name("guest.1000000a"))
     harness.break_method("rental", provider, "destroy", ProviderError)
-    await renting.set_budget(BudgetRequest(end_all=True))
+    await renting.set_budget(BudgetChangeRequest(end_all=True))
     await harness.check("rental", work=renting._manage_machines)
 
 
@@ -336,8 +336,8 @@ def test_each_broken_duty_is_reported_and_cleared(tmp_path, monkeypatch, fault):
             await row(harness)
 
     async def run():
-        async with open_node(settings) as node:
-            server = NodeServer(node, load_listener_security(settings.node, {}), NullDisplay(), {})
+        async with run_node_without_http(settings) as node:
+            server = NodeHttpServer(node, load_listener_security(settings.node, {}), NullDisplay(), {})
             client = aiohttp.ClientSession(f"http://127.0.0.1:{port}", raise_for_status=True)  # `/health` stays 200
             async with server.serving(settings.node), client as harness.http:
                 harness.node, harness.local = node, node.local
@@ -358,7 +358,7 @@ def test_each_broken_duty_is_reported_and_cleared(tmp_path, monkeypatch, fault):
         "managers.runtime.service.RestartBudget.recent_restarts", lambda *_: []
     )  # no cooldown of ten minutes
     for module in ("training_coordinator", "feedback_loop_controller"):
-        monkeypatch.setattr(f"managers.deciders.learning.{module}.gate_options", short_gate)
+        monkeypatch.setattr(f"managers.deciders.learning.{module}.gauntlet_options", short_gate)
     with running_receiver() as receiver:
         harness, (port,) = Harness(tmp_path, fault, monkeypatch, receiver), free_ports(1)
         for name in ("selfplay", "training", "gauntlet", "backup"):

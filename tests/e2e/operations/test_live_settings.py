@@ -9,8 +9,8 @@ import pytest
 
 from managers.promotion.model_installer import ModelInstaller
 from managers.state.commands import ChangeSettings
-from managers.state.records.settings import ChangeSource
-from p2p.node.running import running_node
+from managers.state.records.settings import SettingsChangeSource
+from p2p.node.running import run_embedded_node
 from ringrift_core.config.catalog import get_setting
 from ringrift_core.config.cluster_scope import cluster_keys
 from ringrift_core.config.loading import load_settings
@@ -21,7 +21,7 @@ from tests.support.system.waiting import until
 
 async def change(node, values):
     revision = node.state.settings.revision if node.state.settings else 0
-    result = await node.write(ChangeSettings(expected=revision, values=values, by="a", source=ChangeSource.SET))
+    result = await node.write(ChangeSettings(expected=revision, values=values, by="a", source=SettingsChangeSource.SET))
     assert result.accepted, result.reason
 
 
@@ -76,10 +76,10 @@ def test_no_part_of_a_node_keeps_old_settings(tmp_path, monkeypatch, planted):
     ).settings
 
     async def find_stale_parts():
-        async with running_node(settings) as pipeline:
+        async with run_embedded_node(settings) as pipeline:
             await change(pipeline.node, {"seed": 2})
         tracer = ReadTracer(monkeypatch)
-        async with running_node(settings) as pipeline:  # the second start has cluster settings from the beginning
+        async with run_embedded_node(settings) as pipeline:  # the second start has cluster settings from the beginning
             node = pipeline.node
             await until(lambda: "ROLLBACK" in node.status.waits)
             constructed, previous = weakref.WeakSet(tracer.constructed), weakref.ref(node.settings)

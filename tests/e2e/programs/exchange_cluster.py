@@ -9,20 +9,20 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from managers.audit.guest_shard_rules import RequestedSelfplay
+from managers.audit.guest_shard_rules import SelfplayJobMatcher
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.runtime.live_settings import LiveSettings
-from managers.state.commands import ReportDataCount
-from p2p.api.peer.file_exchange import download_parent_handlers, guest_audit_handlers, shard_copy_handlers
-from p2p.api.peer.training_runs import run_replica_handlers
+from managers.state.commands import ReportSelfplayCount
+from p2p.api.peer.file_exchange import chain_parent_handlers, guest_audit_handlers, shard_copy_handlers
+from p2p.api.peer.training_runs import checkpoint_copy_handlers
 from p2p.exchange.node_files import current_leader
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.server.json_io import Handlers
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from ringrift_core.config.sections import ExchangeSettings
+from ringrift_core.config.sections import FileExchangeSettings
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import make_folder
 from tests.support.nodes.file_holder import (
@@ -52,14 +52,14 @@ class ExchangeNode:
 
     def serve(self, exchange: PeerFileExchange) -> None:
         self.exchange = exchange
-        self.counter = exchange.counter
+        self.counter = exchange.game_counter
 
     @property
     def handlers(self) -> Handlers:
         exchange = self.exchange
         return {
-            **exchange.handlers, **download_parent_handlers(exchange.plans), **guest_audit_handlers(exchange),
-            **shard_copy_handlers(exchange.shards), **run_replica_handlers(exchange.runs),
+            **exchange.handlers, **chain_parent_handlers(exchange.plans), **guest_audit_handlers(exchange),
+            **shard_copy_handlers(exchange.shards), **checkpoint_copy_handlers(exchange.runs),
         }  # fmt: skip
 
     def make(self, number: int, *, rows: int = 10, chunks: float = 0.1) -> str:
@@ -74,7 +74,7 @@ class ExchangeNode:
         sha256 = hashlib.sha256(content).hexdigest()
         make_folder(self.folder.net(sha256).parent)
         self.folder.net(sha256).write_bytes(content)
-        with ModelRegistry(self.folder.models)._index.write() as rows:
+        with ModelRegistry(self.folder.models)._index.write_transaction() as rows:
             rows.add_version(build_model_version(sha256, len(content)), "a test")
         return sha256
 
@@ -86,7 +86,7 @@ class ExchangeNode:
 class ExchangeCluster:
     """Nodes that share a state."""
 
-    def __init__(self, root: Path, exchange: ExchangeSettings) -> None:
+    def __init__(self, root: Path, exchange: FileExchangeSettings) -> None:
         self.mesh = InProcessMesh()
         self.root = root
         self.settings = exchange
@@ -125,8 +125,8 @@ class ExchangeCluster:
 
     def count(self, name: str) -> int | None:
         """The games that a node would tell to the state now; None when nothing new."""
-        bodies = self[name].counter.decide(self.mesh.state).commands
-        told = [body.count.games for body in bodies if isinstance(body, ReportDataCount)]
+        bodies = self[name].counter.decide_count_updates(self.mesh.state).commands
+        told = [body.count.games for body in bodies if isinstance(body, ReportSelfplayCount)]
         return told[0] if told else None
 
 
@@ -139,8 +139,8 @@ class StubLocalNode:
         self.live_settings = LiveSettings(node.settings, self)
         self.clock = lambda: NOON.timestamp() + world.elapsed_s
         self.conditions = ConditionRegistry(self.clock)
-        self.duties, self.is_cut_off = DutyRegistry(self.conditions, self.clock, self.name), lambda: False
-        self.membership = SimpleNamespace(files_digest=lambda _node: "")
+        self.duties, self.is_write_blocked = DutyRegistry(self.conditions, self.clock, self.name), lambda: False
+        self.membership = SimpleNamespace(peer_files_digest=lambda _node: "")
         self.machine = SimpleNamespace(unfit_message="", gpus=tuple)
         self.events = SimpleNamespace(publish_games_copied=lambda _game, _games: None)
 
@@ -172,13 +172,13 @@ def only_replay(monkeypatch) -> None:
     async def nobody(*_arguments: object) -> str:
         return ""
 
-    monkeypatch.setattr(PeerFileExchange, "fetch_shard_player", nobody)
-    monkeypatch.setattr(RequestedSelfplay, "mismatch_reason", lambda *_: "")
+    monkeypatch.setattr(PeerFileExchange, "fetch_shard_player_net", nobody)
+    monkeypatch.setattr(SelfplayJobMatcher, "mismatch_reason", lambda *_: "")
 
 
 def run(tmp_path: Path, test: Test, names: tuple[str, ...] = NAMES, **exchange: float | str) -> None:
     async def inside() -> None:
-        world = ExchangeCluster(tmp_path, ExchangeSettings(**exchange))
+        world = ExchangeCluster(tmp_path, FileExchangeSettings(**exchange))
         for name in names:
             world.join(name)
         async with world.running(*names):

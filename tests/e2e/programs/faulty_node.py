@@ -13,16 +13,16 @@ from managers.deciders import voter_policy
 from managers.jobs.local.launcher import LocalLauncher
 from managers.state import machine
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.commands import Command, HaltAll
+from managers.state.commands import CommandEnvelope, HaltAll
 from p2p.cli.node import main
 from p2p.consensus.process import child_process
 
 
 def miss_a_halt() -> None:
     """Apply every command but the first halt."""
-    apply, missed = machine.apply_command, list[Command]()
+    apply, missed = machine.apply_command, list[CommandEnvelope]()
 
-    def missing(state: ClusterState, command: Command) -> tuple[ClusterState, CommandResult]:
+    def missing(state: ClusterState, command: CommandEnvelope) -> tuple[ClusterState, CommandResult]:
         after, result = apply(state, command)
         if isinstance(command.body, HaltAll) and not missed:
             missed.append(command)

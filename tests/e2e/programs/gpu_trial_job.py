@@ -14,7 +14,7 @@ from ringrift_core.config.environment import GPU_LEASES
 from ringrift_core.jobs import selfplay, training
 from ringrift_core.jobs.__main__ import main
 from ringrift_core.nn.autotune import inference
-from ringrift_core.nn.autotune.speed_measurement import RunSettings
+from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.backends.gpu_net import GpuNet
 from ringrift_core.selfplay import concurrency_limit
 from tests.fake_gpu import fake_torch
@@ -40,7 +40,7 @@ if __name__ == "__main__":
         plug_in(program, exact_max=bare_net.COMPARED if program == "net" else 0)  # the doctor compares with the CPU
     if "fp32" in PLANTED:
         batch = 1024 if program == "net" else 128
-        setattr(inference, "get_tuned_settings", lambda _net, _device: RunSettings("fp32", batch, 0.0))  # noqa: B010
+        setattr(inference, "get_tuned_settings", lambda _net, _device: TunedSettings("fp32", batch, 0.0))  # noqa: B010
     if "leak" in PLANTED:
         GpuNet.load_weights = leak_stream
     if program == "job" and os.environ["CUDA_VISIBLE_DEVICES"]:

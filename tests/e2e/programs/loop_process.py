@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from managers.deciders.learning import feedback_loop_controller, training_coordinator
-from managers.deciders.learning.training_coordinator import gate_options
+from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.jobs.local.launcher import LocalLauncher
 from managers.log.durable_log import DurableLog
 from managers.pipeline import Pipeline
@@ -25,8 +25,8 @@ from managers.state.cluster_state import ClusterState, CommandResult, StateTrans
 from managers.state.commands import CommandPayload, HaltAll, Promote, ResumeAll
 from managers.state.ports import JobMessage, LeftoverJob
 from managers.state.records.jobs import Job
-from managers.state.records.tasks import GateOptions
-from p2p.node.running import running_node
+from managers.state.records.tasks import GauntletOptions
+from p2p.node.running import run_embedded_node
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.readers.yaml_file import Plain
 from ringrift_core.config.schema import Settings
@@ -67,9 +67,9 @@ def tiny(folder: Path, overrides: Mapping[str, Plain] | None = None) -> Settings
     return load_settings(profile="local", overrides=asked, environment={}).settings
 
 
-def short_gate(settings: Settings) -> GateOptions:
+def short_gate(settings: Settings) -> GauntletOptions:
     """The gate, but for its 64 games of qualification."""
-    return gate_options(settings).model_copy(update={"qualify_games": 2})
+    return gauntlet_options(settings).model_copy(update={"qualify_games": 2})
 
 
 def say(fact: Fact) -> None:
@@ -107,7 +107,7 @@ def reported(job: Job, report: JobMessage) -> None:
 
 async def live(settings: Settings) -> None:
     """One life, until standard input ends."""
-    async with running_node(settings) as pipeline:
+    async with run_embedded_node(settings) as pipeline:
         pipeline.node.report_listeners.append(reported)
         pipeline.consensus.on_applied(applied)
         say({"up": pipeline.node.session, "seq": pipeline.consensus.state.seq})
@@ -166,7 +166,7 @@ def main(folder: Path, *modes: str) -> None:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(process)d %(name)s %(message)s")
     plant(modes)
     for module in (training_coordinator, feedback_loop_controller):
-        setattr(module, "gate_options", short_gate)  # noqa: B010
+        setattr(module, "gauntlet_options", short_gate)  # noqa: B010
     changes: dict[str, Plain] = {
         "promotion.skip_gauntlet": "ungated" in modes,
         "node.cores": 1 + ("busy" in modes),

@@ -7,9 +7,9 @@ import pytest
 
 from managers.deciders.learning import transfer_budgets
 from managers.jobs.spec_builder import build_job_spec
-from managers.state.commands import Cancel, Release, TakeRole
+from managers.state.commands import Cancel, RequeueJob, TakeRole
 from managers.state.records.jobs import Job
-from p2p.api.peer.training_runs import run_replica_handlers
+from p2p.api.peer.training_runs import checkpoint_copy_handlers
 from p2p.exchange.messages import RunCopyRef
 from p2p.transport.client.signed_calls import CallRefusedError
 from ringrift_core.blob_digest import BlobRef
@@ -36,7 +36,7 @@ def trained(node: ExchangeNode, job: Job, steps: int) -> Path:
     for folder in (node.folder.shards(GAME), node.folder.fetched_shards(GAME)):
         make_folder(folder)
     train(build_job_spec(job, node.folder, cores=1, seed=0).model_copy(update={"device": "cpu"}), stop_at=steps)
-    node.exchange.runs.on_report(job, {"event": "saved"})
+    node.exchange.runs.on_checkpoint_report(job, {"event": "saved"})
     return node.folder.run(job.id)
 
 
@@ -57,7 +57,7 @@ def test_a_training_continues_on_the_next_node_from_the_last_copied_state(tmp_pa
         await world.look()
 
         world.silent = {"n1"}
-        cluster.do(Release(job=name, fence=fence, reason="lost"))
+        cluster.do(RequeueJob(job=name, fence=fence, reason="lost"))
         second, last = next(it for it in OTHERS if it != keeper), keeper
         cluster.lease(name, second)
         await world[second].exchange.inputs.fetch(cluster.job(name))
@@ -84,7 +84,7 @@ def test_a_paused_node_gives_its_last_state_to_whoever_continues(tmp_path: Path)
         cluster, name = world.mesh.cluster, queued(world)
         fence = cluster.lease(name, "n1")
         trained(world["n1"], cluster.job(name), 1)
-        cluster.do(Release(job=name, fence=fence, reason="paused"))
+        cluster.do(RequeueJob(job=name, fence=fence, reason="paused"))
         cluster.lease(name, "n2")
         await world["n2"].exchange.inputs.fetch(cluster.job(name))
         assert read_saved_step(world["n2"].folder.run(name)) == 1
@@ -96,7 +96,9 @@ def test_a_paused_node_gives_its_last_state_to_whoever_continues(tmp_path: Path)
 def test_nodes_of_a_version_without_copies_are_passed_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, old: str):
     names = iter(NAMES)
     monkeypatch.setattr(
-        exchange_cluster, "run_replica_handlers", lambda runs: {} if next(names) == old else run_replica_handlers(runs)
+        exchange_cluster,
+        "checkpoint_copy_handlers",
+        lambda runs: {} if next(names) == old else checkpoint_copy_handlers(runs),
     )
 
     async def test(world: ExchangeCluster) -> None:
@@ -106,7 +108,7 @@ def test_nodes_of_a_version_without_copies_are_passed_over(tmp_path: Path, monke
         await world["n1"].exchange.runs.replicate_saved_runs()
         (new,) = {*OTHERS} - {old}
         assert copies(world) == {"n1": 1, new: 1}
-        cluster.do(Release(job=name, fence=fence, reason="lost"))
+        cluster.do(RequeueJob(job=name, fence=fence, reason="lost"))
         await world[old].exchange.inputs.fetch(cluster.job(name))
         assert read_saved_step(world[old].folder.run(name)) == 1
 
@@ -123,7 +125,7 @@ def test_large_states_are_copied_less_often(tmp_path: Path, monkeypatch: pytest.
             trained(world["n1"], cluster.job(name), steps)
             await runs.replicate_saved_runs()
             assert copies(world) == {"n1": 1, "n2": 1}
-        cluster.do(Release(job=name, fence=fence, reason="paused"))
+        cluster.do(RequeueJob(job=name, fence=fence, reason="paused"))
         await runs.replicate_saved_runs()
         assert copies(world) == {"n1": 3, "n2": 3}, "the last state is copied in any case"
 
@@ -135,7 +137,7 @@ def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(
         cluster, name = world.mesh.cluster, queued(world)
         cluster.lease(name, "n1")
         begun = trained(world["n1"], cluster.job(name), 1)
-        ref = await world["n1"].exchange.runs.serve_newest_copy(name)
+        ref = await world["n1"].exchange.runs.prepare_newest_copy(name)
         assert ref is not None
 
         async def offered(sender: str, job: str, ref: RunCopyRef) -> None:
@@ -154,7 +156,7 @@ def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(
         with pytest.raises(CallRefusedError, match="cannot be fetched"):
             await offered("n1", name, lie)
         blob = BlobRef.from_bytes(other.read_bytes())
-        catalogue.serve_unlisted(blob.sha256, other)
+        catalogue.add_unlisted_file(blob.sha256, other)
         with pytest.raises(CallRefusedError, match="does not belong to"):
             await offered("n1", name, RunCopyRef(sha256=blob.sha256, size_bytes=blob.size_bytes, step=5))
         assert store.path(ref.sha256).exists()
@@ -179,7 +181,7 @@ def test_a_training_that_cannot_continue_begins_anew_and_says_why(
             trained(world["n1"], job, 1)
             for path in world["n1"].folder.shards(GAME).iterdir():
                 path.unlink()
-            await world["n1"].exchange.catalogue.contents()
+            await world["n1"].exchange.catalogue.current_snapshot()
         with caplog.at_level(logging.WARNING):
             await world["n2"].exchange.inputs.fetch(job)
         assert not world["n2"].folder.run(name).exists()

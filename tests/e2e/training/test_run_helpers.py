@@ -10,18 +10,18 @@ import pytest
 
 from managers.deciders.scheduling.dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.scheduling.training_groups import decide_helpers
+from managers.deciders.scheduling.training_groups import decide_helper_jobs
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.state.commands import Cancel, HaltAll, TakeRole
 from managers.state.ports import ExitCause, LaunchError
 from managers.state.proposer import Proposer
-from p2p.api.peer.training_runs import ddp_group_handlers, run_helper_handlers
+from p2p.api.peer.training_runs import ddp_rendezvous_handlers, diloco_helper_handlers
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.training import helper_team
 from p2p.training.weight_transfer import WeightsRef
 from p2p.transport.client.signed_calls import CallRefusedError
-from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader
+from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, RoundDeliveries, RoundHeader
 from tests.support.builders.cluster_state import training
 from tests.support.nodes.file_holder import advancing_clock, fake_net_admitter
 from tests.support.nodes.in_process_mesh import InProcessMesh
@@ -47,8 +47,8 @@ class Machine(JobManagerHarness):
         self.live_settings = self.jobs.host.live_settings
         self.settings, self.folder, self.clock = self.jobs.host.settings, self.jobs.host.folder, lambda: 0.0
         self.proposer = cache(lambda client: Proposer(self.consensus, f"{name}/1/{client}", self.clock))
-        self.membership = SimpleNamespace(files_digest=lambda _: "")
-        self.duties, self.is_cut_off = DutyRegistry(ConditionRegistry(self.clock), self.clock), lambda: False
+        self.membership = SimpleNamespace(peer_files_digest=lambda _: "")
+        self.duties, self.is_write_blocked = DutyRegistry(ConditionRegistry(self.clock), self.clock), lambda: False
         self.installer = SimpleNamespace(installed={})
 
     @property
@@ -83,7 +83,7 @@ class Team:
         cluster, settings = self.mesh.cluster, self.nodes["n2"].settings
         dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: self.doubted)
         while True:
-            cluster.apply_decision(decide_helpers(settings, cluster.state, cluster.now))
+            cluster.apply_decision(decide_helper_jobs(settings, cluster.state, cluster.now))
             cluster.apply_decision(dispatcher.decide(cluster.state, cluster.now, self.unfit))
             for name in OTHERS:
                 self.nodes[name].jobs.reconcile(cluster.state, group)
@@ -95,7 +95,7 @@ class Team:
         }
 
     def emit(self, event, **values):
-        self.nodes["n1"].exchange.shared_runs.on_report(self.job, {"event": event, **values})
+        self.nodes["n1"].exchange.shared_runs.on_job_report(self.job, {"event": event, **values})
 
     def started(self):
         return [it for it in self.nodes.values() if it.launcher.children]
@@ -114,7 +114,7 @@ class Team:
 
     async def changes(self):
         await until((self.folder / CLOSED_FILE).exists)
-        closed = ClosedRound.model_validate_json((self.folder / CLOSED_FILE).read_text())
+        closed = RoundDeliveries.model_validate_json((self.folder / CLOSED_FILE).read_text())
         (self.folder / CLOSED_FILE).unlink()
         return {node: path.read_text() for node, path in closed.changes.items()}
 
@@ -123,8 +123,8 @@ class Team:
             for name, node in self.nodes.items():
                 calls = await stack.enter_async_context(self.mesh.calls(name))
                 node.exchange = made = PeerFileExchange(node, calls, fake_net_admitter(node.folder), advancing_clock())
-                node.jobs._on_report, helping = made.helper.on_report, run_helper_handlers(made.helper)
-                helping |= ddp_group_handlers(made.shared_runs)
+                node.jobs._on_report, helping = made.helper.on_job_report, diloco_helper_handlers(made.helper)
+                helping |= ddp_rendezvous_handlers(made.shared_runs)
                 await stack.enter_async_context(self.mesh.serving(name, {**made.handlers, **helping}))
             group = await stack.enter_async_context(asyncio.TaskGroup())
             for work in (self.nodes["n1"].exchange.shared_runs.service.run(lambda: None), self.schedule(group)):

@@ -8,18 +8,18 @@ import random
 from collections.abc import Iterator
 from contextlib import suppress
 
-from p2p.api.routes import find_route, is_allowed
+from p2p.api.routes import find_route, is_route_allowed
 from p2p.api.schemas.requests import LoginRequest
 from p2p.auth.browser_sessions import BrowserSessions
 from p2p.auth.credentials import parse_bearer_token
 from p2p.auth.envelope import Recipient, RequestVerifier, SignedRequestParts, parse_envelope_header, sign_request
-from p2p.auth.node_key import decode_key, encode_key
+from p2p.auth.node_key import decode_key_file, encode_key_file
 from p2p.auth.principals import Principal
 from p2p.auth.refusal import Refusal
 from p2p.transport.peer_address import is_loopback, rate_limit_key
-from p2p.transport.server.browser_origin import HOST, PageOrigin, classify_page_origin, parse_host_header
+from p2p.transport.server.browser_origin import HOST, PageOriginKind, classify_page_origin, parse_host_header
 from p2p.transport.server.error_responses import RequestError
-from p2p.transport.server.json_io import DEPTH_MAX, check_json, is_nested_too_deep
+from p2p.transport.server.json_io import DEPTH_MAX, is_nested_too_deep, require_valid_json
 from tests.support.nodes.guarded_node import CLUSTER, NODE, WALL, WORKER, FakeMembers, node_key
 
 CALL = SignedRequestParts.of("GET", "/status", b"")
@@ -35,7 +35,7 @@ def good_ones() -> list[bytes]:
     """Inputs that are right, for others to be made of."""
     header = sign_request(CALL, WORKER, Recipient(NODE, CLUSTER, 5), node_key(WORKER), now=WALL, nonce=bytes(12))
     texts = (header, "Bearer a-token-of-24-characters", '{"token": "a-token-of-24-characters"}', "localhost:8770")
-    return [text.encode() for text in texts] + [encode_key(bytes(32))]
+    return [text.encode() for text in texts] + [encode_key_file(bytes(32))]
 
 
 def decode_all(content: bytes) -> None:
@@ -43,14 +43,14 @@ def decode_all(content: bytes) -> None:
     text = content.decode("utf-8", "surrogateescape")
     decode_headers(text)
     decode_body(content)
-    assert not is_allowed("POST", text, Principal.ANYBODY) or text == "/session"
+    assert not is_route_allowed("POST", text, Principal.ANYBODY) or text == "/session"
     route = find_route("GET", text)
     assert route is None or text.isascii()
     assert BrowserSessions().authenticate(text, 0.0) is None
     assert is_loopback(text) in {True, False}
     assert rate_limit_key(text) is not None
     with suppress(ValueError):
-        decode_key(content)
+        decode_key_file(content)
 
 
 def decode_headers(text: str) -> None:
@@ -63,14 +63,14 @@ def decode_headers(text: str) -> None:
     host = parse_host_header((text,), "http")
     assert (host is None) == (HOST.fullmatch(text) is None)
     if host is not None:
-        assert classify_page_origin((f"http://{text}",), ("same-origin",), host, "http") is PageOrigin.OWN
-        assert classify_page_origin((text,), (), host, "http") is PageOrigin.FOREIGN
+        assert classify_page_origin((f"http://{text}",), ("same-origin",), host, "http") is PageOriginKind.OWN
+        assert classify_page_origin((text,), (), host, "http") is PageOriginKind.FOREIGN
 
 
 def decode_body(content: bytes) -> None:
     """What the guard lets through, the standard library can read, and it is not deep."""
     try:
-        check_json(content)
+        require_valid_json(content)
     except RequestError:
         return
     if content:

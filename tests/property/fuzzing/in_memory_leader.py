@@ -24,7 +24,7 @@ from managers.deciders.scheduling.dispatcher import Dispatcher
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, curriculum_weights
-from managers.deciders.voter_policy import VoterPolicy, describe_voter_wait
+from managers.deciders.voter_policy import VoterPolicy, describe_voter_shortage
 from managers.events.event_router import EventRouter
 from managers.events.publishers import NodeEventPublisher
 from managers.events.transition_text import describe_transitions
@@ -33,13 +33,13 @@ from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import encode_status
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.commands import Command, CommandPayload, FoundCluster, Join, TakeRole, encode
+from managers.state.commands import CommandEnvelope, CommandPayload, InitClusterId, Join, TakeRole, encode
 from managers.state.machine import StateMachine
 from managers.state.records.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.api.auth_middleware import SENDER
 from p2p.api.node_metrics import NodeMetricsCollector
-from p2p.api.peer.consensus import non_voter_handlers
+from p2p.api.peer.consensus import watch_and_propose_handlers
 from p2p.api.peer.heartbeat_and_gossip import gossip_handlers, heartbeat_handlers
 from p2p.api.request_metrics import NO_REQUESTS
 from p2p.api.routes import find_route
@@ -160,13 +160,13 @@ class InMemoryLeader:
         alone: Any = SimpleNamespace(connected_peers=tuple)
         self.spread = EventBroadcaster(router, gossip, alone, node, EventSigner("v", node_key("v"), node), clock)
         self._handlers = {
-            **non_voter_handlers(node, voters, feed, clock),
+            **watch_and_propose_handlers(node, voters, feed, clock),
             **heartbeat_handlers(node, Clocks(clock, clock)),
             **gossip_handlers(gossip, self.spread),
         }
         self._admission = JoinAdmission(node, voters, clock, clock)
         self._deciders = self._all_deciders()
-        self.do(FoundCluster(cluster_id=CLUSTER))
+        self.do(InitClusterId(cluster_id=CLUSTER))
         self.do(Join(node="v", session=SESSION, cores=8, public_key=node_key("v").text, raft_address="v:1"))
         self.do(TakeRole(role=LEADER, node="v", session=SESSION, lease_s=3600, term=1))
 
@@ -192,15 +192,17 @@ class InMemoryLeader:
                 state, self.at, seen.unfit_nodes(state, self.at), reported_capacities(seen.reports)
             ),
             lambda state: splitter.decide(state, self.at, seen.pending_chunks(state), seen.unfit_nodes(state, self.at)),
-            lambda state: voters.decide(state, self.at, seen.non_votable_s(state, self.at)),
-            lambda state: seen.decide_revocations(state, self.at),
+            lambda state: voters.decide(state, self.at, seen.ineligible_voters_s(state, self.at)),
+            lambda state: seen.decide_lease_revocations(state, self.at),
         )
 
     def do(self, body: CommandPayload) -> CommandResult:
         """A command of the leader itself."""
         self._sequence += 1
         return self.log.apply(
-            encode(Command(version=SCHEMA_NEWEST, client="v/1/X", sequence=self._sequence, at=self.at, body=body))
+            encode(
+                CommandEnvelope(version=SCHEMA_NEWEST, client="v/1/X", sequence=self._sequence, at=self.at, body=body)
+            )
         )
 
     async def _admit(self, body: CommandPayload) -> CommandResult:
@@ -245,7 +247,7 @@ class InMemoryLeader:
         """The status of the node, after all that reads the state for people."""
         state = self.log.state
         curriculum_weights(state, self.settings, self.at)
-        describe_voter_wait(state, self.membership.non_votable_s(state, self.at))
+        describe_voter_shortage(state, self.membership.ineligible_voters_s(state, self.at))
         sight = StatusInputs(
             state, self.settings, self.at, (GAME,), running=True,
             known_nodes=self.membership.nodes_snapshot(state, self.at),

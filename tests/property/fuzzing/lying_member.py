@@ -10,7 +10,7 @@ import msgpack
 import numpy as np
 from pydantic import BaseModel, ValidationError
 
-from managers.cluster.heartbeats import NodeReport, RunningJob
+from managers.cluster.heartbeats import NodeReport, ReportedRunningJob
 from managers.cluster.machine_reports import (
     OWN_VERSIONS,
     PROTOCOL,
@@ -24,9 +24,9 @@ from managers.deciders.scheduling.gauntlet_parts import PendingChunk
 from managers.jobs.job_progress import JobProgress, ProgressMetrics, RunTimeEstimate
 from managers.state import commands as asked
 from managers.state.bounds import BOUNDS, COUNT_MAX
-from managers.state.records.jobs import Job, TrainingPace
-from managers.state.records.learners import DataCount
-from managers.state.records.members import RENTER, NodeOrigin
+from managers.state.records.jobs import Job, SoloTrainingTime
+from managers.state.records.learners import SelfplayCount
+from managers.state.records.members import RENTER, NodeTrustOrigin
 from managers.state.records.tasks import GauntletPartOutcome, JobOutcome, TrainingOutcome
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.membership.liveness.event_broadcast import BroadcastEvent
@@ -170,9 +170,9 @@ class LyingMember:
     def _one(self, choices: Sequence[Any]) -> Any:
         return choices[int(self._rng.integers(len(choices)))]
 
-    def _command(self, body: asked.CommandPayload) -> asked.Command:
+    def _command(self, body: asked.CommandPayload) -> asked.CommandEnvelope:
         client = f"{self.name}/1/{self._turns}"  # a new one each time: the last may have used up its numbers
-        return asked.Command(version=SCHEMA_NEWEST, client=client, sequence=1, at=self._leader.at, body=body)
+        return asked.CommandEnvelope(version=SCHEMA_NEWEST, client=client, sequence=1, at=self._leader.at, body=body)
 
     def _join(self, session: int) -> asked.Join:
         return asked.Join(
@@ -188,28 +188,28 @@ class LyingMember:
                 return asked.TakeRole(role=RENTER, node=self.name, session=self.session, lease_s=60.0)
             case 3:
                 return asked.Invite(
-                    node=GUEST, origin=NodeOrigin.RENTED, public_key="", expires_at=int(self._leader.at) + 60
+                    node=GUEST, origin=NodeTrustOrigin.RENTED, public_key="", expires_at=int(self._leader.at) + 60
                 )
             case 4:
                 return asked.Drain(node=GUEST)
             case 5:
-                return asked.Leave(node=GUEST)
-        data = self._leader.log.state.learner(GAME).data.get(self.name, DataCount())
+                return asked.RemoveMember(node=GUEST)
+        data = self._leader.log.state.learner(GAME).data.get(self.name, SelfplayCount())
         games, rows = min(COUNT_MAX, data.games + 1000), min(COUNT_MAX, data.rows + 70_000)
-        more = DataCount(games=games, rows=rows, newest_at=self._leader.at)
-        return asked.ReportDataCount(game=GAME, node=self.name, count=more)
+        more = SelfplayCount(games=games, rows=rows, newest_at=self._leader.at)
+        return asked.ReportSelfplayCount(game=GAME, node=self.name, count=more)
 
     def _about(self, job: Job) -> asked.CommandPayload:
         match int(self._rng.integers(8)):
             case 0:
-                return asked.Start(job=job.id, fence=job.fence)
+                return asked.MarkJobStarted(job=job.id, fence=job.fence)
             case 1:
                 return asked.Fail(job=job.id, fence=job.fence, reason="it ran out of memory", retry_after_s=5.0)
             case 2:
-                return asked.Release(job=job.id, fence=job.fence, reason="a break")
+                return asked.RequeueJob(job=job.id, fence=job.fence, reason="a break")
             case 3 if job.kind == "training":
-                return asked.ReportTrainingPace(
-                    job=job.id, fence=job.fence, pace=TrainingPace(size="nano", alone_s=500.0)
+                return asked.ReportSoloTrainingTime(
+                    job=job.id, fence=job.fence, pace=SoloTrainingTime(size="nano", alone_s=500.0)
                 )
             case 3 if job.kind == "gauntlet":
                 return asked.QualifyCandidate(job=job.id, fence=job.fence, games=64, wins=40)
@@ -249,7 +249,7 @@ class LyingMember:
                 cpu_percent=50.0, memory_free_bytes=1 << 36, memory_bytes=1 << 37, disk_free_bytes=1 << 40,
                 disk_bytes=1 << 41, gpus=1,
             ),
-            jobs=tuple(RunningJob(job=it.id, fence=it.fence, ahead=ahead, word=word) for it in mine[:200]),
+            jobs=tuple(ReportedRunningJob(job=it.id, fence=it.fence, ahead=ahead, word=word) for it in mine[:200]),
             manifest="ab", champions={GAME: digest(5)}, round_trip_s=0.1, clock_ahead_s=0.1,
             gpus=NodeGpus(devices=(gpu,)),
             machine=MachineReport(processor="x86", cores=4, boot_id="b", lacks=(lack,), unreached={"h": "it is down"}),
@@ -264,7 +264,7 @@ class LyingMember:
 
 def kind_of(path: str, message: BaseModel) -> str:
     """The kind of a message, such as "complete training"."""
-    if not isinstance(message, asked.Command):
+    if not isinstance(message, asked.CommandEnvelope):
         return path
     return f"complete {message.body.outcome.kind}" if isinstance(message.body, asked.Complete) else message.body.kind
 

@@ -13,7 +13,7 @@ from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.phases import list_legal
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 from ringrift_core.search.kernels import tree_search
-from ringrift_core.search.turn_solver import solve_positions, winning_decisions
+from ringrift_core.search.turn_solver import solve_positions, winning_decision_mask
 from tests.property.programs.random_games import guard_kernels
 from tests.unit.search.fake_evaluators import HashEvaluator, late_states, middle_states
 from tests.unit.search.test_puct import make_batch, run
@@ -36,7 +36,9 @@ def results() -> dict[str, object]:
             visits += roots.visits.tolist()
             targets += roots.target.tolist()
         forced += search.counters.forced
-        wins += winning_decisions(GameBatch(search.board, GameBatch.start(key, 1).variant, states), slots[2:]).tolist()
+        wins += winning_decision_mask(
+            GameBatch(search.board, GameBatch.start(key, 1).variant, states), slots[2:]
+        ).tolist()
         roots = run(make_batch(key, states), 8, noise=parallel)
         visits += roots.visits.tolist()
         targets += roots.target.tolist()

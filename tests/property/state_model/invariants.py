@@ -13,7 +13,9 @@ from managers.state.schema1 import canary_players
 ENDED = {JobStatus.SUCCEEDED, JobStatus.FAILED, JobStatus.CANCELLED, JobStatus.LOST}
 
 
-def check_step(before: ClusterState, command: asked.Command | None, after: ClusterState, result: CommandResult) -> None:
+def check_step(
+    before: ClusterState, command: asked.CommandEnvelope | None, after: ClusterState, result: CommandResult
+) -> None:
     """One command; None: bytes that hold none."""
     assert result.refusal is None or result.refusal.code != "internal_error"
     assert result.accepted == (result.reason == "")
@@ -37,7 +39,7 @@ def check_step(before: ClusterState, command: asked.Command | None, after: Clust
     check_events(before, after, result)
 
 
-def is_news(state: ClusterState, command: asked.Command | None) -> bool:
+def is_news(state: ClusterState, command: asked.CommandEnvelope | None) -> bool:
     """Whether a command of a known version has not been answered yet, nor a later one of its client."""
     if command is None or not (1 <= command.version <= state.schema_version or command.body.kind == "finalize"):
         return False
@@ -79,10 +81,10 @@ def check_champions(before: ClusterState, body: asked.CommandPayload, after: Clu
         if old.reigns == new.reigns:
             continue
         assert isinstance(body, asked.Promote | asked.RollBack)
-        assert new.reign is not None
+        assert new.current_reign is not None
         assert (body.game, body.expected) == (game, old.champion)
-        assert new.reign.seq == after.seq
-        assert new.champion != old.champion == new.reign.replaced
+        assert new.current_reign.seq == after.seq
+        assert new.champion != old.champion == new.current_reign.replaced
         if isinstance(body, asked.RollBack):
             assert new.champion == body.to in {reign.sha256 for reign in old.reigns}
             assert old.champion in new.blocked

@@ -9,7 +9,7 @@ from typing import Any
 
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
-from managers.state.records.tasks import CanaryOutcome, CanaryTask, GateOptions, GauntletOutcome, TrainingOutcome
+from managers.state.records.tasks import CanaryOutcome, CanaryTask, GauntletOptions, GauntletOutcome, TrainingOutcome
 from tests.property.state_model.plain_experiments import PlainExperiments, view_experiments
 from tests.property.state_model.plain_refusal import RefusedError, require
 
@@ -50,7 +50,7 @@ class PlainCluster(PlainExperiments):
         self.experiments: list[Plain] = []
         self.responses: dict[str, tuple[int, tuple[bool, int, str | None]]] = {}
 
-    def ask(self, command: asked.Command | None) -> tuple[bool, int, str | None]:
+    def ask(self, command: asked.CommandEnvelope | None) -> tuple[bool, int, str | None]:
         if command is None or not (1 <= command.version <= self.schema or command.body.kind == "finalize"):
             return False, self.seq, None
         last, answer = self.responses.get(command.client, (0, (False, 0, None)))
@@ -110,7 +110,7 @@ class PlainCluster(PlainExperiments):
         for job in [job for job in children if not self.has_parent(job["task"], job["status"])]:
             self.end(job, "cancelled")
 
-    def report_pace(self, body: asked.ReportTrainingPace) -> None:
+    def report_pace(self, body: asked.ReportSoloTrainingTime) -> None:
         job = self.held(body.job, body.fence)
         require(job["task"]["kind"] == "training")
         require("pace" not in job or job["pace"]["size"] != body.pace.size == job["task"].get("rival_size"))
@@ -145,7 +145,7 @@ class PlainCluster(PlainExperiments):
         require(job["status"] in {"leased", "running"} and job["fence"] == fence)
         return job
 
-    def start(self, body: asked.Start) -> None:
+    def start(self, body: asked.MarkJobStarted) -> None:
         job = self.held(body.job, body.fence)
         require(job["status"] == "leased")
         job.update(status="running", started_at=self.now)
@@ -191,7 +191,7 @@ class PlainCluster(PlainExperiments):
             if learner[f"lost_{unit}"] <= 0:
                 del learner[f"lost_{unit}"]
 
-    def release(self, body: asked.Release) -> None:
+    def release(self, body: asked.RequeueJob) -> None:
         self.back(self.held(body.job, body.fence))
 
     def cancel(self, body: asked.Cancel) -> None:
@@ -267,7 +267,7 @@ class PlainCluster(PlainExperiments):
                 else:
                     self.back(job)
 
-    def found(self, body: asked.FoundCluster) -> None:
+    def found(self, body: asked.InitClusterId) -> None:
         require(self.cluster_id == "")
         self.cluster_id = body.cluster_id
 
@@ -322,7 +322,7 @@ class PlainCluster(PlainExperiments):
         self.member(body.node, body.session)
         self.lose(body.node, "lease_expired", before=float("inf"))
 
-    def report_network(self, body: asked.ReportNetwork) -> None:
+    def report_network(self, body: asked.ReportTrustedAddress) -> None:
         member = self.member(body.node, body.session)
         for name, value in (("trusted_address", body.address), ("gpu_model", body.gpu_model)):
             member.pop(name, None)
@@ -334,7 +334,7 @@ class PlainCluster(PlainExperiments):
             return
         self.member(body.node)["draining"] = body.draining
 
-    def leave(self, body: asked.Leave) -> None:
+    def leave(self, body: asked.RemoveMember) -> None:
         if self.tokens.pop(body.node, None):
             return
         origin = self.member(body.node).get("origin", "own")
@@ -414,10 +414,10 @@ class PlainCluster(PlainExperiments):
 
     def judge(self, body: asked.QueueGauntlet) -> str:
         form = plain(body.form)
-        assert {*form, "dry_run"} == set(GateOptions.model_fields)
+        assert {*form, "dry_run"} == set(GauntletOptions.model_fields)
         return self.next_gauntlet(self.learners[body.game], body.candidate, form)
 
-    def count_data(self, body: asked.ReportDataCount) -> None:
+    def count_data(self, body: asked.ReportSelfplayCount) -> None:
         known = self.learners[body.game]["data"]
         require(body.node in self.members and (body.node in known or len(known) < LEAST["counted"]))
         blank_count = {"games": 0, "rows": 0, "evaluations": 0, "newest_at": 0.0}
@@ -528,7 +528,7 @@ class PlainCluster(PlainExperiments):
                 nets[body.sha256].pop(field, None)
         self.net(self.learners[body.game], body.sha256)
 
-    def hold_rollbacks(self, body: asked.HoldRollbacks) -> None:
+    def hold_rollbacks(self, body: asked.SuspendAutoRollbacks) -> None:
         learner = self.learners[body.game]
         require(learner["held"] != body.reason)
         learner["held"] = body.reason

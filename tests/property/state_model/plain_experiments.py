@@ -70,8 +70,8 @@ def send_experiment_commands(machine, dice):
             machine.ask(commands.Complete(job=job, fence=machine.state.seq, outcome=outcome))
         change = commands.ChangeSettings(expected=dice.one((0, 1)), values={"a": 1}, by="me", source="set")
         bodies = (
-            commands.ReportExperimentUsage(experiment=number, busy=1, slots=3),
-            commands.DiscardTrials(experiment=number, node=node),
+            commands.ReportExperimentSlots(experiment=number, busy=1, slots=3),
+            commands.DiscardNodeTrials(experiment=number, node=node),
             commands.EndExperiment(experiment=number, status="cancelled"),
             commands.AdoptVariant(experiment=number, variant=dice.one((1, 2)), change=change),
         )

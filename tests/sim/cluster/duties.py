@@ -5,9 +5,9 @@ Running gauntlets count as active. Training runs report no steps, so each must e
 
 from collections import Counter
 
-from managers.cluster.learning_watchdog import LearningSnapshot, LearningWatchdog
+from managers.cluster.learning_watchdog import LearningWatchdog, LearningWatchdogInputs
 from managers.jobs.job_progress import JobProgress
-from managers.rental.pending_actions import find_upkeep_error
+from managers.rental.pending_actions import explain_runaway_cost_risk
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import POLL_GAP_MAX_S, DutyRegistry
 from p2p.rental.rental_service import RENTAL, STEP_S
@@ -31,7 +31,7 @@ class SimulatedDuties:
         waits = sim.waits.get("AUTO_PROMOTION", ())
         gauntlets = (job for job in sim.state.jobs.active.values() if job.kind == "gauntlet" and job.started_at)
         progress = {job.id: JobProgress(silent_s=0) for job in gauntlets}
-        snapshot = LearningSnapshot(
+        snapshot = LearningWatchdogInputs(
             sim.state,
             sim.settings,
             sim.now(),
@@ -40,7 +40,7 @@ class SimulatedDuties:
             dispatch_waits=sim.waits.get("DISPATCHER", ()),
         )
         self._learning.update(snapshot)
-        if not find_upkeep_error(self._fleet.renter.ledger, sim.now()):
+        if not explain_runaway_cost_risk(self._fleet.renter.ledger, sim.now()):
             self._rental.record_success()
         while self._now < sim.now():
             self._now += POLL_GAP_MAX_S

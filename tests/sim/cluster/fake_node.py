@@ -8,26 +8,34 @@ from itertools import takewhile
 from math import inf
 from typing import TYPE_CHECKING
 
-from managers.cluster.heartbeats import NodeReport, RunningJob
+from managers.cluster.heartbeats import NodeReport, ReportedRunningJob
 from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.deciders.audit import trust
 from managers.deciders.scheduling.capacity import ReportedCapacity
-from managers.deciders.scheduling.job_resources import GB, job_memory_bytes, slots_per_device, uses_gpu
+from managers.deciders.scheduling.job_resources import GB, job_memory_bytes, jobs_per_gpu_max, uses_gpu
 from managers.jobs.game_counter import report_interval_s
 from managers.jobs.gpu.allocator import GpuAllocator
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.machine.gpu_probe import Gpu
 from managers.state.cluster_state import CommandResult
-from managers.state.commands import Complete, Fail, Join, QualifyCandidate, ReportDataCount, ReportNetwork, Start
+from managers.state.commands import (
+    Complete,
+    Fail,
+    Join,
+    MarkJobStarted,
+    QualifyCandidate,
+    ReportSelfplayCount,
+    ReportTrustedAddress,
+)
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
-from managers.state.records.learners import DataCount
-from managers.state.records.members import NodeOrigin
+from managers.state.records.learners import SelfplayCount
+from managers.state.records.members import NodeTrustOrigin
 from managers.state.records.tasks import (
     CanaryTask,
     GauntletTask,
     JobOutcome,
-    RivalOutcome,
-    RivalTask,
+    RivalTrainingOutcome,
+    RivalTrainingTask,
     TrainingOutcome,
     TrainingTask,
     is_child_task,
@@ -123,20 +131,20 @@ class FakeNode:
         self.session += 1
         self.up, self.joined = True, False
         self._counter, self._report, settings = self._client("COUNTER"), None, self.sim.settings
-        self.is_audited = trust.is_audited(
+        self.is_audited = trust.is_guest_audited_later(
             self.sim.state, self.name, trust.TrustPolicy.from_settings(settings).trained_by
         )
-        self.grants = GpuAllocator(lambda count: slots_per_device(self.cores, count, settings), lambda: self.sim.t)
+        self.grants = GpuAllocator(lambda count: jobs_per_gpu_max(self.cores, count, settings), lambda: self.sim.t)
         self.grants.devices = lambda: tuple(map(Gpu, range(self.gpus)))
         join = Join(
             node=self.name, session=self.session, cores=self.cores, gpus=self.gpus, memory_bytes=self.memory_bytes,
-            spot=self.is_guest, origin=NodeOrigin.INVITED if self.is_guest else NodeOrigin.OWN,
+            spot=self.is_guest, origin=NodeTrustOrigin.INVITED if self.is_guest else NodeTrustOrigin.OWN,
         )  # fmt: skip
         self._client("JOIN").propose(join, self._joined)
 
     @property
     def is_guest(self) -> bool:
-        return origin_from_name(self.name) is not NodeOrigin.OWN
+        return origin_from_name(self.name) is not NodeTrustOrigin.OWN
 
     def machine(self) -> ReportedCapacity:
         """What the dispatcher reads of its heartbeats."""
@@ -156,7 +164,7 @@ class FakeNode:
             jobs, share = [], self.sharing.selfplay_share
             for name, attempt in self.running.items():
                 gauge = ProgressMetrics(per_s=share * attempt.games_per_s * self.disk[attempt.job.game].finishing)
-                jobs.append(RunningJob(job=name, fence=attempt.job.fence, word=JobProgress(gauge=gauge)))
+                jobs.append(ReportedRunningJob(job=name, fence=attempt.job.fence, word=JobProgress(gauge=gauge)))
             self._report = NodeReport(session=self.session, versions=OWN_VERSIONS, jobs=tuple(jobs))
         return self._report
 
@@ -186,7 +194,9 @@ class FakeNode:
         session = self.session
         if (network := self.sim.settings.training.trusted_network) and not self.is_guest:
             address = str(ip_network(network)[1 + list(self.sim.nodes).index(self.name)])
-            report = ReportNetwork(node=self.name, session=session, address=address, gpu_model=self.machines.model)
+            report = ReportTrustedAddress(
+                node=self.name, session=session, address=address, gpu_model=self.machines.model
+            )
             self._client("NETWORK").propose(report)
         self.sim.after(1.0, lambda: self._tick(session))
 
@@ -243,7 +253,7 @@ class FakeNode:
     def _start(self, attempt: JobAttempt) -> None:
         job = attempt.job
         if job.status is JobStatus.LEASED:
-            attempt.client.propose(Start(job=job.id, fence=job.fence))
+            attempt.client.propose(MarkJobStarted(job=job.id, fence=job.fence))
         if job.kind == "selfplay":
             attempt.played_t = self.sim.t + self.machines.start_s
             self._set_net(attempt, job.task.model)
@@ -361,9 +371,9 @@ class FakeNode:
                     rows=task.rows_made,
                     evaluations=0,
                 )
-            case RivalTask() as task:
+            case RivalTrainingTask() as task:
                 world.train_rival(task.training, self.name)
-                return RivalOutcome(steps=task.training.steps)
+                return RivalTrainingOutcome(steps=task.training.steps)
             case GauntletTask() as task:
                 return world.gauntlet(task)
             case CanaryTask() as task:
@@ -471,6 +481,6 @@ class FakeNode:
         for game, output in self.disk.items():
             known = sim.state.learner(game).data.get(self.name)
             if output.games > (0 if known is None else known.games):
-                count = DataCount(games=output.games, rows=output.rows, newest_at=output.newest_at)
-                counter.propose(ReportDataCount(game=game, node=self.name, count=count))
+                count = SelfplayCount(games=output.games, rows=output.rows, newest_at=output.newest_at)
+                counter.propose(ReportSelfplayCount(game=game, node=self.name, count=count))
                 self._count_t += report_interval_s(sim.state, self.name)

@@ -16,10 +16,10 @@ from managers.rental.cluster_view_builder import RenterObservations, build_clust
 from managers.rental.cost_report import is_all_destroyed
 from managers.rental.ledger import Ledger, machine_node_name
 from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
-from managers.rental.provider import MachineOrder
+from managers.rental.provider import MachineLaunchSpec
 from managers.rental.traffic_costs import GB, INSTALL_GB, READING_S, TrafficReading
-from managers.state.commands import CommandPayload, Drain, Invite, Leave
-from managers.state.records.members import NodeOrigin
+from managers.state.commands import CommandPayload, Drain, Invite, RemoveMember
+from managers.state.records.members import NodeTrustOrigin
 from p2p.exchange.retention.net_retention import ENDED_RUNS_BYTES
 from p2p.rental.renter import POLL_S, Renter
 from ringrift_core.config.rental_section import MachineRequest
@@ -60,7 +60,7 @@ class SimulatedFleet:
         self.settings = sim.settings.rental
         self.disks = LedgerDisks()
         self.renter: Renter | None = None  # of the process that runs now
-        self.estimator = gpu_efficiency.EfficiencyMeter()
+        self.estimator = gpu_efficiency.RentedGpuEfficiencyMeter()
         self.killed_share = 0.0  # of the orders during which the process is killed
         self.drain_delay_s = 0.0  # of the response to a drain request, at most
         self.nodes: dict[str, FakeNode] = {}  # by machine, until it is destroyed
@@ -73,9 +73,9 @@ class SimulatedFleet:
         sim.every(min(gpu_efficiency.GAP_MAX_S, METER_S * sim.plan.coarseness), self._poll_meter)
         sim.every(READING_S, self._read_traffic)
 
-    # -- the cluster, as the renter sees it (RentingCluster)
+    # -- the cluster, as the renter sees it (RenterClusterProtocol)
 
-    def may_rent(self) -> bool:
+    def holds_renter_role(self) -> bool:
         return True  # a process that has lost the role is not there any more
 
     def view(self) -> ClusterView:
@@ -85,10 +85,10 @@ class SimulatedFleet:
         )
         return build_cluster_view(sim.state, sim.settings, observed)
 
-    async def invite(self, for_s: float) -> tuple[str, str]:
+    async def create_join_token(self, for_s: float) -> tuple[str, str]:
         node = f"guest.{self.rng.randrange(1 << 28, 1 << 32):08x}"
         await self._write(
-            Invite(node=node, origin=NodeOrigin.RENTED, public_key="", expires_at=int(self.sim.now() + for_s))
+            Invite(node=node, origin=NodeTrustOrigin.RENTED, public_key="", expires_at=int(self.sim.now() + for_s))
         )
         return node, f"token of {node}"
 
@@ -106,7 +106,7 @@ class SimulatedFleet:
         await self._write(Drain(node=node, draining=False))
 
     async def remove_node(self, node: str) -> None:
-        await self._write(Leave(node=node))
+        await self._write(RemoveMember(node=node))
 
     async def _write(self, body: CommandPayload) -> None:
         applied = asyncio.Event()
@@ -186,10 +186,10 @@ class SimulatedFleet:
             disks.ledgers[node] = ledger
             disks.names |= ledger.rentals.keys()
 
-        def order(wish: MachineRequest, name: str, token: str) -> MachineOrder:
+        def order(wish: MachineRequest, name: str, token: str) -> MachineLaunchSpec:
             if self.rng.random() < self.killed_share:
                 loop.call_later(self.rng.uniform(0, ORDER_S), process.cancel)
-            return MachineOrder(name, "image", token, disk_gb=wish.disk_gb)
+            return MachineLaunchSpec(name, "image", token, disk_gb=wish.disk_gb)
 
         kept = disks.ledgers.get(node) or Ledger(cluster=CLUSTER, node=node)
         grant = RenterRoleGrant(node, disks.grant + 1, disks.grant)

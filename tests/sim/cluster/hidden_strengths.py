@@ -23,8 +23,14 @@ from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GauntletSettings
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
 from ringrift_core.evaluation.gate.gauntlet_result import MatchupResult as StoredRow
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import BETA, GateThresholds, OpponentRole, candidate_alpha, matchup_rules
-from ringrift_core.evaluation.matches.stored_match import BookRef, MatchAgent
+from ringrift_core.evaluation.gate.thresholds import (
+    BETA,
+    GateThresholds,
+    OpponentRole,
+    alpha_for_nth_candidate,
+    matchup_rules,
+)
+from ringrift_core.evaluation.matches.stored_match import MatchAgent, OpeningBookRef
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
 
@@ -98,7 +104,7 @@ class HiddenStrengths:
             candidate=net_agent(task.candidate),
             candidate_number=task.candidate_number,
             search=SearchParameters(considered=16, visit_weight=50.0, value_weight=0.1),
-            book=BookRef(name="book", sha256="0" * 64),
+            book=OpeningBookRef(name="book", sha256="0" * 64),
             seed=task.seed,
             games_min=task.form.games or 50,
             rows=rows,
@@ -147,7 +153,7 @@ class HiddenStrengths:
     def _row(self, task: GauntletTask, role: OpponentRole, opponent: str, number: int) -> StoredRow:
         form, players = task.form, ConfigKey.parse(task.game).players
         rule = matchup_rules(players, GateThresholds(form.random, form.heuristic, form.champion))[role]
-        test = Sprt(rule.h0, rule.h1, candidate_alpha(task.candidate_number), BETA)
+        test = Sprt(rule.h0, rule.h1, alpha_for_nth_candidate(task.candidate_number), BETA)
         settings = GauntletSettings(games=form.games, games_max=form.games_max)
         least, most = settings.blocks(rule, players)
         wins = self.wins(task.candidate, opponent, players, most, self._rng(task.seed, 10 + number))

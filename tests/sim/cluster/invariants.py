@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from managers.deciders.scheduling.job_resources import job_memory_bytes
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
-from managers.state.commands import Assign, Command, CommandPayload, Complete, Enqueue, Promote, RollBack
+from managers.state.commands import Assign, CommandEnvelope, CommandPayload, Complete, Enqueue, Promote, RollBack
 from managers.state.records.jobs import Job
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import GauntletTask, TrainingTask
@@ -27,7 +27,9 @@ class InvariantChecker:
     late: int = 0  # completions that came with another fence, or for a job that had ended
     repeated: int = 0
 
-    def applied(self, before: ClusterState, command: Command, after: ClusterState, result: CommandResult) -> None:
+    def applied(
+        self, before: ClusterState, command: CommandEnvelope, after: ClusterState, result: CommandResult
+    ) -> None:
         """Look at one command and what it did."""
         body = command.body
         known = before.answered.get(command.client)

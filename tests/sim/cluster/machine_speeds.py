@@ -12,7 +12,7 @@ from managers.state.records.tasks import SelfplayTask, Task, TrainingTask
 from ringrift_core.evaluation.matches.equal_time import SHORT_GAMES, SHORT_SIMS
 from ringrift_core.jobs.net_size_contest import MATCH_GAMES_MAX
 from ringrift_core.jobs.spec import resolve_playout_cap
-from ringrift_core.nn.net_size import inference_cost
+from ringrift_core.nn.net_size import inference_multiplications
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.concurrency_limit import GAME_S, GAMES_MIN
 from tests.fake_gpu import cost_model
@@ -144,9 +144,9 @@ class GpuMachines(CpuMachines):
 
 @cache
 def _cpu_cost(size: str) -> float:
-    return (CPU_SEARCH_COST + inference_cost("hex8_2p", size) / inference_cost("hex8_2p", "nano")) / (
-        CPU_SEARCH_COST + 1
-    )
+    return (
+        CPU_SEARCH_COST + inference_multiplications("hex8_2p", size) / inference_multiplications("hex8_2p", "nano")
+    ) / (CPU_SEARCH_COST + 1)
 
 
 @cache

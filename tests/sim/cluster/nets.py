@@ -8,7 +8,11 @@ from functools import partial
 from math import ceil
 from typing import TYPE_CHECKING
 
-from managers.deciders.learning.transfer_budgets import run_copy_interval_s, should_install_champions, transfer_bytes
+from managers.deciders.learning.transfer_budgets import (
+    estimate_net_transfer_bytes,
+    run_backup_interval_s,
+    should_install_champions,
+)
 from p2p.exchange.messages import NET_CHUNK_BYTES
 from p2p.exchange.retention.net_eviction import choose_evicted_nets
 from p2p.exchange.retention.shard_retention import GB
@@ -48,7 +52,7 @@ class NetPlacement:
         if (record := sim.state.learner(game).nets.get(net)) is None:  # a built-in player
             return sim.t
         sender = self._choose_sender(node, net, record.size_bytes)
-        sent_t = sender.link.send(node.link, sim.t, transfer_bytes(record.size_bytes), "nets")
+        sent_t = sender.link.send(node.link, sim.t, estimate_net_transfer_bytes(record.size_bytes), "nets")
         self.store(node, net, record.size_bytes, max(sent_t, holders.get(sender.name, 0.0) + sim.plan.round_trip_s))
         sim.load.modelled_s["reading nets"] += READ_S if node is sim.owner else 0.0
         return holders[node.name]
@@ -71,7 +75,7 @@ class NetPlacement:
         """Send the copies of a run that takes this long."""
         sim, state_bytes = self._sim, RUN_COPY_FILES * size_bytes
         if trainer.is_audited:
-            copies = run_s // max(60.0, run_copy_interval_s(sim.state, trainer.name, state_bytes))
+            copies = run_s // max(60.0, run_backup_interval_s(sim.state, trainer.name, state_bytes))
             for name in sim.living.guest_ring.successors([trainer.name]):
                 trainer.link.send(sim.nodes[name].link, sim.t, copies * state_bytes, "runs")
 
@@ -89,7 +93,7 @@ class NetPlacement:
 
     def _evict(self) -> None:
         sim, quota_bytes = self._sim, int(self._sim.settings.exchange.nets_gb * GB)
-        jobs = sim.state.jobs.by_node()
+        jobs = sim.state.jobs.assigned_by_node()
         for name, node in sim.nodes.items():
             if not node.up:
                 continue

@@ -9,7 +9,7 @@ from statistics import median
 from typing import TYPE_CHECKING
 
 from managers.rental.traffic_costs import GB
-from managers.state.records.learners import DataCount
+from managers.state.records.learners import SelfplayCount
 from tests.sim.cluster.resources import MBIT
 from tests.sim.cluster.shards import Shard
 from tests.sim.cluster.simulator import BEGAN_AT, ClusterSim
@@ -142,7 +142,7 @@ def _audits(night: "NightResult") -> Iterator[Figure]:
 def _classify(sim: ClusterSim, shard: Shard) -> str:
     if shard.maker in sim.verification.withdrawn:
         return "retracted"
-    if shard.games_total > (sim.state.learner(shard.game).data.get(shard.maker) or DataCount()).games:
+    if shard.games_total > (sim.state.learner(shard.game).data.get(shard.maker) or SelfplayCount()).games:
         return "uncounted"
     return "reached" if shard.draws else "in no window"
 

@@ -57,7 +57,7 @@ class Shard:
         return self.sha256[:16]
 
     @property
-    def sort_key(self) -> tuple[float, str]:
+    def newest_first_key(self) -> tuple[float, str]:
         return -self.at, self.sha256
 
 
@@ -156,7 +156,7 @@ class ShardPlacement:
             names = living.guest_ring.successors([shard.maker]) if shard.maker in holders else ()
         else:
             names = choose_copy_targets(
-                shard, [(name, self.held[name][shard]) for name in holders], living.without_audited
+                shard, [(name, self.held[name][shard]) for name in holders], living.without_audited_guests
             )
         for name in sorted(names):
             if name not in shard.holders and sim.nodes[name].reachable:

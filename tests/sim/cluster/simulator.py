@@ -17,7 +17,7 @@ from functools import partial
 
 import numpy as np
 
-from managers.audit.member_reliability import MemberReliability
+from managers.audit.member_reliability import UnreliableMemberTracker
 from managers.cluster.last_contact import ContactTracker, NoGossip
 from managers.deciders.decision import Decision
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
@@ -26,17 +26,27 @@ from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.capacity import ReportedCapacity
-from managers.deciders.scheduling.child_jobs import decide_rivals
+from managers.deciders.scheduling.child_jobs import decide_rival_training
 from managers.deciders.scheduling.dispatcher import Dispatcher
 from managers.deciders.scheduling.job_reaper import expire_silent_leases
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.scheduling.training_groups import decide_helpers
+from managers.deciders.scheduling.training_groups import decide_helper_jobs
 from managers.pipeline import PASS_S, ROLLBACK_S
 from managers.runtime.condition import Condition
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind, is_large_cluster
-from managers.state.commands import AddNet, Cancel, Command, CommandPayload, HaltAll, Promote, ResumeAll, decode, encode
+from managers.state.commands import (
+    AddNet,
+    Cancel,
+    CommandEnvelope,
+    CommandPayload,
+    HaltAll,
+    Promote,
+    ResumeAll,
+    decode,
+    encode,
+)
 from managers.state.machine import StateMachine
 from managers.state.records.learners import NetStatus
 from managers.state.reducers.apply import apply
@@ -116,7 +126,7 @@ class ClusterSim(Timeline):
         self.world = plan.machines.world(plan.seed)
         self.checks = InvariantChecker(plan.settings, self.world)
         self.waits: dict[str, tuple[Condition, ...]] = {}
-        self.history: list[tuple[float, Command, CommandResult]] = []
+        self.history: list[tuple[float, CommandEnvelope, CommandResult]] = []
         self._ahead_s = 0.0  # of the loop's clock, after jumps
         self.nodes = {
             name: FakeNode(self, name, cores, plan.machines, plan.gpus.get(name, 0), plan.memory_bytes.get(name, 0))
@@ -278,7 +288,7 @@ class SimProposer:
         if not self._queue:
             return
         self._sequence += 1
-        command = Command(
+        command = CommandEnvelope(
             version=SCHEMA_NEWEST,
             client=self._name,
             sequence=self._sequence,
@@ -331,18 +341,18 @@ class SimLeader:
         populator = QueuePopulator(settings, scheduler)
         self._silence = ContactTracker(standstill_s=2 * LOOK_S)
         self._dispatcher = Dispatcher(settings, scheduler, lambda: self._reliance.quarantined)
-        self._reliance = MemberReliability(LiveSettings(settings), lambda: sim.t)
+        self._reliance = UnreliableMemberTracker(LiveSettings(settings), lambda: sim.t)
         self.silent: dict[str, str] = {}
         self._rollback = RollbackManager(settings, lambda: sim.verification.withdrawn)
         self._deciders: dict[str, Decide] = {
             "QUEUE_POPULATOR": lambda state, now: populator.decide(state, now, self.silent, self._machines),
             "TRAINING_COORDINATOR": TrainingCoordinator(settings).decide,
-            "RUN_HELPER": partial(decide_helpers, settings),
-            "RIVAL_TRAINING": partial(decide_rivals, settings, TrainingCoordinator(settings)),
+            "RUN_HELPER": partial(decide_helper_jobs, settings),
+            "RIVAL_TRAINING": partial(decide_rival_training, settings, TrainingCoordinator(settings)),
             "FEEDBACK_LOOP": FeedbackLoopController(settings).decide,
             "SHADOW_TOURNAMENT": ShadowTournament(settings, lambda: sim.verification.withdrawn).decide,
             "AUTO_PROMOTION": PromotionController(
-                LiveSettings(settings), lambda _, stem: sim.world.results[stem], sim.verification.find_blocker
+                LiveSettings(settings), lambda _, stem: sim.world.results[stem], sim.verification.find_promotion_blocker
             ).decide,
             "ROLLBACK": self._roll_back,
             "DISPATCHER": self._dispatch_jobs,

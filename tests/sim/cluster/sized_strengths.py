@@ -12,7 +12,7 @@ from pathlib import Path
 from benchmarks.scaling_law import GAME, ScalingLaw
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
-from ringrift_core.evaluation.matches.equal_time import required_win_rate
+from ringrift_core.evaluation.matches.equal_time import significant_win_rate
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.net_size_contest import MATCH_GAMES_MAX
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
@@ -48,7 +48,7 @@ class SizedStrengths(HiddenStrengths):
         wins = self._rng(task.seed, 3).binomial(
             MATCH_GAMES_MAX, elo_to_win_rate(elo[larger] - elo[smaller] - handicap, players)
         )
-        return wins / MATCH_GAMES_MAX >= required_win_rate(players, MATCH_GAMES_MAX)
+        return wins / MATCH_GAMES_MAX >= significant_win_rate(players, MATCH_GAMES_MAX)
 
     def train_rival(self, task: TrainingTask, node: str) -> None:
         """A run beside the loop has ended."""

@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from managers.deciders.learning.transfer_budgets import helper_traffic_bytes
-from managers.deciders.scheduling.ddp_network import local_gpu_count
-from managers.state.commands import Fail, ReportTrainingPace
-from managers.state.records.jobs import Job, JobEndCause, JobStatus, TrainingPace, assigned_helpers
+from managers.deciders.scheduling.ddp_network import gpus_used_for_batch
+from managers.state.commands import Fail, ReportSoloTrainingTime
+from managers.state.records.jobs import Job, JobEndCause, JobStatus, SoloTrainingTime, assigned_helpers
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from ringrift_core.training.diloco_files import DILOCO_ROUNDS
@@ -55,7 +55,7 @@ def train(node: "FakeNode", attempt: "JobAttempt") -> Iterator[float]:
     claim_gpus(node, attempt, task)
     for size in attempt.run.sizes:
         if alone_s := _steps_s(node, task, size):
-            yield from _make_steps(node, attempt, TrainingPace(size=size, alone_s=alone_s))
+            yield from _make_steps(node, attempt, SoloTrainingTime(size=size, alone_s=alone_s))
     if task.rival_size:
         node.sharing.start_steps(attempt, 1)
         yield node.machines.contest_s(*attempt.run.sizes)
@@ -72,11 +72,11 @@ def train_rival(node: "FakeNode", attempt: "JobAttempt") -> Iterator[float]:
 
 def claim_gpus(node: "FakeNode", attempt: "JobAttempt", task: TrainingTask, *, is_ddp: bool = False) -> None:
     """A job begins to make steps."""
-    node.sharing.start_steps(attempt, local_gpu_count(node, task.batch), is_ddp=is_ddp)
+    node.sharing.start_steps(attempt, gpus_used_for_batch(node, task.batch), is_ddp=is_ddp)
 
 
 def _steps_s(node: "FakeNode", task: TrainingTask, size: str) -> float:
-    return task.steps * node.machines.step_s(size, task.batch / max(1, local_gpu_count(node, task.batch)))
+    return task.steps * node.machines.step_s(size, task.batch / max(1, gpus_used_for_batch(node, task.batch)))
 
 
 def _depth_worth(window: list[Shard]) -> float:
@@ -85,10 +85,10 @@ def _depth_worth(window: list[Shard]) -> float:
     return 1 + (DEEP_WORTH - 1) * deep_rows / max(1, sum(shard.rows for shard in window))
 
 
-def _make_steps(node: "FakeNode", attempt: "JobAttempt", pace: TrainingPace) -> Iterator[float]:
+def _make_steps(node: "FakeNode", attempt: "JobAttempt", pace: SoloTrainingTime) -> Iterator[float]:
     """Train one net, with the helper jobs that are running at each time."""
     sim, job = node.sim, attempt.job
-    attempt.client.propose(ReportTrainingPace(job=job.id, fence=job.fence, pace=pace))
+    attempt.client.propose(ReportSoloTrainingTime(job=job.id, fence=job.fence, pace=pace))
     left_s, helped_s, ddp_group, diloco_team = pace.alone_s, 0.0, [], {}
     while left_s > 0:
         helpers = {"ddp": [], "diloco": []}
@@ -116,18 +116,18 @@ def _make_steps(node: "FakeNode", attempt: "JobAttempt", pace: TrainingPace) -> 
             channel.carried["helpers"] += helper_traffic_bytes(WEIGHT_BYTES * count_parameters(job.game, pace.size)) / 2
 
 
-def _ddp_speed(group: list["FakeNode"], task: TrainingTask, pace: TrainingPace) -> float:
+def _ddp_speed(group: list["FakeNode"], task: TrainingTask, pace: SoloTrainingTime) -> float:
     """Relative to the first machine alone. A step waits for the slowest rank, and then for a ring all-reduce."""
     host, machines = group[0], len(group)
     if machines == 1:
         return 1.0
-    samples = task.batch / machines / max(1, local_gpu_count(host, task.batch))
+    samples = task.batch / machines / max(1, gpus_used_for_batch(host, task.batch))
     compute_s = max(node.machines.step_s(pace.size, samples) for node in group)
     chunk_s = WEIGHT_BYTES * count_parameters(task.game, pace.size) / machines / (host.sim.plan.lan_mbit * MBIT)
     return pace.alone_s / task.steps / (compute_s + 2 * (machines - 1) * (chunk_s + LAN_LATENCY_S))
 
 
-def _diloco_speed(host: "FakeNode", task: TrainingTask, pace: TrainingPace, helpers: int) -> float:
+def _diloco_speed(host: "FakeNode", task: TrainingTask, pace: SoloTrainingTime, helpers: int) -> float:
     """Relative to the host alone. Helpers wait while weights and changes pass through its link."""
     round_s, link_bytes_s = pace.alone_s / DILOCO_ROUNDS / (1 + helpers), min(LINK_BYTES_S, host.link.up.bytes_per_s)
     transfers_s = 1 + 2 * helpers * 2 * count_parameters(task.game, pace.size) / link_bytes_s

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from managers.audit.gauntlet_verifier import VERIFYING
-from managers.audit.verification_budget import new_verification_budget, search_limit_s
+from managers.audit.verification_budget import new_verification_budget, verification_time_limit_s
 from managers.deciders.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.state.records.learners import Learner, NetRecord
@@ -73,13 +73,13 @@ class Verification:
         self._unverified.add(outcome.result)
         self._gauntlets[task.game, outcome.verdict] = task, outcome
 
-    def find_blocker(self, _learner: Learner, net: NetRecord) -> PromotionBlocker | None:
+    def find_promotion_blocker(self, _learner: Learner, net: NetRecord) -> PromotionBlocker | None:
         """Why a net that has passed cannot be promoted yet."""
         return VERIFYING if net.gauntlet in self._unverified else None
 
     def _verify_next_gauntlet(self) -> None:
         sim = self._sim
-        if self._is_verifying or not self._gauntlets or not self._budget.fill_level(sim.t):
+        if self._is_verifying or not self._gauntlets or not self._budget.fill_fraction(sim.t):
             return
         task, outcome = self._gauntlets.pop(next(iter(self._gauntlets)))
         games = sum(
@@ -87,7 +87,7 @@ class Verification:
             for row in outcome.rows
         )
         search_s = games * self._cpu_s_per_game(task.candidate, NET_SIMS) / AUDITED_SHARE
-        cpu_s = EVIDENCE_START_S + min(search_s, search_limit_s(len(sim.settings.games)))
+        cpu_s = EVIDENCE_START_S + min(search_s, verification_time_limit_s(len(sim.settings.games)))
 
         def finish() -> None:
             sim.load.modelled_s["verifying gauntlets"] += cpu_s

@@ -22,7 +22,7 @@ import psutil
 
 from managers.rental.cost_report import CostReport
 from managers.rental.ledger import RentalPhase
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import copy_environment
 from tests.clouds.market import Host, Market, MarketTimings, RentedMachine
 from tests.clouds.provider_server import KEY
 from tests.clouds.runpod_server import RunpodServer
@@ -88,7 +88,7 @@ class RentedMachines:
     def _begin(self, machine: RentedMachine) -> None:
         folder = self.folder / machine.order.name
         within, options, variables = self.places.at(machine)
-        environment = {name: it for name, it in process_environment().items() if not name.endswith("_API_KEY")}
+        environment = {name: it for name, it in copy_environment().items() if not name.endswith("_API_KEY")}
         environment |= {**self.places.environment, **variables}
         with (self.folder / f"{machine.order.name}.log").open("ab") as log:
             if not folder.exists():
@@ -114,7 +114,7 @@ class Owner:
         self.folder = folder
         self._file = folder.with_suffix(".json")
         self._at_home = cloud.places.at_home
-        self._ordinary = {**process_environment(), **cloud.places.environment}
+        self._ordinary = {**copy_environment(), **cloud.places.environment}
         self._environment = {**self._ordinary, f"{cloud.provider.upper()}_API_KEY": KEY}
         values = {
             "machines": [{"provider": cloud.provider, "gpu": "RTX 4090"}],

@@ -17,12 +17,12 @@ from statistics import median, quantiles
 from time import monotonic, sleep
 
 from managers.machine.node_folder import NodeFolder
-from managers.promotion.net_importer import version_path
+from managers.promotion.net_importer import model_path_for_digest
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint import save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
-from ringrift_core.registry.net_admission import admit_verified
+from ringrift_core.registry.net_admission import register_verified_net
 from tests.soak.servers import NAMES, ServerCluster, crown, hindered, servers
 
 OTHER = "square8_2p"
@@ -42,7 +42,7 @@ def nets(models: Path, net: Net, seconds: float, turn: int) -> list[str]:
     for number in range(count):
         now = datetime.now(UTC)
         save_checkpoint(path := models / "new.pth", net, CheckpointMetadata(turn * count + number, now.isoformat()))
-        known = admit_verified(models, path, net.key, now, lambda _: True)
+        known = register_verified_net(models, path, net.key, now, lambda _: True)
         assert known is not None, "every checkpoint says what it is"
         found.append(known.sha256)
         path.unlink()
@@ -56,7 +56,12 @@ def broadcast(cluster: ServerCluster, leader: str, candidates: Sequence[str], un
     board, _, players = OTHER.rpartition("_")
     for net in candidates:
         before = [it.stat().st_ino if it.exists() else 0 for it in places]
-        wish = {"model_path": version_path(net), "board_type": board, "num_players": int(players[0]), "force": True}
+        wish = {
+            "model_path": model_path_for_digest(net),
+            "board_type": board,
+            "num_players": int(players[0]),
+            "force": True,
+        }
         assert "number" in cluster.request(leader, "POST", "/admin/promote", {**wish, "reason": "a broadcast"})
         while any(not it.exists() or it.stat().st_ino == old for it, old in zip(places, before, strict=True)):
             if monotonic() > until:

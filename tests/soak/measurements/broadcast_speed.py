@@ -30,7 +30,7 @@ from statistics import median
 
 from aiohttp import web
 
-from p2p.api.peer.file_exchange import download_parent_handlers
+from p2p.api.peer.file_exchange import chain_parent_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
 from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
@@ -83,15 +83,13 @@ async def exchange(names: Sequence[str], name: str, folder: Path, file: Path, sh
             calls, holder.catalogue, fake_net_admitter(holder.folder), DownloadTimeouts(), plans if spreads else None
         )
         holder.incoming = fetcher.incoming
-        app = build_node_app(
-            {**holder.handlers(), **download_parent_handlers(plans)}, mesh.gate(name), RequestMetrics({})
-        )
+        app = build_node_app({**holder.handlers(), **chain_parent_handlers(plans)}, mesh.gate(name), RequestMetrics({}))
         runner = web.AppRunner(app)
         await runner.setup()
         stack.push_async_callback(runner.cleanup)
         await web.TCPSite(runner, "0.0.0.0", PORT).start()
         if name == SOURCE:
-            holder.catalogue.serve_unlisted(sha256, file)
+            holder.catalogue.add_unlisted_file(sha256, file)
             await asyncio.to_thread(holder.catalogue.read_chunk_digests, sha256)
             await asyncio.to_thread(begun, folder, name)
         else:

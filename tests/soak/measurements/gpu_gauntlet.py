@@ -41,14 +41,14 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
     from ringrift_core.evaluation.matches.series import MatchSeries
     from ringrift_core.evaluation.openings import OpeningBook
     from ringrift_core.nn.autotune import inference
-    from ringrift_core.nn.autotune.speed_measurement import RunSettings
+    from ringrift_core.nn.autotune.speed_measurement import TunedSettings
     from ringrift_core.nn.formats.checkpoint import save_checkpoint
     from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
     from ringrift_core.nn.net import Net
     from ringrift_core.players import search_player
     from ringrift_core.players.factory import load_agent
 
-    inference.get_tuned_settings = lambda *_: RunSettings("fp16", BATCH, 0.0)
+    inference.get_tuned_settings = lambda *_: TunedSettings("fp16", BATCH, 0.0)
     if options.serial:
         search_player.runs_on_gpu = lambda _: False
     book, now, agents = OpeningBook.of(options.game), datetime.now(UTC), []

@@ -26,16 +26,16 @@ from time import monotonic
 import aiohttp
 
 from benchmarks.node_process import NodeProcess, running_node
-from managers.cluster.heartbeats import NodeReport, RunningJob
+from managers.cluster.heartbeats import NodeReport, ReportedRunningJob
 from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, MachineReport, NodeGpus, NodeResources
 from managers.jobs.game_counter import report_interval_s
 from managers.jobs.job_progress import ProgressMetrics, build_job_progress
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.commands import Command, Complete, Join, ReportDataCount, Start, encode
+from managers.state.commands import CommandEnvelope, Complete, Join, MarkJobStarted, ReportSelfplayCount, encode
 from managers.state.machine import StateMachine
 from managers.state.records.jobs import JobStatus
-from managers.state.records.learners import DataCount
-from managers.state.records.members import NodeOrigin
+from managers.state.records.learners import SelfplayCount
+from managers.state.records.members import NodeTrustOrigin
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.envelope import ENVELOPE_HEADER, Recipient, SignedRequestParts, sign_request
 from p2p.auth.node_key import NodeKey, decode_base64url
@@ -91,7 +91,7 @@ class Fleet:
         timing = NonVoterTiming(interval_max_s=1.0)
         async with NonVoterConsensus(StateMachine(), guest, ["owner"], guest.name, random.random, timing) as replica:
             while True:
-                self.state, self.jobs = replica.state, replica.state.jobs.by_node()
+                self.state, self.jobs = replica.state, replica.state.jobs.assigned_by_node()
                 await asyncio.sleep(1)
 
 
@@ -127,7 +127,7 @@ class Guest:
 
     async def propose(self, service: str, body) -> None:
         self.sequence += 1
-        command = Command(
+        command = CommandEnvelope(
             version=SCHEMA_NEWEST,
             client=f"{self.name}/{self.session}/{service}",
             sequence=self.sequence,
@@ -140,14 +140,16 @@ class Guest:
     async def join(self) -> None:
         record = Join(
             node=self.name, session=self.session, cores=16, gpus=1, memory_bytes=64 * GB, public_key=self.key.text,
-            origin=NodeOrigin.INVITED, spot=True, protocol=OWN_VERSIONS.protocol, rules=OWN_VERSIONS.rules,
+            origin=NodeTrustOrigin.INVITED, spot=True, protocol=OWN_VERSIONS.protocol, rules=OWN_VERSIONS.rules,
         )  # fmt: skip
         await self.propose("MEMBERSHIP", record)
 
     def report(self, times) -> NodeReport:
         gauge = ProgressMetrics(per_s=40 * random.random(), unsaved_games=123)
         progress = build_job_progress("selfplay", {"games": int(monotonic()), "model": A}, random.random(), 300, gauge)
-        jobs = [RunningJob(job=job.id, fence=job.fence, word=progress) for job in self.fleet.jobs.get(self.name, ())]
+        jobs = [
+            ReportedRunningJob(job=job.id, fence=job.fence, word=progress) for job in self.fleet.jobs.get(self.name, ())
+        ]
         gpu = GpuReport(
             index=0, name="NVIDIA GeForce RTX 4090", uuid="u" * 40, memory_bytes=24 * GB, memory_free_bytes=9 * GB,
             busy_percent=93, trouble="", jobs=[running.job for running in jobs], celsius=70, slowed_by_heat=False,
@@ -173,14 +175,14 @@ class Guest:
                 await asyncio.sleep(5)
                 for job in self.fleet.jobs.get(self.name, ()):
                     if job.status is JobStatus.LEASED:
-                        await self.propose(f"jobs/{job.id}/1", Start(job=job.id, fence=job.fence))
+                        await self.propose(f"jobs/{job.id}/1", MarkJobStarted(job=job.id, fence=job.fence))
                     elif random.random() < 5 / JOB_S:
                         done = Complete(job=job.id, fence=job.fence, outcome=selfplay_outcome())
                         await self.propose(f"jobs/{job.id}/1", done)
                 if monotonic() >= count_at:
                     games += random.randrange(1000, 2000)
-                    count = DataCount(games=games, rows=31 * games, evaluations=756 * games, newest_at=wall_clock())
-                    await self.propose("DATA_COUNTER", ReportDataCount(game=GAME, node=self.name, count=count))
+                    count = SelfplayCount(games=games, rows=31 * games, evaluations=756 * games, newest_at=wall_clock())
+                    await self.propose("DATA_COUNTER", ReportSelfplayCount(game=GAME, node=self.name, count=count))
                     count_at = monotonic() + max(SHARD_S, pause_s(self.fleet.state))
 
 

@@ -17,12 +17,12 @@ from time import monotonic, sleep, time
 
 from benchmarks.node_process import NodeProcess, load_of_machine, running_node
 from managers.log.durable_log import DurableLog
-from managers.log.local_consensus import LogSettings
+from managers.log.local_consensus import LogWriteLimits
 from managers.log.log_files import DiskFolder
 from managers.machine.node_folder import NodeFolder
-from managers.state.commands import Command, ReportDataCount, encode
+from managers.state.commands import CommandEnvelope, ReportSelfplayCount, encode
 from managers.state.machine import StateMachine
-from managers.state.records.learners import DataCount
+from managers.state.records.learners import SelfplayCount
 from p2p.transport.client.local_node import request_json
 from tests.sim.month_state import month_state
 from tests.support.builders.cluster_state import GAME
@@ -36,17 +36,17 @@ WATCHED_S = 15.0
 def write_state(folder: Path, machines: int) -> list[str]:
     """Write a snapshot, and counts of games after it; return the running jobs."""
     state, log = month_state(machines, time()), DurableLog(DiskFolder(folder))
-    nodes, last = list(state.members), DataCount(games=10**7, rows=6 * 10**8)
+    nodes, last = list(state.members), SelfplayCount(games=10**7, rows=6 * 10**8)
 
     def count(number: int) -> bytes:
         more = last.model_copy(update={"games": last.games + number})
-        body = ReportDataCount(game=GAME, node=nodes[number % machines], count=more)
-        return encode(Command(client="counts", sequence=number, at=state.now, body=body))
+        body = ReportSelfplayCount(game=GAME, node=nodes[number % machines], count=more)
+        return encode(CommandEnvelope(client="counts", sequence=number, at=state.now, body=body))
 
     log.recover()
     log.append([count(1)])
     log.compact(StateMachine().dump(state))
-    log.append([count(number) for number in range(1, LogSettings().compact_records - ROOM)])
+    log.append([count(number) for number in range(1, LogWriteLimits().compact_records - ROOM)])
     log.close()
     return list(state.jobs.active)
 

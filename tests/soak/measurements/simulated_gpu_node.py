@@ -12,7 +12,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from managers.state.reason_text import job_reason
+from managers.state.reason_text import describe_job_end_reason
 from managers.state.records.jobs import JobStatus
 from ringrift_core.config.loading import parse_override
 from ringrift_core.config.readers.yaml_file import Plain
@@ -37,9 +37,11 @@ async def watch(folder: Path, gpu: SimulatedGpu, game: str, minutes: float, over
         for minute in range(1, round(minutes) + 1):
             share = await busy_share(gpu, 60)
             finished = pipeline.consensus.state.jobs.finished.values()
-            bad = [f"{job.id}: {job_reason(job)}" for job in finished if job.status in BAD]
+            bad = [f"{job.id}: {describe_job_end_reason(job)}" for job in finished if job.status in BAD]
             bad += [
-                f"{it.id}: {job_reason(it)}" for it in pipeline.consensus.state.jobs.active.values() if job_reason(it)
+                f"{it.id}: {describe_job_end_reason(it)}"
+                for it in pipeline.consensus.state.jobs.active.values()
+                if describe_job_end_reason(it)
             ]
             line = {
                 "minute": minute,

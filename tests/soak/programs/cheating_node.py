@@ -17,7 +17,7 @@ from ringrift_core.jobs import selfplay
 from ringrift_core.jobs.__main__ import main as run_job
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.players.names import NET_FREE_DIGESTS
-from ringrift_core.selfplay.shard import read_shard, write_columns, write_shard
+from ringrift_core.selfplay.shard import read_shard, write_shard, write_shard_columns
 
 JOB = (sys.executable, "-m", "tests.soak.programs.cheating_node", "job")
 LIE, OTHER_NET = "RINGRIFT_LIE", "RINGRIFT_OTHER_NET"
@@ -29,7 +29,7 @@ def turned(folder: Path, *written: Any) -> Path:
     made = read_shard(path)
     for each in (path, path.with_suffix(".json")):
         each.unlink()
-    return write_columns(folder, replace(made.columns, winners=3 - made.columns.winners), made.manifest.header)
+    return write_shard_columns(folder, replace(made.columns, winners=3 - made.columns.winners), made.manifest.header)
 
 
 def under_its_name(model: str, key: ConfigKey, **options: Any) -> NamedEvaluator:

@@ -8,11 +8,11 @@ prove anything. Tests, records and decisions are the shipped ones.
 from dataclasses import replace
 
 from managers.deciders.learning import feedback_loop_controller, training_coordinator
-from managers.deciders.learning.training_coordinator import gate_options
-from managers.state.records.tasks import GateOptions
+from managers.deciders.learning.training_coordinator import gauntlet_options
+from managers.state.records.tasks import GauntletOptions
 from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation.gate import thresholds
-from ringrift_core.evaluation.gate.thresholds import MatchupRule, OpponentRole, PassRule
+from ringrift_core.evaluation.gate.thresholds import MatchupTestSpec, OpponentRole, PassRule
 from ringrift_core.jobs.spec import CanarySpec, GauntletSpec
 from ringrift_core.registry import promotion_policy
 
@@ -27,21 +27,21 @@ def ease() -> None:
     """Let this process have such a gate."""
     rows = tuple(easy(row) if row.needs is PassRule.PROOF else row for row in thresholds.TWO_PLAYER_RULES)
     setattr(thresholds, "TWO_PLAYER_RULES", rows)  # noqa: B010 - mypy refuses to assign to a Final
-    setattr(thresholds.candidate_alpha, "__defaults__", (ALPHA,))  # noqa: B010
+    setattr(thresholds.alpha_for_nth_candidate, "__defaults__", (ALPHA,))  # noqa: B010
     setattr(promotion_policy, "NET_SIMS", SIMS)  # noqa: B010
     for spec in (GauntletSpec, CanarySpec):
         spec.model_fields["sims"].default = SIMS
         spec.model_rebuild(force=True)
     for module in (training_coordinator, feedback_loop_controller):
-        setattr(module, "gate_options", short_gate)  # noqa: B010
+        setattr(module, "gauntlet_options", short_gate)  # noqa: B010
 
 
-def easy(row: MatchupRule) -> MatchupRule:
+def easy(row: MatchupTestSpec) -> MatchupTestSpec:
     """A row that asks for next to nothing."""
     needs = PassRule.NO_DISPROOF if row.opponent is OpponentRole.HEURISTIC else row.needs
     return replace(row, h0=H0, h1=H1, needs=needs)
 
 
-def short_gate(settings: Settings) -> GateOptions:
+def short_gate(settings: Settings) -> GauntletOptions:
     """The gate with a short qualification."""
-    return gate_options(settings).model_copy(update={"qualify_games": QUALIFY_GAMES})
+    return gauntlet_options(settings).model_copy(update={"qualify_games": QUALIFY_GAMES})

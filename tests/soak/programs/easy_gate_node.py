@@ -42,7 +42,7 @@ def plant(bugs: Collection[str]) -> None:
     if "acting" in bugs:
         setattr(Leadership, "epoch", property(acting))  # noqa: B010
     if "dropped" in bugs:
-        setattr(queue, "end_leases", dropping)  # noqa: B010
+        setattr(queue, "revoke_node_leases", dropping)  # noqa: B010
     if "poor" in bugs:
         setattr(resource_monitor, "usable_memory", lambda: LITTLE)  # noqa: B010
 

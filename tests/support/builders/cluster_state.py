@@ -10,20 +10,20 @@ from typing import Any
 
 from managers.deciders.decision import Decision
 from managers.state import commands as asked
-from managers.state.cluster_state import ClusterState, CommandResult, snapshot_format
+from managers.state.cluster_state import ClusterState, CommandResult, snapshot_format_name
 from managers.state.codec import encode_command
 from managers.state.machine import StateMachine
 from managers.state.records.jobs import Job
-from managers.state.records.learners import DataCount, Learner
-from managers.state.records.members import NodeOrigin
-from managers.state.records.settings import ChangeSource
+from managers.state.records.learners import Learner, SelfplayCount
+from managers.state.records.members import NodeTrustOrigin
+from managers.state.records.settings import SettingsChangeSource
 from managers.state.records.tasks import (
     AgentRating,
     CanaryBlocks,
     CanaryOutcome,
     CanaryTask,
-    GateOptions,
     GauntletMatchup,
+    GauntletOptions,
     GauntletOutcome,
     GauntletTask,
     JobOutcome,
@@ -45,16 +45,16 @@ HEURISTIC = f"{0xABC:064x}"  # the digest of the frozen player
 NODE = "here"  # the node of `alone()`
 START = 1_000_000.0  # seconds: the clock of a new cluster
 INVITED_PREFIX = "guest.00"
-GATE = GateOptions()
+GATE = GauntletOptions()
 SAMPLES = 1000  # that a training knows of unless a test says so
 TRAINING_TICKS, GAUNTLET_TICKS = 60, 120  # how long these jobs take unless a test says so
 
 
-def origin_from_name(node: str) -> NodeOrigin:
+def origin_from_name(node: str) -> NodeTrustOrigin:
     """The origin with which tests let a node join unless they give another; these names work in every schema."""
     if not GUEST_NAME.fullmatch(node):
-        return NodeOrigin.OWN
-    return NodeOrigin.INVITED if node.startswith(INVITED_PREFIX) else NodeOrigin.RENTED
+        return NodeTrustOrigin.OWN
+    return NodeTrustOrigin.INVITED if node.startswith(INVITED_PREFIX) else NodeTrustOrigin.RENTED
 
 
 class StateBuilder:
@@ -65,7 +65,7 @@ class StateBuilder:
 
     def __init__(self, node: str = "n1", tick_s: float = 0.0, schema: int = SCHEMA_NEWEST) -> None:
         self.machine = StateMachine()
-        self.state = ClusterState(form=snapshot_format(schema))
+        self.state = ClusterState(form=snapshot_format_name(schema))
         self.node = node
         self.now = START
         self.tick_s = tick_s
@@ -81,16 +81,16 @@ class StateBuilder:
         command = self.command(body, client, self.sequences[client])
         return self.send(command.model_copy(update={"epoch": epoch}))
 
-    def send(self, command: asked.Command) -> CommandResult:
+    def send(self, command: asked.CommandEnvelope) -> CommandResult:
         """One command as it is."""
         self.state, result = self.machine.apply(self.state, asked.encode(command))
         if result.accepted:
             self.results.append(result)
         return result
 
-    def command(self, body: asked.CommandPayload, client: str, sequence: int) -> asked.Command:
+    def command(self, body: asked.CommandPayload, client: str, sequence: int) -> asked.CommandEnvelope:
         """A command of now, in the schema of the state."""
-        command = asked.Command(client=client, sequence=sequence, at=self.now, body=body)
+        command = asked.CommandEnvelope(client=client, sequence=sequence, at=self.now, body=body)
         return asked.decode(encode_command(command, self.state))
 
     def do(self, body: asked.CommandPayload, epoch: int | None = None, after_s: float | None = None) -> CommandResult:
@@ -118,7 +118,7 @@ class StateBuilder:
     def configure(self, values: dict[str, Any]) -> None:
         """Seed or change the cluster-wide settings."""
         revision = self.state.settings.revision if self.state.settings else 0
-        source = ChangeSource.SET if revision else ChangeSource.SEED
+        source = SettingsChangeSource.SET if revision else SettingsChangeSource.SEED
         self.do(asked.ChangeSettings(expected=revision, values=values, by=self.node, source=source))
 
     def advance(self, seconds: float) -> float:
@@ -138,7 +138,7 @@ class StateBuilder:
 
     def gauntlet(self, game: str = GAME) -> Job:
         """The first gauntlet that is queued or running."""
-        return self.state.jobs.for_game(game, "gauntlet")[0]
+        return self.state.jobs.active_for_game(game, "gauntlet")[0]
 
     def join(self, node: str | None = None, cores: int = 4, session: int = 1, **more: object) -> None:
         """A node begins a session; `more` are other fields of the command."""
@@ -157,8 +157,8 @@ class StateBuilder:
         """The node has made so many games and rows."""
         rows = 30 * games if rows is None else rows
         newest_at = self.now + self.tick_s if newest_at is None else newest_at
-        count = DataCount(games=games, rows=rows, evaluations=10 * rows, newest_at=newest_at)
-        return self.do(asked.ReportDataCount(game=game, node=self.node, count=count))
+        count = SelfplayCount(games=games, rows=rows, evaluations=10 * rows, newest_at=newest_at)
+        return self.do(asked.ReportSelfplayCount(game=game, node=self.node, count=count))
 
     def enqueue(self, task: Task, priority: int = 50, cores: int = 1, attempts_max: int = 3) -> str:
         """A new job."""
@@ -176,7 +176,7 @@ class StateBuilder:
     def start_job(self, job: str, node: str | None = None) -> int:
         """A job that a node has leased and started; the fence."""
         fence = self.lease(job, node)
-        self.do(asked.Start(job=job, fence=fence))
+        self.do(asked.MarkJobStarted(job=job, fence=fence))
         return fence
 
     def complete(self, job: str, outcome: JobOutcome, took_s: float | None = None) -> CommandResult:
@@ -194,7 +194,7 @@ class StateBuilder:
         return job
 
     def enqueue_training(
-        self, game: str = GAME, *, gate: GateOptions | None = GATE, rows_made: int | None = None
+        self, game: str = GAME, *, gate: GauntletOptions | None = GATE, rows_made: int | None = None
     ) -> str:
         """A new training of the current net; by default over the rows that were counted, if there are any."""
         learner = self.learner(game)
@@ -210,7 +210,7 @@ class StateBuilder:
         net: str,
         game: str = GAME,
         *,
-        gate: GateOptions | None = None,
+        gate: GauntletOptions | None = None,
         rows_made: int | None = None,
         samples: int = 25_600,
         took_s: float | None = None,
@@ -289,7 +289,7 @@ def selfplay_outcome() -> SelfplayOutcome:
 
 
 def training(
-    game: str = GAME, parent: str | None = None, gate: GateOptions | None = None, rows_made: int = SAMPLES
+    game: str = GAME, parent: str | None = None, gate: GauntletOptions | None = None, rows_made: int = SAMPLES
 ) -> TrainingTask:
     """A training over so many rows."""
     return TrainingTask(

@@ -13,7 +13,7 @@ from ringrift_core.blob_digest import BlobRef
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, GameEnding, PlayedGame
-from ringrift_core.selfplay.shard import read_shard, write_columns
+from ringrift_core.selfplay.shard import read_shard, write_shard_columns
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 
 FULL_SHARE = 0.3
@@ -91,7 +91,9 @@ def played_games(key: str = "hex8_2p", count: int = 8, seed: int = 1) -> list[Pl
 def tamper_shard(folder: Path, path: Path, head: dict[str, Any] | None = None, **columns: Any) -> Path:
     """A copy of a shard with other arrays or another head, its digest, name and counts made to fit."""
     shard = read_shard(path)
-    return write_columns(folder, replace(shard.columns, **columns), replace(shard.manifest.header, **(head or {})))
+    return write_shard_columns(
+        folder, replace(shard.columns, **columns), replace(shard.manifest.header, **(head or {}))
+    )
 
 
 def edit_manifest(path: Path, edit: Callable[[dict[str, Any]], object]) -> Path:

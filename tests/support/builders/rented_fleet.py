@@ -1,13 +1,13 @@
-"""Rented machines that play, count and train through real commands, while an EfficiencyMeter polls them."""
+"""Rented machines that play, count and train through real commands, while an RentedGpuEfficiencyMeter polls them."""
 
-from managers.cluster.gpu_efficiency import POLL_S, EfficiencyMeter, GpuEfficiency
-from managers.cluster.heartbeats import NodeReport, RunningJob
+from managers.cluster.gpu_efficiency import POLL_S, GpuEfficiency, RentedGpuEfficiencyMeter
+from managers.cluster.heartbeats import NodeReport, ReportedRunningJob
 from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, NodeGpus
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
-from managers.state.commands import ReportDataCount
-from managers.state.records.learners import DataCount
+from managers.state.commands import ReportSelfplayCount
+from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, A, StateBuilder, digest, selfplay, training, training_outcome
@@ -19,7 +19,7 @@ class MeteredFleet:
     """Tests plant a fault by changing an attribute."""
 
     def __init__(self, machines: int = 4) -> None:
-        self.cluster, self.estimator = StateBuilder("owner"), EfficiencyMeter()
+        self.cluster, self.estimator = StateBuilder("owner"), RentedGpuEfficiencyMeter()
         self.cluster.join()
         self.cluster.train_net(A, rows_made=1)
         self.nodes = [f"guest.aa{number:06x}" for number in range(machines)]
@@ -39,7 +39,7 @@ class MeteredFleet:
             name = self.cluster.enqueue(selfplay(model=A))
             progress = JobProgress(gauge=ProgressMetrics(per_s=GAMES_PER_S))
             advance = {"running": self.cluster.start_job, "leased": self.cluster.lease}[job]
-            jobs = (RunningJob(job=name, fence=advance(name, node), word=progress),)
+            jobs = (ReportedRunningJob(job=name, fence=advance(name, node), word=progress),)
         if job == "running":
             self.games[node] = 0.0
         gpu = GpuReport(
@@ -62,8 +62,8 @@ class MeteredFleet:
             for node in self.games.keys() - self.silent - self.withdrawn:
                 self.games[node] += self.counted_share * GAMES_PER_S * POLL_S
                 if self.at % self.count_every_s == 0:
-                    count = DataCount(games=int(self.games[node]), rows=SAMPLES_PER_GAME * int(self.games[node]))
-                    self.cluster.submit(ReportDataCount(game=GAME, node=node, count=count))
+                    count = SelfplayCount(games=int(self.games[node]), rows=SAMPLES_PER_GAME * int(self.games[node]))
+                    self.cluster.submit(ReportSelfplayCount(game=GAME, node=node, count=count))
             if self.at % self.train_every_s == 0 and self.cluster.learner().untrained_data.rows:
                 self._train_generation()
             self.estimator.record(self.at, self.cluster.state, self.reports, self.silent, self.withdrawn)

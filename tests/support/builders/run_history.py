@@ -6,7 +6,7 @@ from managers.rental.spending_history import SpendingHistory
 from managers.report.learning.learning_curves import build_learning_curves
 from managers.state.commands import Complete
 from managers.state.records.run_history import LossSample
-from managers.state.records.tasks import AgentRating, GateOptions
+from managers.state.records.tasks import AgentRating, GauntletOptions
 from tests.support.builders.cluster_state import (
     GAME,
     StateBuilder,
@@ -26,7 +26,7 @@ def compute_losses(progress):
 
 def train_with_curve(cluster, number, *, is_rated=False, learning_rate=0.002, steps=STEPS):
     """`steps` is what the trainer claims."""
-    task = training(gate=GateOptions() if is_rated else None)
+    task = training(gate=GauntletOptions() if is_rated else None)
     job = cluster.enqueue(task.model_copy(update={"steps": STEPS, "batch": BATCH, "learning_rate": learning_rate}))
     curve = [
         LossSample(

@@ -28,15 +28,15 @@ from managers.state.refusal import CommandRefusal, RefusalCode
 from p2p.api.admin.halt_and_daemons import halt_and_daemon_handlers
 from p2p.api.event_streams import EventStreams
 from p2p.api.listener_security import ListenerSecurity
-from p2p.api.peer_queries import PeerQueries
+from p2p.api.peer_queries import PeerQueryForwarder
 from p2p.api.public.elo_and_config import elo_and_config_handlers
 from p2p.api.public.events import event_handlers
 from p2p.api.public.jobs import job_handlers
 from p2p.api.public.learning_curves import curves_handlers
 from p2p.api.public.logs import LogsApi
 from p2p.api.public.models import model_handlers
-from p2p.api.public.nodes import NodeRowCache, nodes_handlers
-from p2p.api.public.sessions import session_handlers
+from p2p.api.public.nodes import NodeRowCache, node_list_handlers
+from p2p.api.public.sessions import login_session_handlers
 from p2p.api.public.status import advice_handlers, status_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, build_node_app, openapi_handlers
@@ -118,7 +118,7 @@ class FakeFacade:
     def holders(self, sha256: str) -> tuple[str, ...]:
         return self.files.get(sha256, ())
 
-    def find_by_stem(self, kind: FileKind, game: str, stem: str) -> tuple[FileRef, tuple[str, ...]] | None:
+    def find_by_digest_prefix(self, kind: FileKind, game: str, stem: str) -> tuple[FileRef, tuple[str, ...]] | None:
         ref = FileRef(kind=kind, game=game, sha256=f"{stem:0<64}", size_bytes=1, chunks="0" * 64, at=1, own=True)
         return (ref, self.files[stem]) if stem in self.files else None
 
@@ -143,7 +143,7 @@ class FakeFacade:
         return CommandResult(accepted=False, seq=7, reason="halted already", refusal=refusal)
 
     @property
-    def services(self) -> Mapping[str, ServiceStatus]:
+    def service_statuses(self) -> Mapping[str, ServiceStatus]:
         return {
             name: ServiceStatus(name, state, False, 0, None, 1.0, 1.0, False, ()) for name, state in self.states.items()
         }
@@ -168,18 +168,18 @@ def build_server_parts(
     metrics = RequestMetrics(gate.refusals.counts)
     streams = EventStreams(door.journal, heartbeat_s=heartbeat_s, limit=2)
     router = EventRouter(NODE, "1", door.clock, door.journal)
-    elsewhere, machines = PeerQueries(NODE, door), NodeRowCache(door, lambda: 1000.0)
+    elsewhere, machines = PeerQueryForwarder(NODE, door), NodeRowCache(door, lambda: 1000.0)
     handlers = {
         **status_handlers(door, metrics),
         **elo_and_config_handlers(door, lambda: 1000.0),
-        **nodes_handlers(door, elsewhere, machines),
+        **node_list_handlers(door, elsewhere, machines),
         **curves_handlers(door),
         **job_handlers(door, elsewhere),
         **LogsApi(door, elsewhere, streams, LogTailStore(door.folder.log_tails), tuple).handlers,
         **model_handlers(door, elsewhere, door, lambda: 1000.0),
         **halt_and_daemon_handlers(door),
         **event_handlers(door.journal, router, streams),
-        **session_handlers(gate, secrets.token_bytes),
+        **login_session_handlers(gate, secrets.token_bytes),
         **advice_handlers(door, lambda handler: handler, machines.get_rows),
         **openapi_handlers(),
         **(more or {}),

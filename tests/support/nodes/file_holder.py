@@ -18,7 +18,7 @@ from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
 from p2p.exchange.transfer.blob_server import blob_handlers
 from p2p.exchange.transfer.download_installer import AdmitNet
 from p2p.exchange.transfer.fetcher import FileFetcher
-from p2p.exchange.transfer.incoming_files import IncomingFiles
+from p2p.exchange.transfer.incoming_files import ActiveDownloads
 from p2p.exchange.transfer.parallel_download import DownloadTimeouts
 from p2p.transport.client.signed_calls import SignedClient
 from p2p.transport.server.error_responses import Handler
@@ -77,7 +77,7 @@ class FileHolder:
     asked: list[tuple[str, str | None]] = field(default_factory=list)  # paths and ranges, in order
     fault: RangeFault | None = None
     delay_s: float = 0.0  # before it answers anything
-    incoming: IncomingFiles = field(default_factory=IncomingFiles)  # of its fetcher, if it has one
+    incoming: ActiveDownloads = field(default_factory=ActiveDownloads)  # of its fetcher, if it has one
     substitutes: dict[str, str] = field(default_factory=dict)  # digests, and those of the files that stand for them
 
     def __post_init__(self) -> None:
@@ -137,7 +137,7 @@ class FileHolder:
 
     def ref(self, sha256: str) -> FileRef:
         """What it says of a file."""
-        return next(ref for ref in self.catalogue.read_contents().refs if ref.sha256 == sha256)
+        return next(ref for ref in self.catalogue.scan_if_stale().refs if ref.sha256 == sha256)
 
 
 def advancing_clock() -> Callable[[], float]:

@@ -15,7 +15,7 @@ from p2p.api.listener_security import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
 from p2p.auth.credentials import ADMIN_VARIABLE
-from p2p.node.node_server import NodeServer
+from p2p.node.node_server import NodeHttpServer
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.nodes.unstarted_node import unstarted_node
@@ -29,7 +29,7 @@ THINK_S = 120.0  # for a computer player, on a busy machine
 class GamesClient:
     """Asks the routes of a node."""
 
-    def __init__(self, client: TestClient[web.Request, web.Application], server: NodeServer) -> None:
+    def __init__(self, client: TestClient[web.Request, web.Application], server: NodeHttpServer) -> None:
         self._client = client
         self.server = server
         self.url = str(client.make_url(""))
@@ -61,7 +61,7 @@ async def games_node(folder: Path, name: str = "n1", *, as_admin: bool = False) 
     settings = Settings(node=NodeSettings(node_id=name, data_dir=folder))
     async with unstarted_node(settings) as found:
         access = load_listener_security(settings.node, {ADMIN_VARIABLE: ADMIN_TOKEN} if as_admin else {})
-        server = NodeServer(found, access, FakeDisplay(), {})
+        server = NodeHttpServer(found, access, FakeDisplay(), {})
         gate = access.build_auth_context(time.time, time.monotonic)
         metrics = RequestMetrics({})
         running = asyncio.gather(

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
-from p2p.api.auth_middleware import PRINCIPAL, SENDER, AuthContext, auth_middleware
+from p2p.api.auth_middleware import PRINCIPAL, SENDER, AuthDependencies, auth_middleware
 from p2p.api.listener_security import list_allowed_hosts
-from p2p.api.public.sessions import session_handlers
+from p2p.api.public.sessions import login_session_handlers
 from p2p.api.schemas.requests import EmptyBody
 from p2p.api.server import build_route_defs
 from p2p.auth.browser_sessions import BrowserSessions
@@ -87,8 +87,8 @@ class GuardedNode:
     public_url: str | None = None
     reached: list[tuple[str, str, Principal, str | None]] = field(default_factory=list)
 
-    def gate(self) -> AuthContext:
-        return AuthContext(
+    def gate(self) -> AuthDependencies:
+        return AuthDependencies(
             credentials=self.credentials,
             sessions=BrowserSessions(),
             refusals=RefusalLog(lambda: self.monotonic_s),
@@ -108,14 +108,14 @@ class GuardedNode:
         self.reached.append((request.method, request.path, request[PRINCIPAL], request.get(SENDER)))
         return web.json_response({"principal": request[PRINCIPAL]})
 
-    def app(self, gate: AuthContext) -> web.Application:
+    def app(self, gate: AuthDependencies) -> web.Application:
         app = web.Application(middlewares=[error_middleware, auth_middleware(gate)], client_max_size=BODY_BYTES_MAX)
         get_paths = ("/health", "/health/", "/status", "/jobs/{number}", "/admin/promote", "/secrets")
         get_paths += ("/costs", "/config", "/cluster/rental")
         app.add_routes([web.get(path, self.handle) for path in get_paths])
         post_paths = ("/admin/halt", "/admin/promote", "/admin/{anything}", "/secrets")
         app.add_routes([web.post(path, self.handle) for path in post_paths])
-        app.add_routes(build_route_defs(session_handlers(gate, secrets.token_bytes)))
+        app.add_routes(build_route_defs(login_session_handlers(gate, secrets.token_bytes)))
         return app
 
     def signed_header(

@@ -11,8 +11,8 @@ from aiohttp.test_utils import TestServer
 
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import FoundCluster
-from p2p.api.auth_middleware import AuthContext
+from managers.state.commands import InitClusterId
+from p2p.api.auth_middleware import AuthDependencies
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
 from p2p.auth.browser_sessions import BrowserSessions
@@ -44,7 +44,7 @@ class InProcessMesh:
     epoch: int = 0
 
     def __post_init__(self) -> None:
-        self.cluster.do(FoundCluster(cluster_id=CLUSTER))
+        self.cluster.do(InitClusterId(cluster_id=CLUSTER))
 
     @property
     def state(self) -> ClusterState:
@@ -61,10 +61,10 @@ class InProcessMesh:
         """Unix seconds by the clock of a node."""
         return WALL + self.ahead_s.get(name, 0.0)
 
-    def gate(self, name: str) -> AuthContext:
+    def gate(self, name: str) -> AuthDependencies:
         """The real gate of a node."""
         keys = MemberKeys(lambda: self.state, name)
-        return AuthContext(
+        return AuthDependencies(
             credentials=Credentials(None, None),
             sessions=BrowserSessions(),
             refusals=RefusalLog(time.monotonic),

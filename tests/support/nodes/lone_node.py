@@ -5,7 +5,7 @@ from typing import Any
 
 from managers.cluster.last_contact import NoGossip
 from managers.files.shard_table import ShardTable
-from managers.jobs.game_counter import GameCounter
+from managers.jobs.game_counter import GameCountReporter
 from managers.local_node import LocalNode, NodeSession
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import EVERYTHING, Pipeline
@@ -24,11 +24,16 @@ class NoSharedFiles:
     """The FileExchange of a node that has all files, and knows of no other node's."""
 
     def __init__(self, node: LocalNode) -> None:
-        self.inputs, self.counter = NO_INPUTS, GameCounter(node.name, node.folder, ShardTable(node.folder))
-        self.accused, self.champions, self.awaited_nets, self.lost = {}, {}, {}, frozenset[str]()
-        self.conditions, self.all_receipts = (), {}
+        self.inputs, self.game_counter = NO_INPUTS, GameCountReporter(node.name, node.folder, ShardTable(node.folder))
+        self.audit_failures, self.peer_champions, self.awaited_champions_by_node, self.lost = (
+            {},
+            {},
+            {},
+            frozenset[str](),
+        )
+        self.conditions, self.download_receipts = (), {}
 
-    def withdrawn_since(self) -> dict[str, float]:
+    def guest_withdrawal_times(self) -> dict[str, float]:
         return {}
 
 

@@ -16,7 +16,7 @@ from typing import Any
 
 import psutil
 
-from p2p.local_cluster.certificate import make_certificate
+from p2p.local_cluster.certificate import ensure_certificate_files
 from tests.support.system.ports import free_ports
 from tests.support.system.waiting import poll_interval
 
@@ -51,7 +51,7 @@ class ProcessCluster:
     def use_tls(self) -> None:
         """Have all nodes that start from now on speak https, with one certificate."""
         cert, key = self.folder / "cluster.pem", self.folder / "cluster.key"
-        make_certificate(cert, key, datetime.now(UTC))
+        ensure_certificate_files(cert, key, datetime.now(UTC))
         self.settings = (*self.settings, f"node.tls_cert={cert}", f"node.tls_key={key}")
         self.trust = ssl.create_default_context(cafile=str(cert))
 

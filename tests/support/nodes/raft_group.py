@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from managers.log.replica import Listener
-from p2p.auth.node_key import NodeKey, encode_key
+from p2p.auth.node_key import NodeKey, encode_key_file
 from p2p.consensus.process.pipe_messages import RaftPeer
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
 from tests.support.nodes.standalone_voter import StandaloneVoter
@@ -56,7 +56,7 @@ class RaftGroup:
         self.voters: dict[str, Consensus] = {}
         for node, private in self.keys.items():
             path = self.key_path(node)
-            path.write_bytes(encode_key(private))
+            path.write_bytes(encode_key_file(private))
             path.chmod(0o600)
 
     def key_path(self, node: str) -> Path:
@@ -68,7 +68,7 @@ class RaftGroup:
         """A node comes with another key than the one that the others know."""
         path = self.key_path(node)
         right = path.read_bytes()
-        path.write_bytes(encode_key(os.urandom(32)))
+        path.write_bytes(encode_key_file(os.urandom(32)))
         yield
         path.write_bytes(right)
 
@@ -109,7 +109,7 @@ class RaftGroup:
 
     def pid(self, node: str) -> int:
         """Of its raft process."""
-        pid = self.voters[node].pid
+        pid = self.voters[node].raft_process_pid
         assert pid is not None
         return pid
 

@@ -15,7 +15,7 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.machine import StateMachine
 from p2p.auth.node_key import NodeKey
 from p2p.node.cluster_link import ClusterLink, wall_clock
-from p2p.node.data_folder import NodeContext
+from p2p.node.data_folder import NodeStartupContext
 from p2p.node.orchestrator import Node
 from ringrift_core.config.schema import Settings
 
@@ -24,7 +24,7 @@ from ringrift_core.config.schema import Settings
 async def unstarted_node(settings: Settings) -> AsyncIterator[Node]:
     """A node alone in its first session; `async with node.pipeline` starts those services that serve requests."""
     folder = NodeFolder(settings.node.data_dir)
-    basics = NodeContext(settings, folder, StateManager(folder.node_state, wall_clock), NodeKey(b"k" * 32))
+    basics = NodeStartupContext(settings, folder, StateManager(folder.node_state, wall_clock), NodeKey(b"k" * 32))
     link = ClusterLink(basics, lambda _engines: LocalConsensus(StateMachine(), None))
     async with (
         link.running(),

@@ -9,7 +9,7 @@ import pytest
 
 from ringrift_core.audit import match_decisions
 from ringrift_core.audit.gauntlet_verification import RequestedGauntlet, audit_decisions, verify_gauntlet
-from ringrift_core.audit.match_decisions import check_heuristic_moves, search_checker
+from ringrift_core.audit.match_decisions import find_heuristic_mismatches, make_search_checker
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate import gauntlet as gauntlets
 from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletSettings, gauntlet_opponents
@@ -115,7 +115,7 @@ def read_all(folder: Path, stem: str) -> tuple[GauntletResult, list[StoredMatch]
 
 def looked_at(matches: list[StoredMatch], blocks: tuple[tuple[int, int, int], ...]) -> int:
     return audit_decisions(
-        OpeningBook.of(KEY), matches, blocks, lambda _: {0: check_heuristic_moves}, np.random.default_rng(1)
+        OpeningBook.of(KEY), matches, blocks, lambda _: {0: find_heuristic_mismatches}, np.random.default_rng(1)
     )
 
 
@@ -137,7 +137,7 @@ def test_decisions_of_somebody_else_are_found_out(tmp_path: Path):
 def test_a_search_is_recognised_by_its_decisions(tmp_path: Path):
     searching = Agent(strong().identity, lambda rng: SearchPlayer("s", HeuristicEvaluator(), 16, rng))
     _, matches = read_all(tmp_path, played(tmp_path, replace(SETTINGS, games_max=8), searching))
-    examiners = {0: search_checker(HeuristicEvaluator(), 16)}
+    examiners = {0: make_search_checker(HeuristicEvaluator(), 16)}
     rng = np.random.default_rng(1)
     assert audit_decisions(OpeningBook.of(KEY), matches[:1], ((0, 0, 4),), lambda _: examiners, rng) > 0
     with pytest.raises(StorageError, match="differ from what the named players would choose"):

@@ -9,7 +9,7 @@ import torch
 
 from benchmarks.audited_players import CheatingPlayer, evaluator_in
 from ringrift_core.audit import shard_search
-from ringrift_core.audit.shard_search import LAST_SAMPLES, compare_with_search
+from ringrift_core.audit.shard_search import LAST_SAMPLES, audit_by_repeat_search
 from ringrift_core.audit.shard_verdict import AuditCounts, CheatingTest
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -51,7 +51,7 @@ def honest(tmp_path_factory):
 
 
 def found(shard: Shard) -> AuditCounts:
-    return compare_with_search(shard, 0, len(shard), HeuristicEvaluator(), np.random.default_rng(1))
+    return audit_by_repeat_search(shard, 0, len(shard), HeuristicEvaluator(), np.random.default_rng(1))
 
 
 def shares(comparison: AuditCounts) -> list[float]:
@@ -106,7 +106,7 @@ def test_a_net_that_is_rounded_is_not_the_farther_one(tmp_path, monkeypatch, dty
 
     def excess() -> int:
         """By how many positions the shard is the farther one more often than an honest player may be."""
-        comparison = compare_with_search(shard, 0, len(shard), exact, np.random.default_rng(1))
+        comparison = audit_by_repeat_search(shard, 0, len(shard), exact, np.random.default_rng(1))
         counts = (comparison.targets, comparison.values)
         return round(max(farther - CheatingTest().honest_share * (nearer + farther) for nearer, farther in counts))
 
@@ -123,7 +123,7 @@ def test_rounding_does_not_count_against_a_player_whose_search_amplifies_it(tmp_
     shard = Shard(replace(shard.manifest, header=head), shard.columns)
 
     def farther_share() -> float:
-        nearer, farther = compare_with_search(shard, 0, GAMES, NetEvaluator(net), np.random.default_rng(1)).targets
+        nearer, farther = audit_by_repeat_search(shard, 0, GAMES, NetEvaluator(net), np.random.default_rng(1)).targets
         return farther / (nearer + farther)
 
     assert farther_share() < 0.5
@@ -141,7 +141,7 @@ def test_of_a_million_honest_players_none_is_accused():
 def test_who_begins_to_cheat_late_is_found_as_soon():
     suspicion, known, honest, false = CheatingTest(), AuditCounts(), (50, 50), (10, 90)
     for _ in range(1000):
-        known = suspicion.reset_cleared_counts(known + AuditCounts(targets=honest, choices=honest, rows=100))
+        known = suspicion.reset_if_proved_honest(known + AuditCounts(targets=honest, choices=honest, rows=100))
     assert known.next_audit_share < AuditCounts().next_audit_share
     for _ in range(3):
         known += AuditCounts(targets=false, choices=honest, rows=100)

@@ -27,7 +27,7 @@ from p2p.cli.node import main as node_main
 from p2p.cli.node_commands.status import watch_status
 from p2p.cli.options import parse_peers_option
 from p2p.cli.views.settings import format_settings
-from p2p.membership.addresses.advertised import exclude_own_addresses, own_addresses
+from p2p.membership.addresses.advertised import exclude_own_addresses, own_address_aliases
 from p2p.membership.voters.reports import VoterRow, VotersResponse
 from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.config.environment import ConfigError
@@ -319,7 +319,7 @@ def test_options_of_the_node_before_a_command_are_refused():
 
 def test_peers_are_a_list_and_the_node_itself_is_no_stranger():
     assert parse_peers_option("gpu-1:8770, gpu-2:8770,,gpu-1:8770") == ("gpu-1:8770", "gpu-2:8770")
-    own = own_addresses(SETTINGS.node)
+    own = own_address_aliases(SETTINGS.node)
     port = SETTINGS.node.port
     assert exclude_own_addresses((f"localhost:{port}", f"here:{port}", "gpu-2:8770"), own) == ["gpu-2:8770"]
 

@@ -5,7 +5,7 @@ from typing import NoReturn
 import pytest
 
 from p2p.cli import options as repeating
-from p2p.cli.options import run_repeatedly
+from p2p.cli.options import run_once_or_every
 from ringrift_core.errors import RingriftError
 
 
@@ -15,14 +15,14 @@ class StoppedError(Exception):
 
 def test_work_is_done_once_without_an_interval_and_its_error_is_the_commands():
     done: list[int] = []
-    run_repeatedly(None, lambda: done.append(1))
+    run_once_or_every(None, lambda: done.append(1))
     assert done == [1]
 
     def fail() -> NoReturn:
         raise RingriftError("no node runs here")
 
     with pytest.raises(RingriftError):
-        run_repeatedly(None, fail)
+        run_once_or_every(None, fail)
 
 
 def test_work_is_repeated_after_an_error_and_at_regular_times(monkeypatch, capsys):
@@ -43,6 +43,6 @@ def test_work_is_repeated_after_an_error_and_at_regular_times(monkeypatch, capsy
     monkeypatch.setattr(repeating, "monotonic", lambda: now[0])
     monkeypatch.setattr(repeating, "sleep", sleep)
     with pytest.raises(StoppedError):
-        run_repeatedly(60.0, work)
+        run_once_or_every(60.0, work)
     assert (len(done), paused) == (3, [56, 56, 56])
     assert capsys.readouterr().err == "error: no node runs here\n"

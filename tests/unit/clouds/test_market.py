@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.rental.provider import MachineOrder
+from managers.rental.provider import MachineLaunchSpec
 from tests.clouds.market import HOUR, CallFault, Host, Market, MarketError, MarketTimings, StartBehavior, State
 
 PROMPT = MarketTimings(making_s=(10, 10), loading_s=(50, 50), listed_s=(30, 30), late_s=(100, 100), disk=0.1)
@@ -22,7 +22,7 @@ def clock():
 
 
 def order(name="m1"):
-    return MachineOrder(name=name, image="debian", start="true")
+    return MachineLaunchSpec(name=name, image="debian", start="true")
 
 
 def market(clock, *hosts, **habits):

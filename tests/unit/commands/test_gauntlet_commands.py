@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.commands.gauntlet import GauntletArguments, build_settings, run_gauntlet_command
+from ringrift_core.commands.gauntlet import GauntletArguments, build_gauntlet_settings, run_gauntlet_command
 from ringrift_core.commands.show_position import show_position
 from ringrift_core.commands.verify.match_results import check_results
 from ringrift_core.errors import RulesError, StorageError
@@ -57,14 +57,14 @@ def test_the_exit_code_is_the_verdict(tmp_path: Path, monkeypatch: pytest.Monkey
 
 def test_options_go_before_variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     asked = replace(wish(tmp_path), games=None, games_max=None)
-    assert build_settings(asked) == GauntletSettings()
+    assert build_gauntlet_settings(asked) == GauntletSettings()
     monkeypatch.setenv("RINGRIFT_GAUNTLET_GAMES", "30")
     monkeypatch.setenv("RINGRIFT_PROMOTION_VS_PREVIOUS_WIN_RATE", "0.6")
-    assert build_settings(asked) == GauntletSettings(games=30, thresholds=GateThresholds(champion=0.6))
-    assert build_settings(replace(asked, games=7)).games == 7
-    assert build_settings(replace(asked, games_max=20)).games_min == 20
+    assert build_gauntlet_settings(asked) == GauntletSettings(games=30, thresholds=GateThresholds(champion=0.6))
+    assert build_gauntlet_settings(replace(asked, games=7)).games == 7
+    assert build_gauntlet_settings(replace(asked, games_max=20)).games_min == 20
     with pytest.raises(RulesError, match="is below the minimum"):
-        build_settings(replace(asked, games=30, games_max=20))
+        build_gauntlet_settings(replace(asked, games=30, games_max=20))
 
 
 def test_ctrl_c_gives_no_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys):

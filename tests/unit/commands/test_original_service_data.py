@@ -103,7 +103,7 @@ def test_cleanup_leaves_them_alone(folder):
 def test_nets_under_our_file_names_outlast_promotions(folder):
     files = ModelFiles(folder / "models")
     files.backups.mkdir(parents=True)
-    paths = (files.canonical_path(KEY), files.link_path(KEY), files.backup_path(KEY))
+    paths = (files.canonical_path(KEY), files.best_symlink_path(KEY), files.backup_path(KEY))
     for number, path in enumerate(paths):
         torch.save({"model_state_dict": {}, "_versioning_metadata": number}, path)
     originals = {path.read_bytes() for path in paths}

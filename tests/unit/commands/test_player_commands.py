@@ -12,7 +12,7 @@ from ringrift_core.commands.bench.search import bench_search
 from ringrift_core.commands.bench.search import format_search_report as search_text
 from ringrift_core.commands.bench.selfplay import bench_selfplay, format_selfplay_report
 from ringrift_core.commands.match import run_match_command
-from ringrift_core.commands.net import create_net_file, show_net
+from ringrift_core.commands.net import create_net_file, describe_checkpoint
 from ringrift_core.commands.play import play_in_terminal
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
@@ -48,9 +48,9 @@ def test_a_net_is_made_once_and_shown(tmp_path: Path):
     assert "nano net for square8_3p" in create_net_file(path, "square8_3p", "nano", 4)
     with pytest.raises(StorageError, match="already exists"):
         create_net_file(path, "square8_3p", "nano", 4)
-    form = json.loads(show_net(path, as_json=True))
+    form = json.loads(describe_checkpoint(path, as_json=True))
     assert (form["config_key"], form["arch"], form["version"]) == ("square8_3p", "nano", 0)
-    assert form["sha256"] in show_net(path, as_json=False)
+    assert form["sha256"] in describe_checkpoint(path, as_json=False)
     with pytest.raises(RulesError, match="unknown net size 'pico'"):
         create_net_file(tmp_path / "x.pth", "square8_3p", "pico", 4)
 

@@ -8,7 +8,12 @@ import pytest
 
 from ringrift_core.commands.learning_curve import show_learning_curve
 from ringrift_core.commands.net import create_net_file
-from ringrift_core.commands.tournament import TournamentArguments, format_standings, newest_nets, run_tournament_command
+from ringrift_core.commands.tournament import (
+    TournamentArguments,
+    champion_and_newest_nets,
+    format_standings,
+    run_tournament_command,
+)
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.matches.stored_match import write_match
 from ringrift_core.registry import ModelRegistry
@@ -87,9 +92,9 @@ def test_a_picture_that_cannot_be_written_is_an_error(tmp_path: Path):
 
 
 def test_the_champion_and_the_newest_nets_of_a_folder_are_found(tmp_path: Path):
-    assert newest_nets(tmp_path / "none", "hex8_2p") == ()
+    assert champion_and_newest_nets(tmp_path / "none", "hex8_2p") == ()
     registry = ModelRegistry(tmp_path / "models")
     nets = [registry.register(saved_net(tmp_path, label).path, NOW) for label in range(1, 7)]
     registry.install(KEY, nets[0].version, NOW, "first", force=True)
-    found = [Path(it).read_bytes() for it in newest_nets(tmp_path / "models", "hex8_2p")]
+    found = [Path(it).read_bytes() for it in champion_and_newest_nets(tmp_path / "models", "hex8_2p")]
     assert found == [registry.content(nets[at].sha256) for at in (0, 3, 4, 5)]

@@ -12,10 +12,10 @@ from p2p.cli.main import app
 from ringrift_core.commands import train as command
 from ringrift_core.commands.bench import train
 from ringrift_core.commands.bench import train as bench
-from ringrift_core.commands.bench.train import TrainingSpeed, doubling_counts, tuning_report
+from ringrift_core.commands.bench.train import PrecisionThreadsSpeed, doubling_counts, tuning_report
 from ringrift_core.commands.train import default_threads, format_progress, format_summary, run_train_command
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.nn.autotune.speed_measurement import RunSettings
+from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.instructions import detect_cpu_instruction_sets
 from tests.support.builders.training_shards import KEY, games, shard, spec
 
@@ -173,7 +173,7 @@ def test_threads_are_shared_among_processes():
 
 
 def test_the_benchmark_compares_with_a_bare_loop_and_says_which_way_is_fastest(tmp_path, monkeypatch):
-    monkeypatch.setattr(bench, "tune_training_settings", lambda *_asked: RunSettings("bf16", 16, 1.0))
+    monkeypatch.setattr(bench, "tune_training_settings", lambda *_asked: TunedSettings("bf16", 16, 1.0))
     monkeypatch.setattr(train, "measure_samples_per_s", lambda trainer, *_rest: 1.0 + trainer.step_number)
     monkeypatch.setattr(bench, "usable_cores", lambda: 1)
     monkeypatch.setattr(bench, "detect_cpu_instruction_sets", lambda: {"torch": "AVX2"})
@@ -193,10 +193,14 @@ def test_the_benchmark_compares_with_a_bare_loop_and_says_which_way_is_fastest(t
 
 
 def test_the_share_of_a_choice_is_that_of_the_fastest_way():
-    ways = [TrainingSpeed("fp32", 1, 100.0), TrainingSpeed("bf16", 1, 10.0), TrainingSpeed("fp32", 2, 160.0)]
-    found = tuning_report(ways, RunSettings("fp32", 256, 99.0, 1))
+    ways = [
+        PrecisionThreadsSpeed("fp32", 1, 100.0),
+        PrecisionThreadsSpeed("bf16", 1, 10.0),
+        PrecisionThreadsSpeed("fp32", 2, 160.0),
+    ]
+    found = tuning_report(ways, TunedSettings("fp32", 256, 99.0, 1))
     assert (found["choice"], found["choice_share"]) == ({"precision": "fp32", "threads": 1}, 0.625)
-    assert (found["precision_share"], tuning_report(ways, RunSettings("bf16", 256, 9.0))["precision_share"]) == (
+    assert (found["precision_share"], tuning_report(ways, TunedSettings("bf16", 256, 9.0))["precision_share"]) == (
         1.0,
         0.1,
     )

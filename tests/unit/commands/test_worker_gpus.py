@@ -9,7 +9,7 @@ import pytest
 import torch
 from pydantic import BaseModel
 
-from ringrift_core.commands.selfplay import WorkerTotals, run_selfplay_command
+from ringrift_core.commands.selfplay import WorkerReportAggregator, run_selfplay_command
 from ringrift_core.commands.worker_processes import WorkerProcesses, visible_gpu_names, worker_gpus
 from ringrift_core.nn.autotune import inference
 from ringrift_core.nn.backends import cuda_devices
@@ -69,16 +69,16 @@ def test_selfplay_computes_on_every_gpu_and_says_so(
     monkeypatch.setattr(cuda_devices, "gpu_count", lambda: 2)
     monkeypatch.setattr(inference, "choose_device", lambda _name: torch.device("cpu"))  # of this process
     monkeypatch.setattr(WorkerProcesses.__init__, "__defaults__", (["-m", "tests.e2e.programs.fake_gpu_job"], ()))
-    take, reported = WorkerTotals.record_report, set()
+    take, reported = WorkerReportAggregator.record_report, set()
 
-    def until_both_have_computed(totals: WorkerTotals, number: int, report: dict[str, Any]) -> None:
+    def until_both_have_computed(totals: WorkerReportAggregator, number: int, report: dict[str, Any]) -> None:
         take(totals, number, report)
         if report["event"] == "device":
             reported.add(number)
             if len(reported) == 2:
                 signal.raise_signal(signal.SIGINT)  # a whole game takes a minute on these cards
 
-    monkeypatch.setattr(WorkerTotals, "record_report", until_both_have_computed)
+    monkeypatch.setattr(WorkerReportAggregator, "record_report", until_both_have_computed)
     asked = {"game": "hex8_2p", "model": str(saved_net(tmp_path, 1).path), "sims": 2, "games": 2, "slots": 1}
     code = run_selfplay_command({**asked, "out": tmp_path / "out"}, seed=1, opponents=[], processes=2, as_json=False)
     assert code == 128 + signal.SIGINT

@@ -13,12 +13,12 @@ from ringrift_core.config.environment import (
     cache_dir,
     disable_openmp_spinning,
     environment_warnings,
-    format_value,
+    format_for_message,
     gauntlet_games_min,
     iter_env_overrides,
     p2p_url,
-    promotion_win_rates,
     read_variable,
+    win_rate_overrides,
 )
 from ringrift_core.config.node_section import NodeSettings
 
@@ -105,8 +105,8 @@ def test_a_variable_without_a_value_is_not_set(text):
     "value", ["http://u:hunter2@a:1", "u:hunter2@a", ["b:1", "http://u:hunter2@a:1"], ["u:hunter2@a"]]
 )
 def test_a_value_in_a_message_has_no_password(value):
-    assert "hunter2" not in format_value(value)
-    assert format_value("http://u:hunter2@a:1") == "'http://...@a:1'"
+    assert "hunter2" not in format_for_message(value)
+    assert format_for_message("http://u:hunter2@a:1") == "'http://...@a:1'"
 
 
 def test_variables_without_a_setting_override_none():
@@ -152,20 +152,20 @@ def test_what_does_nothing_is_remarked_and_foreign_names_are_not():
 def test_the_rates_of_the_gate_can_be_moved(monkeypatch: pytest.MonkeyPatch):
     for name in VARIABLES:
         monkeypatch.delenv(name, raising=False)
-    assert promotion_win_rates() == {}
+    assert win_rate_overrides() == {}
     monkeypatch.setenv("RINGRIFT_PROMOTION_RANDOM_WIN_RATE", "0.9")
     monkeypatch.setenv("RINGRIFT_PROMOTION_HEURISTIC_WIN_RATE", "")
     monkeypatch.setenv("RINGRIFT_PROMOTION_VS_PREVIOUS_WIN_RATE", "0.52")
-    assert promotion_win_rates() == {"random": 0.9, "champion": 0.52}
+    assert win_rate_overrides() == {"random": 0.9, "champion": 0.52}
     monkeypatch.setenv("RINGRIFT_PROMOTION_HEURISTIC_WIN_RATE", "0.7")
-    assert promotion_win_rates()["heuristic"] == 0.7
+    assert win_rate_overrides()["heuristic"] == 0.7
 
 
 @pytest.mark.parametrize("text", ["85", "0", "1", "-0.5", "nan", "inf", "60%", "much"])
 def test_a_rate_that_is_no_share_is_said(text, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setenv("RINGRIFT_PROMOTION_RANDOM_WIN_RATE", text)
     with pytest.raises(ConfigError, match=r"RINGRIFT_PROMOTION_RANDOM_WIN_RATE is .*; use a fraction between 0 and 1"):
-        promotion_win_rates()
+        win_rate_overrides()
 
 
 def test_the_games_of_a_gauntlet_can_be_chosen(monkeypatch: pytest.MonkeyPatch):

@@ -6,7 +6,7 @@ from typing import get_args
 import pytest
 from pydantic import ValidationError
 
-from ringrift_core.config.catalog import all_sections, all_settings, format_yaml
+from ringrift_core.config.catalog import all_sections, all_settings, format_yaml_value
 from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.node_section import default_node_id
@@ -124,9 +124,9 @@ def test_scores_count_by_their_proportions():
 
 
 def test_the_least_shares_of_all_games_never_exceed_the_whole():
-    assert SchedulerSettings().share_floor(2) == 0.1
-    assert SchedulerSettings().share_floor(12) == 1 / 12
-    assert SchedulerSettings(minimum_share=1).share_floor(4) == 0.25
+    assert SchedulerSettings().min_share_per_game(2) == 0.1
+    assert SchedulerSettings().min_share_per_game(12) == 1 / 12
+    assert SchedulerSettings(minimum_share=1).min_share_per_game(4) == 0.25
 
 
 def test_sections_say_what_does_not_fit_together():
@@ -144,6 +144,6 @@ def test_the_host_name_can_name_a_node(monkeypatch: pytest.MonkeyPatch):
 
 
 def test_values_are_shown_as_yaml_has_them():
-    assert [format_yaml(it) for it in (None, True, 0.1, 2.0, ("a", "b"), 1e-4)] == [
+    assert [format_yaml_value(it) for it in (None, True, 0.1, 2.0, ("a", "b"), 1e-4)] == [
         "null", "true", "0.1", "2", "[a, b]", "0.0001",
     ]  # fmt: skip

@@ -13,15 +13,15 @@ from ringrift_core.evaluation.book_maker import (
     CHOICES_MIN,
     IMBALANCE_MAX,
     canonical_hashes,
-    is_decided,
+    has_forced_win_or_loss,
     make_openings,
-    seat_imbalance,
+    win_chance_imbalance,
 )
 from ringrift_core.evaluation.openings import Opening, OpeningBook, choose_openings, play_openings, random_openings
 from ringrift_core.game import GameBatch
-from ringrift_core.game.actions import ActionKind, GameAction, SpecialAction
+from ringrift_core.game.actions import ActionKind, GameAction, SkipSwapOrNoAction
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.search.turn_solver import winning_decisions
+from ringrift_core.search.turn_solver import winning_decision_mask
 
 
 @pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)
@@ -52,8 +52,10 @@ def test_openings_are_legal_balanced_and_new_under_every_symmetry(key):
     assert len(set(canonical_hashes(batch, np.arange(len(batch))))) == len(batch)
     assert len(set(batch.hashes().tolist())) == len(batch)
     some = np.arange(0, len(batch), 1 if book.key.board_type in {"square8", "hex8"} else 16)
-    assert seat_imbalance(batch, some).max() <= IMBALANCE_MAX
-    swap = batch.board.encode(GameAction(ActionKind.SPECIAL, -1, list(SpecialAction).index(SpecialAction.SWAP_SIDES)))
+    assert win_chance_imbalance(batch, some).max() <= IMBALANCE_MAX
+    swap = batch.board.encode(
+        GameAction(ActionKind.SPECIAL, -1, list(SkipSwapOrNoAction).index(SkipSwapOrNoAction.SWAP_SIDES))
+    )
     assert swap not in batch.legal(some).ids
 
 
@@ -128,5 +130,7 @@ def test_only_the_first_book_has_decided_openings(version):
     batch = GameBatch.start("square8_2p", 100)
     play_openings(batch, OpeningBook.of("square8_2p", version).openings[-100:])
     batch.advance()
-    assert winning_decisions(batch, np.arange(100)).any() == (version == 1), "by a finder that the maker does not use"
-    assert any(is_decided(batch.copy([row])) for row in range(100)) == (version == 1)
+    assert winning_decision_mask(batch, np.arange(100)).any() == (version == 1), (
+        "by a finder that the maker does not use"
+    )
+    assert any(has_forced_win_or_loss(batch.copy([row])) for row in range(100)) == (version == 1)

@@ -183,6 +183,6 @@ def test_a_container_with_fewer_cores_gets_fewer_threads(monkeypatch):
     monkeypatch.setattr(numba, "get_num_threads", lambda: 128)
     monkeypatch.setattr(numba, "set_num_threads", threads.append)
     for games in (None, 3 * batch.GAMES_PER_THREAD, 10_000):
-        with batch.limit_kernel_threads(games):
+        with batch.lock_and_limit_threads(games):
             pass
     assert threads == [8, 128, 3, 128, 8, 128]

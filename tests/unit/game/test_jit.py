@@ -53,7 +53,7 @@ def called(function: Any) -> list[int]:
 def test_a_kernel_has_one_form_and_python_may_call_it(parallel: bool):
     doubled, loop = doubling(parallel=parallel)
     assert called(loop) == [10, 12, 14]
-    if jit.uses_linked_kernels():
+    if jit.is_kernel_linking_enabled():
         assert len(doubled.signatures) == 1
     assert doubled(np.int16(21)) == 42
     assert doubled(21) == 42

@@ -16,7 +16,7 @@ from p2p.gossip.events import (
 from p2p.gossip.member_record import Dialability, MemberStatus, NodeMetadata, RecordVersion, SignedRecord, sign_record
 from p2p.gossip.member_table import MemberState, MemberTable
 from p2p.gossip.messages import MemberUpdate, Message, UpdateBatch, decode_frame, encode_updates
-from p2p.gossip.protocol import GossipProtocol, RecordSigner
+from p2p.gossip.protocol import GossipProtocol, RecordSignerVerifier
 from p2p.gossip.timing_profile import LAN
 
 
@@ -42,7 +42,7 @@ class GossipHarness:
         known = MemberTable()
         for name in others:
             known.upsert(MemberState(record(name), MemberStatus.ALIVE, self.now))
-        keys = RecordSigner(
+        keys = RecordSignerVerifier(
             lambda it: signature(own, it), lambda node, content, signed: signature(node, content) == signed
         )
         self.core = GossipProtocol(record(own, reach=reach), keys, self.now, random.Random(1), LAN, known)
@@ -61,8 +61,8 @@ class GossipHarness:
     def wait(self, seconds: float) -> list[GossipEffect]:
         """Tick whenever it is due; all effects."""
         until, found = self.now + seconds, []
-        while self.core.due_at <= until:
-            self.now = max(self.now, self.core.due_at)
+        while self.core.next_tick_at <= until:
+            self.now = max(self.now, self.core.next_tick_at)
             found += self.step(TimerTick())
         self.now = until
         return found

@@ -30,10 +30,10 @@ def test_time_stands_still_with_the_node():
     table.call_later(5.0, called.append, "second")
     assert not table.advance_clock(101.0)
     table.run_due()
-    assert (called, table.due_at) == ([], 101.25)
+    assert (called, table.next_due_at) == ([], 101.25)
     assert table.advance_clock(101.3)
     table.run_due()
-    assert (called, table.due_at) == (["first"], 105.25)
+    assert (called, table.next_due_at) == (["first"], 105.25)
 
 
 def test_a_node_that_is_always_late_gets_on():
@@ -41,7 +41,7 @@ def test_a_node_that_is_always_late_gets_on():
     for at in range(5):
         table.call_later(at + 1.0, called.append, at)
     for _ in range(10):
-        table.advance_clock(table.due_at + 0.4)
+        table.advance_clock(table.next_due_at + 0.4)
         table.run_due()
     assert called == [0, 1, 2, 3, 4]
 

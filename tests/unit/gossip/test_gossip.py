@@ -8,14 +8,14 @@ from p2p.gossip.events import (
     IsolationChanged,
     LeaveRequested,
     MemberChanged,
-    MetadataChanged,
+    OwnMetadataChanged,
+    OwnSessionSuperseded,
     PeerConnected,
     PeerDisconnected,
-    SessionSuperseded,
     TimerTick,
 )
 from p2p.gossip.member_record import Dialability, MemberHealth, MemberStatus, NodeMetadata, RecordVersion
-from p2p.gossip.messages import Ack, Ping, PingReq, PingReqResult, encode_probe
+from p2p.gossip.messages import Ack, Ping, PingReq, PingReqResult, encode_flat_message
 from p2p.gossip.timing_profile import LAN
 from tests.unit.gossip.scripted_peers import GossipHarness, changes, record, rumour, sent, told
 
@@ -24,7 +24,7 @@ SIX = [f"n{at}" for at in range(6)]
 
 def test_a_ping_is_answered():
     table = GossipHarness("own", ["a"])
-    ((peer, answer),) = sent(table.step(FrameReceived("a", encode_probe(Ping(7, 0)))), Ack)
+    ((peer, answer),) = sent(table.step(FrameReceived("a", encode_flat_message(Ping(7, 0)))), Ack)
     assert (peer, answer.number) == ("a", 7)
 
 
@@ -82,9 +82,9 @@ def test_who_does_not_answer_is_suspect_and_then_dead():
         effects = table.wait(0.1)
         for peer, message in sent(effects):
             if isinstance(message, Ping) and peer != mute:
-                table.step(FrameReceived(peer, encode_probe(Ack(message.number, message.digest))))
+                table.step(FrameReceived(peer, encode_flat_message(Ack(message.number, message.digest))))
             elif isinstance(message, PingReq):
-                table.step(FrameReceived(peer, encode_probe(PingReqResult(message.number, reached=False))))
+                table.step(FrameReceived(peer, encode_flat_message(PingReqResult(message.number, reached=False))))
         if accused_at is None and table.status(mute) is MemberStatus.SUSPECT:
             accused_at = table.now
             table.tell(table.core.neighbours[1], rumour(record(mute), MemberStatus.SUSPECT, 1, 2, 3, whole=False))
@@ -109,18 +109,18 @@ def test_others_are_asked_before_a_member_is_suspected():
     asked = sent(table.wait(0.6), PingReq)
     assert {(peer, it.target) for peer, it in asked if it.target == "a"} == {("b", "a"), ("c", "a")}
     number = next(it.number for _, it in asked if it.target == "a")
-    table.step(FrameReceived("b", encode_probe(PingReqResult(number, reached=True))))
+    table.step(FrameReceived("b", encode_flat_message(PingReqResult(number, reached=True))))
     table.wait(0.3)
     assert table.status("a") is MemberStatus.ALIVE
 
 
 def test_a_node_probes_for_others():
     table = GossipHarness("own", ["a", "b", "c"])
-    ((_, ping),) = sent(table.step(FrameReceived("a", encode_probe(PingReq(3, "b")))), Ping)
-    assert sent(table.step(FrameReceived("b", encode_probe(Ack(ping.number, 0)))), PingReqResult) == [
+    ((_, ping),) = sent(table.step(FrameReceived("a", encode_flat_message(PingReq(3, "b")))), Ping)
+    assert sent(table.step(FrameReceived("b", encode_flat_message(Ack(ping.number, 0)))), PingReqResult) == [
         ("a", PingReqResult(3, reached=True))
     ]
-    table.step(FrameReceived("a", encode_probe(PingReq(4, "c"))))
+    table.step(FrameReceived("a", encode_flat_message(PingReq(4, "c"))))
     assert ("a", PingReqResult(4, reached=False)) in sent(table.wait(0.5), PingReqResult)
 
 
@@ -147,7 +147,7 @@ def test_who_stood_still_blames_nobody():
     effects = table.step(TimerTick())
     assert changes(effects) == []
     for peer in table.core.neighbours:  # what has waited in the sockets
-        table.step(FrameReceived(peer, encode_probe(Ping(1, 0))))
+        table.step(FrameReceived(peer, encode_flat_message(Ping(1, 0))))
     assert {table.status(it) for it in SIX} == {MemberStatus.ALIVE}
 
 
@@ -167,24 +167,24 @@ def test_after_a_while_the_isolated_node_judges_and_takes_it_back_when_it_hears_
     assert {it.status for node in SIX for it in told(effects, node)} <= {MemberStatus.SUSPECT}
     assert table.core.is_isolated
     table.step(PeerConnected("n3"))
-    table.step(FrameReceived("n3", encode_probe(Ping(1, 0))))
+    table.step(FrameReceived("n3", encode_flat_message(Ping(1, 0))))
     assert {table.status(it) for it in SIX} == {MemberStatus.ALIVE}
 
 
 def test_a_second_run_of_the_same_node_is_reported():
     table = GossipHarness("own", ["a"])
-    assert table.tell("a", rumour(record("own", epoch=5))) == [SessionSuperseded(5)]
+    assert table.tell("a", rumour(record("own", epoch=5))) == [OwnSessionSuperseded(5)]
 
 
 def test_a_change_of_the_node_reaches_its_peers():
     table = GossipHarness("own", ["a", "b"])
     table.wait(0.3)
     about = NodeMetadata(health=MemberHealth.DEGRADED, cause="disk")
-    table.step(MetadataChanged(about))
+    table.step(OwnMetadataChanged(about))
     found = told(table.wait(0.3), "own")
     assert len(found) == 2
     assert table.core.members["own"].record.metadata == about
-    table.step(MetadataChanged(about))
+    table.step(OwnMetadataChanged(about))
     assert told(table.wait(0.3), "own") == []
 
 

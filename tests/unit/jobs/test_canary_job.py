@@ -13,7 +13,7 @@ from ringrift_core.evaluation.gate.replay_check import check_match
 from ringrift_core.evaluation.matches.stored_match import read_match, read_rated_matches
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.canary import draw_fresh_openings, run_canary
+from ringrift_core.jobs.canary import draw_fresh_openings, run_canary_matches
 from ringrift_core.jobs.spec import CanarySpec
 from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST
 from ringrift_core.registry.canary_observations import Baseline, CanaryBlock, Observations
@@ -29,7 +29,7 @@ def spec(folder: Path, **changes: Any) -> CanarySpec:
 
 def play(asked: CanarySpec, stopped: Callable[[], bool] = lambda: False) -> list[dict[str, Any]]:
     reports: list[dict[str, Any]] = []
-    run_canary(asked, reports.append, stopped)
+    run_canary_matches(asked, reports.append, stopped)
     return reports
 
 

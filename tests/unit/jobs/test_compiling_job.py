@@ -7,7 +7,7 @@ from ringrift_core.jobs.runtime import device_reporter
 from ringrift_core.jobs.runtime.device_reporter import COMPILE_AFTER_S, COMPILE_EVERY_S, DeviceReporter
 from ringrift_core.nn.autotune import result_cache, torch_compile
 from ringrift_core.nn.autotune.inference import make_evaluator, random_positions
-from ringrift_core.nn.autotune.speed_measurement import RunSettings
+from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.factory import NamedEvaluator
 from tests.unit.nn.positions import random_net
@@ -53,7 +53,9 @@ def test_a_job_learns_later_what_another_one_has_measured(monkeypatch):
     job = Job(monkeypatch, CARD, deterministic=False)
     job.work(COMPILE_AFTER_S)
     assert not job.evaluator.compiled
-    monkeypatch.setattr(torch_compile, "load_or_measure", lambda *_, **__: RunSettings("bf16", 256, 1.0, compiled=True))
+    monkeypatch.setattr(
+        torch_compile, "load_or_measure", lambda *_, **__: TunedSettings("bf16", 256, 1.0, compiled=True)
+    )
     job.work(COMPILE_EVERY_S - 1)
     assert not job.evaluator.compiled
     job.work(1.0)

@@ -335,8 +335,8 @@ def test_a_spec_is_read_as_it_was_written(tmp_path):
 
 
 def test_rates_that_are_not_wished_for_are_those_of_the_documents():
-    assert RequiredWinRates().thresholds == GateThresholds()
-    assert RequiredWinRates(heuristic=0.7).thresholds == GateThresholds(heuristic=0.7)
+    assert RequiredWinRates().to_gate_thresholds == GateThresholds()
+    assert RequiredWinRates(heuristic=0.7).to_gate_thresholds == GateThresholds(heuristic=0.7)
 
 
 def test_the_first_game_of_each_chunk_is_kept_with_what_the_search_saw(tmp_path: Path):

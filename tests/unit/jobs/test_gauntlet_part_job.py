@@ -9,7 +9,7 @@ import pytest
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.gate import gauntlet
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.gate.part_offer import OfferedPart, PartOffer, write_offer
+from ringrift_core.evaluation.gate.part_offer import DelegatedChunk, DelegatedChunkList, write_delegated_chunks
 from ringrift_core.evaluation.gate.replay_check import check_gauntlet
 from ringrift_core.evaluation.matches.stored_match import read_match
 from ringrift_core.jobs import gauntlet as job
@@ -44,8 +44,8 @@ def offered(folder: Path, *parts: GauntletPartSpec) -> Path:
     found = []
     for asked in parts:
         file = asked.out / f"{played(asked)['sha256'][:16]}.json"
-        found.append(OfferedPart(row=asked.row, first=asked.first, last=asked.last, file=str(file)))
-    write_offer(folder / "parts.json", PartOffer(parts=tuple(found)))
+        found.append(DelegatedChunk(row=asked.row, first=asked.first, last=asked.last, file=str(file)))
+    write_delegated_chunks(folder / "parts.json", DelegatedChunkList(parts=tuple(found)))
     return folder / "parts.json"
 
 

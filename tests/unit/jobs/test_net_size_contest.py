@@ -11,7 +11,7 @@ from ringrift_core.evaluation.matches.equal_time import EqualTimeResult
 from ringrift_core.jobs import net_size_contest
 from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease
 from ringrift_core.jobs.runtime.job_control import JobStopped
-from ringrift_core.jobs.spec import RivalSpec, TrainingSpec
+from ringrift_core.jobs.spec import LargerRivalNetSpec, TrainingSpec
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from tests.support.builders.training_shards import games, shard, spec, train
 
@@ -31,9 +31,9 @@ def compete(parent: TrainingSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     """Run a contest that ends as foretold; the reports. `behind`: the net that was kept is weaker than the parent."""
 
     def run(number: int, share: float, stopped=lambda: False, behind=lambda: False, **changes: Any) -> list[Any]:
-        monkeypatch.setattr(net_size_contest, "is_weaker", lambda *_: behind())
+        monkeypatch.setattr(net_size_contest, "is_weaker_at_equal_sims", lambda *_: behind())
         monkeypatch.setattr(net_size_contest, "play_equal_time", lambda *_: EqualTimeResult(share, (12, 64), 400))
-        rival = RivalSpec(size="micro", kept=tmp_path / "rivals" / "hex8_2p.pth")
+        rival = LargerRivalNetSpec(size="micro", kept=tmp_path / "rivals" / "hex8_2p.pth")
         asked = parent.model_copy(
             update={
                 "parent": parent.out / "candidate.pth", "size": None, "out": tmp_path / str(number),
@@ -41,7 +41,7 @@ def compete(parent: TrainingSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
             }
         )  # fmt: skip
         reports: list[Any] = []
-        net_size_contest.run_contest(asked, rival, reports.append, stopped)
+        net_size_contest.run_net_size_contest(asked, rival, reports.append, stopped)
         return reports
 
     return run

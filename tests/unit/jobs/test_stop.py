@@ -14,7 +14,7 @@ import pytest
 from ringrift_core.jobs import __main__ as entry
 from ringrift_core.jobs.runtime import job_control
 from ringrift_core.jobs.runtime import job_control as stop
-from ringrift_core.jobs.runtime.job_control import JobControl, JobStopped, make_stop_check
+from ringrift_core.jobs.runtime.job_control import JobControl, JobStopped, make_raise_if_stopped
 
 
 class Clock:
@@ -62,7 +62,7 @@ def test_work_that_hangs_says_nothing(capsys):
 
 def test_a_signal_stops_a_match():
     stopped = JobControl(Clock())
-    beat = make_stop_check(stopped)
+    beat = make_raise_if_stopped(stopped)
     beat()
     stopped.request_stop()
     with pytest.raises(JobStopped):

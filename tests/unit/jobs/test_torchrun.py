@@ -16,7 +16,7 @@ from tests.support.builders.training_shards import spec
 VOTER = """
 import sys
 import torch.distributed as dist
-from ringrift_core.jobs.ddp.process_group import StopAllReduce
+from ringrift_core.jobs.ddp.process_group import CollectiveStopVote
 from ringrift_core.training.process_rank import Rank
 
 number = int(sys.argv[1])

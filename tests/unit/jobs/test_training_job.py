@@ -18,12 +18,12 @@ from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError, StorageError, TrainingError
 from ringrift_core.jobs import training as job
 from ringrift_core.jobs.spec import TrainingSpec, read_spec
-from ringrift_core.nn.autotune.speed_measurement import RunSettings
+from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.training import autotune
-from ringrift_core.training.autotune import StepTimer, TuningOptions
-from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.autotune import TrainingStepBenchmark, TuningOptions
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder
 from ringrift_core.training.replay_window.window import read_window
 from ringrift_core.training.run_files.train_state import read_train_state, write_train_state
 from ringrift_core.training.trainer import Trainer
@@ -237,13 +237,13 @@ def test_the_candidate_is_the_average_and_not_the_trained_net(straight):
 
 def test_every_step_turns_its_rows_anew_and_a_resumed_one_as_before(tmp_path, data, monkeypatch):
     drawn: list[bytes] = []
-    real = BatchBuilder.encode
+    real = BatchTensorBuilder.encode
 
     def encoding(self: Any, rows: Any, symmetries: Any) -> Any:
         drawn.append(symmetries.tobytes())
         return real(self, rows, symmetries)
 
-    monkeypatch.setattr(BatchBuilder, "encode", encoding)
+    monkeypatch.setattr(BatchTensorBuilder, "encode", encoding)
     asked = spec(data, tmp_path / "run", save_every=4)
     train(asked)
     straight, drawn[:] = drawn[:6], []
@@ -391,14 +391,14 @@ def test_threads_folders_and_intervals_may_change(tmp_path, data, straight):
 
 
 @pytest.fixture
-def measured(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[RunSettings]:
+def measured(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[TunedSettings]:
     """What is measured, in this order; the last one is the latest."""
     monkeypatch.setenv("RINGRIFT_CACHE_DIR", str(tmp_path / "cache"))
-    found: list[RunSettings] = []
+    found: list[TunedSettings] = []
 
-    def fake(steps: StepTimer, _allowed: TuningOptions) -> RunSettings:
+    def fake(steps: TrainingStepBenchmark, _allowed: TuningOptions) -> TunedSettings:
         steps.sample(steps.batch)
-        found.append(RunSettings("fp32" if found else "bf16", steps.batch, 1.0, 2))
+        found.append(TunedSettings("fp32" if found else "bf16", steps.batch, 1.0, 2))
         return found[-1]
 
     monkeypatch.setattr(autotune, "benchmark_training", fake)
@@ -742,11 +742,11 @@ def test_a_spec_comes_back_from_its_file(tmp_path):
 def test_samples_of_ancestors_are_a_number_or_none(tmp_path):
     create_net_file(tmp_path / "net.pth", KEY, "nano", 1)
     plain = load_checkpoint(tmp_path / "net.pth")
-    assert job.samples_trained(None) == job.samples_trained(plain) == 0
+    assert job.lineage_samples_trained(None) == job.lineage_samples_trained(plain) == 0
     for recorded, expected in ((7, 7), ("7", 0), (-7, 0), (True, 0), (None, 0)):
         head = replace(plain.head, train={"samples_total": recorded})
         save_checkpoint(tmp_path / "again.pth", plain.net, head)
-        assert job.samples_trained(load_checkpoint(tmp_path / "again.pth")) == expected
+        assert job.lineage_samples_trained(load_checkpoint(tmp_path / "again.pth")) == expected
 
 
 def test_a_run_begun_in_version_1_stays_so_and_the_next_run_converts_its_net(tmp_path: Path, data: Path):

@@ -4,7 +4,7 @@ import pytest
 
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.experiment_trial import choose_openings, run_trial
-from ringrift_core.jobs.spec import TrialSpec
+from ringrift_core.jobs.spec import ExperimentTrialSpec
 from ringrift_core.training.trainer import Trainer
 from tests.support.builders.training_shards import KEY, games, shard, spec
 
@@ -21,7 +21,7 @@ def build_trial(folder, *changes):
     shard(folder / "data")
     runs = [spec(folder / "data", folder / str(arm), steps=4).model_copy(update=own) for arm, own in enumerate(changes)]
     players = [f"{run.out}/candidate.pth:0" for run in runs]
-    return TrialSpec(kind="trial", game=KEY, players=players, runs=runs, seed=1, blocks=3)
+    return ExperimentTrialSpec(kind="trial", game=KEY, players=players, runs=runs, seed=1, blocks=3)
 
 
 def run(trial, stopped=lambda: False):
@@ -48,7 +48,9 @@ def test_a_diverging_base_fails_the_trial(tmp_path):
 
 
 def test_a_timed_player_meets_copies_of_the_base():
-    trial = TrialSpec(kind="trial", game="square8_3p", players=["random", "heuristic:0.001s"], seed=1, blocks=2)
+    trial = ExperimentTrialSpec(
+        kind="trial", game="square8_3p", players=["random", "heuristic:0.001s"], seed=1, blocks=2
+    )
     (counts,) = run(trial)[-1]["counts"]
     assert (len(counts), sum(counts)) == (4, 2)
 
@@ -56,5 +58,7 @@ def test_a_timed_player_meets_copies_of_the_base():
 @pytest.mark.parametrize("blocks", [256, 300])
 def test_trials_play_different_openings(blocks):
     fields = {"kind": "trial", "game": KEY, "players": ["random"] * 2, "seed": 1, "trials": 4, "blocks": blocks}
-    openings = {opening.choices for n in range(4) for opening in choose_openings(TrialSpec(**fields, number=n))}
+    openings = {
+        opening.choices for n in range(4) for opening in choose_openings(ExperimentTrialSpec(**fields, number=n))
+    }
     assert len(openings) >= (1024 if blocks == 256 else 1190)  # random ones may coincide

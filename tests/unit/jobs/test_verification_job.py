@@ -4,11 +4,11 @@ import numpy as np
 import torch
 
 from benchmarks.audited_players import evaluator_in
-from ringrift_core.audit.match_decisions import search_checker
+from ringrift_core.audit.match_decisions import make_search_checker
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import gauntlet_verification
-from ringrift_core.jobs.gauntlet_verification import make_net_checker
+from ringrift_core.jobs.gauntlet_verification import make_decision_checker
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic import HeuristicEvaluator
@@ -37,26 +37,26 @@ def made_by(evaluator, batch: GameBatch, version: int = 1):
 def test_decisions_in_int8_are_not_odd():
     net, batch = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net, positions(600)
     made = made_by(NetEvaluator(net, dtype=torch.int8), batch)
-    doubted = np.flatnonzero(search_checker(NetEvaluator(net), SIMS, 1)(batch, made))
+    doubted = np.flatnonzero(make_search_checker(NetEvaluator(net), SIMS, 1)(batch, made))
     assert len(doubted) >= 2, "fp32 alone takes rounding for a lie"
-    assert not make_net_checker(net, SIMS, 1)(batch.copy(doubted), made[doubted]).any()
+    assert not make_decision_checker(net, SIMS, 1)(batch.copy(doubted), made[doubted]).any()
 
 
 def test_close_decisions_that_a_gpu_rounds_the_other_way_are_not_odd(monkeypatch):
     net, batch = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net, positions(600).copy(CLOSE)
     made = made_by(evaluator_in("limit", net), batch)
-    odd = make_net_checker(net, SIMS, 1)(batch, made).sum()
+    odd = make_decision_checker(net, SIMS, 1)(batch, made).sum()
     monkeypatch.setattr(gauntlet_verification, "NOISY_SEARCHES", 0)
-    assert odd < make_net_checker(net, SIMS, 1)(batch, made).sum()
+    assert odd < make_decision_checker(net, SIMS, 1)(batch, made).sum()
 
 
 def test_decisions_of_another_player_are_odd():
     net, batch = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net, positions(30)
-    assert make_net_checker(net, SIMS, 1)(batch, made_by(HeuristicEvaluator(), batch)).mean() > 0.3
+    assert make_decision_checker(net, SIMS, 1)(batch, made_by(HeuristicEvaluator(), batch)).mean() > 0.3
 
 
 def test_search_2_accepts_the_rounding_of_a_gpu_but_not_the_decisions_of_search_1():
     net, batch = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net, positions(100)
-    examine = make_net_checker(net, SIMS, 2)
+    examine = make_decision_checker(net, SIMS, 2)
     assert examine(batch, made_by(evaluator_in("bf16", net), batch, 2)).sum() <= 1
     assert examine(batch, made_by(NetEvaluator(net, dtype=torch.int8), batch, 1)).sum() >= 3

@@ -8,7 +8,7 @@ import pytest
 
 import ringrift
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.players.player import to_positions
+from ringrift_core.players.player import to_evaluator_input
 
 
 def test_every_public_name_is_documented():
@@ -43,7 +43,7 @@ def test_a_saved_net_predicts_what_the_search_sees(tmp_path):
     assert game.player == 2
     ringrift.save_net(net, tmp_path / "net.pth")
     prediction = ringrift.evaluate(ringrift.load_net(tmp_path / "net.pth"), game)
-    expected = NetEvaluator(net).evaluate(to_positions(ringrift.GameBatch.of(game), np.array([0])))
+    expected = NetEvaluator(net).evaluate(to_evaluator_input(ringrift.GameBatch.of(game), np.array([0])))
     assert prediction.win == pytest.approx(expected.values[0], abs=1e-3)
     assert max(prediction.policy, key=prediction.policy.get) == game.legal_decisions()[expected.logits.argmax()]
     for other in ("hex8_2p", "square8_3p"):

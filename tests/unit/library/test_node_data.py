@@ -8,7 +8,7 @@ import pytest
 
 import ringrift
 from managers.machine.node_folder import NodeFolder
-from ringrift_core.commands.shard_snapshot import SNAPSHOT, snapshot_shards
+from ringrift_core.commands.shard_snapshot import SNAPSHOT, hardlink_shards
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.training.run_files.folder import WINDOW_FILE
 from tests.support.builders.training_shards import build_window, count_samples, games, shard
@@ -79,10 +79,10 @@ def test_training_uses_all_games_and_the_settings(node, shards, tmp_path):
 
 
 def test_a_stopped_run_keeps_shards_that_the_node_deletes(node, shards, tmp_path):
-    with snapshot_shards([path.parent for path in shards], tmp_path, print):
+    with hardlink_shards([path.parent for path in shards], tmp_path, print):
         (tmp_path / WINDOW_FILE).touch()
     shutil.rmtree(node.shards(GAME))
-    with snapshot_shards([shards[0].parent], tmp_path, print) as folders:
+    with hardlink_shards([shards[0].parent], tmp_path, print) as folders:
         assert build_window(*folders, key=GAME).game_count == 24
 
 

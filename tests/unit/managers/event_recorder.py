@@ -4,9 +4,9 @@ from managers.events.event import Event
 from managers.events.transition_events import derive_events
 from managers.state import commands as asked
 from managers.state.cluster_state import CommandResult, TransitionKind
-from managers.state.records.jobs import TrainingPace
-from managers.state.records.learners import DataCount
-from managers.state.records.tasks import GateOptions
+from managers.state.records.jobs import SoloTrainingTime
+from managers.state.records.learners import SelfplayCount
+from managers.state.records.tasks import GauntletOptions
 from managers.state.schema import SCHEMA_NEWEST
 from tests.support.builders.cluster_state import (
     GAME,
@@ -35,7 +35,7 @@ class EventRecorder(StateBuilder):
         self.every: list[Event] = []
         self.whats: set[TransitionKind] = set()
 
-    def send(self, command: asked.Command) -> CommandResult:
+    def send(self, command: asked.CommandEnvelope) -> CommandResult:
         """One command as it is."""
         before = self.state
         result = super().send(command)
@@ -73,16 +73,16 @@ def everything() -> EventRecorder:
     cluster.do(asked.TakeRole(role="LEADER", node="n1", session=1, lease_s=30))
     cluster.do(asked.SetVoters(voters=("n1",)))
     cluster.do(asked.SetVoters(voters=()))
-    cluster.do(asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=5, rows=50)))
+    cluster.do(asked.ReportSelfplayCount(game=GAME, node="n1", count=SelfplayCount(games=5, rows=50)))
     job = cluster.enqueue(selfplay())
     cluster.do(asked.Fail(job=job, fence=cluster.start_job(job), reason="no", retry_after_s=0))
-    cluster.do(asked.Release(job=job, fence=cluster.start_job(job), reason=""))
+    cluster.do(asked.RequeueJob(job=job, fence=cluster.start_job(job), reason=""))
     cluster.start_job(job)
     cluster.do(asked.ExpireLeases(node="n1", session=1))
     cluster.do(asked.Complete(job=job, fence=cluster.start_job(job), outcome=selfplay_outcome()))
     job = cluster.enqueue(training())
     fence = cluster.start_job(job)
-    cluster.do(asked.ReportTrainingPace(job=job, fence=fence, pace=TrainingPace(size="nano", alone_s=9)))
+    cluster.do(asked.ReportSoloTrainingTime(job=job, fence=fence, pace=SoloTrainingTime(size="nano", alone_s=9)))
     cluster.do(asked.Fail(job=job, fence=fence, reason="no", retry_after_s=None))
     for net in (A, B):
         cluster.add_champion(net)
@@ -94,12 +94,12 @@ def everything() -> EventRecorder:
     cluster.do(asked.Complete(job=job, fence=cluster.start_job(job), outcome=canary_outcome(ratings=(rating(B),))))
     cluster.do(regression(60.0))
     cluster.do(asked.ChangeSettings(expected=0, values={"seed": 2, "games": (GAME,)}, by="me", source="set"))
-    cluster.do(asked.HoldRollbacks(game=GAME, reason="a person looks"))
-    cluster.do(asked.Cancel(job=cluster.enqueue(training(gate=GateOptions())), reason=""))
+    cluster.do(asked.SuspendAutoRollbacks(game=GAME, reason="a person looks"))
+    cluster.do(asked.Cancel(job=cluster.enqueue(training(gate=GauntletOptions())), reason=""))
     cluster.do(asked.AddNet(game=GAME, sha256=D, size_bytes=1, version=0, parent=None))
     cluster.do(promotion(D, expected=A, how="manual"))
     cluster.do(asked.HaltAll(by="me", reason="smoke"))
     cluster.do(asked.ResumeAll(by="me"))
     cluster.do(asked.Drain(node="n1"))
-    cluster.do(asked.Leave(node="n1"))
+    cluster.do(asked.RemoveMember(node="n1"))
     return cluster

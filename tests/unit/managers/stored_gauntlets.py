@@ -8,13 +8,18 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Assign, CommandPayload, Complete, Join, QueueGauntlet
 from managers.state.proposer import Proposer
 from managers.state.records.jobs import Job, JobStatus
-from managers.state.records.tasks import GateOptions, GauntletOutcome, GauntletTask
+from managers.state.records.tasks import GauntletOptions, GauntletOutcome, GauntletTask
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet import build_matchup_result, explain_verdict
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
 from ringrift_core.evaluation.gate.sprt import Sprt
-from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole, candidate_alpha, matchup_rules
-from ringrift_core.evaluation.matches.stored_match import BookRef
+from ringrift_core.evaluation.gate.thresholds import (
+    GateThresholds,
+    OpponentRole,
+    alpha_for_nth_candidate,
+    matchup_rules,
+)
+from ringrift_core.evaluation.matches.stored_match import OpeningBookRef
 from ringrift_core.players.factory import load_agent
 from tests.sim.cluster.hidden_strengths import net_agent, told_row
 from tests.support.builders.cluster_state import GAME, KEY, NODE, START, StateBuilder, add_net_command
@@ -33,7 +38,7 @@ def played(task: GauntletTask, blocks: tuple[int, ...] = STRONG) -> GauntletResu
     rules = matchup_rules(KEY.players, GateThresholds(task.form.random, task.form.heuristic, task.form.champion))
     rows = []
     for number, (role, agent) in enumerate(met):
-        test = Sprt(rules[role].h0, rules[role].h1, candidate_alpha(task.candidate_number))
+        test = Sprt(rules[role].h0, rules[role].h1, alpha_for_nth_candidate(task.candidate_number))
         rows.append(build_matchup_result(rules[role], agent, test, blocks, f"{number:016x}"))
         if not rows[-1].passes:
             break
@@ -42,7 +47,7 @@ def played(task: GauntletTask, blocks: tuple[int, ...] = STRONG) -> GauntletResu
         candidate=net_agent(task.candidate),
         candidate_number=task.candidate_number,
         search=SearchParameters(considered=16, visit_weight=50.0, value_weight=0.1),
-        book=BookRef(name="book", sha256="0" * 64),
+        book=OpeningBookRef(name="book", sha256="0" * 64),
         seed=task.seed,
         games_min=task.form.games or 50,
         rows=tuple(rows),
@@ -71,11 +76,11 @@ class GauntletState(StateBuilder):
             raise StorageError(f"there is no gauntlet {stem}")
         return self.stored[stem]
 
-    def examined(self, net: str, blocks: tuple[int, ...] = STRONG, form: GateOptions | None = None) -> str:
+    def examined(self, net: str, blocks: tuple[int, ...] = STRONG, form: GauntletOptions | None = None) -> str:
         """A net is brought and plays its gauntlet; the stem of the result."""
         if net not in self.learner().nets:
             self.do(add_net_command(net))
-        job = self.do(QueueGauntlet(game=GAME, candidate=net, seed=1, form=form or GateOptions())).job
+        job = self.do(QueueGauntlet(game=GAME, candidate=net, seed=1, form=form or GauntletOptions())).job
         assert job is not None
         outcome = self.outcome_of(self.job(job), blocks)
         self.complete(job, outcome)

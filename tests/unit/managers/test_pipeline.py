@@ -12,7 +12,7 @@ from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.pipeline import Pipeline
-from managers.promotion.model_installer import file_condition
+from managers.promotion.model_installer import champion_file_condition
 from managers.state.machine import StateMachine
 from tests.support.builders.cluster_state import GAME, StateBuilder
 from tests.support.builders.settings import build_settings
@@ -59,7 +59,10 @@ def test_silent_nodes_those_not_heard_yet_and_a_node_without_room_get_no_jobs_an
 
 def test_people_are_told_what_is_wrong_with_files_and_members_but_not_of_a_net_on_its_way(tmp_path: Path):
     pipeline = pipeline_of(StateBuilder("a"), tmp_path)
-    files = (file_condition("Awaited", "it comes", GAME), file_condition("Damaged", "it is strange", GAME))
+    files = (
+        champion_file_condition("Awaited", "it comes", GAME),
+        champion_file_condition("Damaged", "it is strange", GAME),
+    )
     pipeline.node.status.champion_files = files
     reliance = pipeline.node.membership.reliability
     reliance.quarantine.record_fault("guest.12345678", "its games: invented", reliance._clock())
@@ -122,4 +125,4 @@ def test_a_member_that_was_never_heard_is_not_made_a_voter(tmp_path: Path):
     for name in "abcd":
         cluster.join(name)
     pipeline.node.membership.record_heartbeat("b", NodeReport(session=1, versions=OWN_VERSIONS), 1.0)
-    assert pipeline.node.membership.non_votable_s(cluster.state, 2.0) == {"c": 0.0, "d": 0.0}
+    assert pipeline.node.membership.ineligible_voters_s(cluster.state, 2.0) == {"c": 0.0, "d": 0.0}

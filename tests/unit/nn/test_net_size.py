@@ -13,7 +13,7 @@ from ringrift_core.nn.architecture import ARCHS
 from ringrift_core.nn.formats.checkpoint import save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.net_size import GLOBALS, PLANES, count_parameters, inference_cost
+from ringrift_core.nn.net_size import GLOBALS, PLANES, count_parameters, inference_multiplications
 from ringrift_core.players.names import expert_net_path
 
 GAMES = [f"{board}_{players}p" for board in BOARD_TYPES for players in PLAYER_COUNTS]
@@ -60,8 +60,8 @@ def test_any_number_of_bytes_is_the_nearest_size():
 
 def test_the_cost_grows_with_the_size_and_the_board():
     """As in research: a nano net needs about 11 million operations on square8, two for each multiplication."""
-    assert inference_cost("square8_2p", "nano") == pytest.approx(4.8e6, rel=0.02)
-    costs = [inference_cost("hex8_2p", size) for size in ARCHS]
+    assert inference_multiplications("square8_2p", "nano") == pytest.approx(4.8e6, rel=0.02)
+    costs = [inference_multiplications("hex8_2p", size) for size in ARCHS]
     assert costs == sorted(costs)
     assert 5 < costs[1] / costs[0] < 7
-    assert inference_cost("hexagonal_2p", "nano") / costs[0] == pytest.approx(469 / 61, rel=0.01)
+    assert inference_multiplications("hexagonal_2p", "nano") / costs[0] == pytest.approx(469 / 61, rel=0.01)

@@ -85,7 +85,7 @@ def test_until_it_is_finalized_a_cluster_takes_only_nets_that_earlier_releases_r
         path = tmp_path / f"{size}-{version}-{schema}.pth"
         create_net_file(path, GAME, size, 1, version=version)
         net = admit_net(folder.models, path, None, datetime.now(UTC))
-        asyncio.run(NetImporter(folder, float).require_readable(net, StateBuilder(schema=schema).state))
+        asyncio.run(NetImporter(folder, float).require_readable_by_members(net, StateBuilder(schema=schema).state))
 
     submit("nano", 1, schema=1)
     submit("2x16", 2, schema=2)

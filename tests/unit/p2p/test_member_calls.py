@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from aiohttp.test_utils import TestClient, TestServer
 
-from managers.state.commands import CommandPayload, FoundCluster, Join, Leave, SetVoters, TakeRole
+from managers.state.commands import CommandPayload, InitClusterId, Join, RemoveMember, SetVoters, TakeRole
 from managers.state.records.members import LEADER
 from p2p.api.listener_security import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
@@ -20,7 +20,7 @@ from p2p.auth.member_keys import MemberKeys
 from p2p.auth.node_key import NodeKey
 from p2p.auth.principals import Principal
 from p2p.node.cluster_link import wall_clock
-from p2p.node.node_server import NodeServer
+from p2p.node.node_server import NodeHttpServer
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import StateBuilder
@@ -32,7 +32,7 @@ CLUSTER = "c" * 32
 FAR = {"X-Forwarded-For": "203.0.113.9"}  # as one from outside, who has to show something
 OWN_KEY, OTHER_KEY = NodeKey(b"o" * 32), NodeKey(b"n" * 32)
 BEGINNING = (
-    FoundCluster(cluster_id=CLUSTER),
+    InitClusterId(cluster_id=CLUSTER),
     Join(node="here", session=1, cores=1, public_key=OWN_KEY.text),
     Join(node="other", session=1, cores=1, public_key=OTHER_KEY.text),
     Join(node="old", session=1, cores=1),  # of a version without keys
@@ -46,9 +46,9 @@ async def node(folder: Path, *bodies: CommandPayload) -> AsyncIterator[Client]:
     async with unstarted_node(settings) as found:
         for body in (*BEGINNING, *bodies):
             assert (await found.pipeline.node.proposer("test").propose(body)).accepted
-        shell = NodeServer(found, load_listener_security(settings.node, {}), FakeDisplay(), {})
+        shell = NodeHttpServer(found, load_listener_security(settings.node, {}), FakeDisplay(), {})
         try:
-            gate = shell.create_request_gate()
+            gate = shell.create_auth_context()
             app = build_node_app(shell.build_handlers(gate, RequestMetrics({})), gate, RequestMetrics({}))
             async with TestClient(TestServer(app)) as client:
                 yield client
@@ -92,7 +92,7 @@ def test_a_member_asks_with_its_key_and_may_order_nothing(tmp_path: Path):
         ({"sender": "here", "key": OWN_KEY}, (), 401, "unknown_sender"),  # a node never calls itself
         ({"sender": "old"}, (), 401, "unknown_sender"),
         ({"sender": "stranger"}, (), 401, "unknown_sender"),
-        ({}, (Leave(node="other"),), 401, "unknown_sender"),
+        ({}, (RemoveMember(node="other"),), 401, "unknown_sender"),
         ({"key": OWN_KEY}, (), 401, "bad_signature"),
         ({"cluster": "d" * 32}, (), 401, "other_cluster"),
     ],

@@ -18,7 +18,7 @@ from managers.state.proposer import Proposer
 from p2p.api.listener_security import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
-from p2p.node.node_server import NodeServer
+from p2p.node.node_server import NodeHttpServer
 from p2p.node.running import infer_setting_sources
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
@@ -33,7 +33,7 @@ def test_every_route_has_a_handler_and_every_handler_a_route(tmp_path: Path):
         settings = Settings(node=NodeSettings(data_dir=tmp_path))
         async with unstarted_node(settings) as found:
             access = load_listener_security(settings.node, {})
-            node = NodeServer(found, access, FakeDisplay(), {})
+            node = NodeHttpServer(found, access, FakeDisplay(), {})
             try:
                 gate = access.build_auth_context(time.monotonic, time.monotonic)
                 handlers = node.build_handlers(gate, RequestMetrics({}))

@@ -46,9 +46,9 @@ def test_a_review_marks_the_ply_that_threw_the_game_away_and_names_the_one_that_
 
 def test_a_blunder_in_a_game_that_the_expert_has_given_up_is_found_by_playing_it_out(monkeypatch: pytest.MonkeyPatch):
     plies = Path(__file__).with_name("lost_for_the_expert.txt").read_text().strip().split("; ")
-    choices, end = game_review.list_chosen_plies(GAME, plies)
+    choices, end = game_review.list_unforced_plies(GAME, plies)
     monkeypatch.setattr(
-        game_review, "list_chosen_plies", lambda *_: (choices[-1:], end)
+        game_review, "list_unforced_plies", lambda *_: (choices[-1:], end)
     )  # the earlier plies would only cost time
     found = review_game(GAME, plies, THINKER, lambda _: None)
     (mistake,) = found.mistakes

@@ -8,7 +8,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
 from ringrift_core.game.illegal_ply_reasons import PLY_MEANINGS
 from ringrift_core.game.ply_descriptions import PASSES
-from ringrift_core.play.lesson_attempt import LessonAttempt, build_lesson_state
+from ringrift_core.play.lesson_attempt import LessonAttempt, replay_lesson_attempt
 from ringrift_core.play.lessons import LESSONS, Lesson, find_lesson, lessons_for_plies
 
 
@@ -74,11 +74,11 @@ def test_every_kind_of_choice_has_a_rule():
 
 def test_a_wrong_ply_is_shown_with_help_and_ends_the_attempt():
     lesson = find_lesson("place")
-    begun, wrong = build_lesson_state(lesson, []), build_lesson_state(lesson, ["p 0,0 3"])
+    begun, wrong = replay_lesson_attempt(lesson, []), replay_lesson_attempt(lesson, ["p 0,0 3"])
     assert (begun.verdict, begun.solution, sorted(begun.cells.values())) == ("open", "P 0,0 2", ["m2", "s22"])
     assert (wrong.verdict, wrong.says, wrong.legal) == ("wrong", lesson.tasks[0].help, ())
     assert "s111" in wrong.cells.values()
     with pytest.raises(RulesError, match="start the lesson again"):
-        build_lesson_state(lesson, ["P 0,0 3", "M 0,0>3,0"])
+        replay_lesson_attempt(lesson, ["P 0,0 3", "M 0,0>3,0"])
     with pytest.raises(RulesError, match="unknown lesson 'x'; choose 1 to 13"):
         find_lesson("x")

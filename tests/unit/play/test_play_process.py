@@ -17,7 +17,7 @@ def room_in(folder: Path) -> PlayRequestHandler:
 
 
 def asked(room: PlayRequestHandler, what: str, **arguments: object) -> tuple[int, dict[str, Any]]:
-    status, content = room.handle({"do": what, **arguments})
+    status, content = room.dispatch_request({"do": what, **arguments})
     return status, json.loads(content)
 
 

@@ -5,7 +5,7 @@ import numpy as np
 from ringrift_core.game import Game
 from ringrift_core.game.notation import Position
 from ringrift_core.play.game_file import SearchSummary
-from ringrift_core.play.replay import GameReplay, searched_plies
+from ringrift_core.play.replay import GameReplay, most_visited_plies
 
 
 def slide(seed: int) -> tuple[GameReplay, list[int]]:
@@ -18,21 +18,21 @@ def slide(seed: int) -> tuple[GameReplay, list[int]]:
             slides = [ids for text, ids in legal.items() if text.startswith("R") and len(ids) > 1]
             if slides:
                 return tape, list(slides[0])
-            tape.play(list(legal)[rng.integers(len(legal))])
+            tape.play_ply(list(legal)[rng.integers(len(legal))])
 
 
 def test_an_unfinished_ply_is_taken_back_with_those_before_it():
     tape, ids = slide(1)
     plies, state, made = list(tape.plies), tape.game.state(), list(tape.choices)
-    tape.decide(ids[0])
+    tape.apply_decision(ids[0])
     assert tape.plies == plies
     tape.rewind_to_ply(len(plies))
     assert (tape.plies, tape.game.state(), tape.choices) == (plies, state, made)
-    tape.decide(ids[0])
+    tape.apply_decision(ids[0])
     tape.rewind_to_ply(3)
     assert tape.game.plies == [ply.text for ply in plies[:3]]
     assert all(it.ply < 3 for it in tape.choices)
-    tape.play(plies[3].text)
+    tape.play_ply(plies[3].text)
     assert tape.plies == plies[:4]
 
 
@@ -40,10 +40,10 @@ def test_a_slide_is_one_ply_with_the_findings_of_its_first_decision():
     tape, ids = slide(2)
     position = Position(tape.board, tape.game.row)
     findings = SearchSummary(values=(0.25, 0.75), top=((ids[0], 0.5, 3),))
-    (shown,) = searched_plies(position, findings)
+    (shown,) = most_visited_plies(position, findings)
     number = len(tape.plies)
     for id_ in ids:
-        tape.decide(id_, findings if id_ == ids[0] else None)
+        tape.apply_decision(id_, findings if id_ == ids[0] else None)
     ply = tape.plies[number]
     assert ply.searched == (shown,)
     assert shown.text.split(" @")[0] == ply.text.split(" @")[0]

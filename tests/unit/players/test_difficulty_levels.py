@@ -6,19 +6,19 @@ import numpy as np
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.elo_conversion import scale_win_rate
+from ringrift_core.evaluation.elo_conversion import to_multiplayer_win_rate
 from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.nn.weight_transfer import adapt_net
+from ringrift_core.nn.weight_transfer import adapt_net_to_game
 from ringrift_core.players.difficulty_levels import LEVELS
 from ringrift_core.players.factory import build_player, load_agent
 from ringrift_core.players.level_player import sample_plausible
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_ELOS, expert_net_path
-from ringrift_core.players.player import PolicyPlayer
+from ringrift_core.players.player import ArgmaxPolicyPlayer
 
 KEY = ConfigKey.parse("hex8_2p")
 
@@ -47,12 +47,12 @@ OPENINGS = {"hex8_3p": 300, "hex8_4p": 300}  # fewer games would leave these res
 @pytest.mark.parametrize("game", EXPERT_ELOS)
 def test_the_expert_beats_the_heuristic(game):
     own, key = ConfigKey.parse(game), ConfigKey.parse(SMALLER.get(game, game))
-    net = adapt_net(load_checkpoint(expert_net_path(own), own).net, key)
+    net = adapt_net_to_game(load_checkpoint(expert_net_path(own), own).net, key)
     # in fp32: otherwise the precision is chosen by timing, and the games differ from run to run
-    expert = PolicyPlayer("expert", NetEvaluator(net), np.random.default_rng(1))
+    expert = ArgmaxPolicyPlayer("expert", NetEvaluator(net), np.random.default_rng(1))
     others = [build_player("heuristic", key, np.random.default_rng(1)) for _ in range(key.players - 1)]
     openings = random_openings(key, OPENINGS.get(game, 30 if key.board_type in ("hex8", "square8") else 2), 7)
-    assert play_match(key, [expert, *others], openings).share(0)[0] > scale_win_rate(0.65, key.players)
+    assert play_match(key, [expert, *others], openings).share(0)[0] > to_multiplayer_win_rate(0.65, key.players)
 
 
 def test_the_expert_is_found_by_its_name_as_people_type_it():

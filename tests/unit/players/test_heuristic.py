@@ -18,7 +18,7 @@ from ringrift_core.players.heuristic import (
 )
 from ringrift_core.players.kernels.features import CUT_NEXT, WON
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
-from ringrift_core.players.player import to_positions
+from ringrift_core.players.player import to_evaluator_input
 from ringrift_core.search.evaluator import Positions
 from tests.property.programs.random_games import random_batch
 from tests.support.builders.positions import position
@@ -28,12 +28,12 @@ KEYS = [str(key) for key in CONFIG_KEYS]
 
 def active(batch: GameBatch) -> Positions:
     batch.advance()
-    return to_positions(batch, np.flatnonzero(~batch.over))
+    return to_evaluator_input(batch, np.flatnonzero(~batch.over))
 
 
 def judged(game: Game, weights: FeatureWeights = HEURISTIC_V1) -> tuple[list[str], HeuristicScores]:
     """The legal plies of a game that are one decision each, and the judgement of them."""
-    positions = to_positions(GameBatch.of(game), np.zeros(1, np.int64))
+    positions = to_evaluator_input(GameBatch.of(game), np.zeros(1, np.int64))
     names = {ids[0]: text for text, ids in game.legal().items()}
     return [names[int(i)] for i in positions.legal.ids], score_positions(weights, positions)
 
@@ -69,7 +69,7 @@ def test_a_position_is_judged_alike_alone_and_among_others(key):
     for i in range(len(positions)):
         batch = random_batch(key, 6, 5, 40)
         batch.advance()
-        alone = score_positions(HEURISTIC_V1, to_positions(batch, np.flatnonzero(~batch.over)[[i]]))
+        alone = score_positions(HEURISTIC_V1, to_evaluator_input(batch, np.flatnonzero(~batch.over)[[i]]))
         first, last = positions.legal.offsets[i : i + 2]
         np.testing.assert_array_equal(alone.scores, together.scores[first:last])
         np.testing.assert_array_equal(alone.values[0], together.values[i])
@@ -116,7 +116,7 @@ def test_after_a_swap_the_agent_is_judged_where_it_sits_now():
     plies, judgement = judged(game)
     after = GameBatch.of(game)
     after.apply([game.legal()["SW"][0]])
-    values = score_positions(HEURISTIC_V1, to_positions(after, np.zeros(1, np.int64))).values[0]
+    values = score_positions(HEURISTIC_V1, to_evaluator_input(after, np.zeros(1, np.int64))).values[0]
     assert judgement.scores[plies.index("SW")] == 2 * (values[0] - values[1])
 
 
@@ -171,6 +171,7 @@ def test_read_only_states_can_be_judged():
     rows = np.flatnonzero(~batch.over)
     positions = Positions(batch.board, 2, batch.states, rows, batch.legal(rows))
     np.testing.assert_array_equal(
-        score_positions(HEURISTIC_V1, positions).scores, score_positions(HEURISTIC_V1, to_positions(batch, rows)).scores
+        score_positions(HEURISTIC_V1, positions).scores,
+        score_positions(HEURISTIC_V1, to_evaluator_input(batch, rows)).scores,
     )
     assert batch.states[0, at.SEATS] == 2

@@ -3,7 +3,7 @@
 import pytest
 
 from ringrift_core.commands.play import parse_agent_names
-from ringrift_core.players.names import normalize_player
+from ringrift_core.players.names import normalize_player_name
 
 
 @pytest.mark.parametrize(
@@ -20,13 +20,17 @@ from ringrift_core.players.names import normalize_player
     ],
 )
 def test_a_player_has_one_spelling_and_a_path_keeps_its_own(typed, name):
-    assert normalize_player(typed) == name
+    assert normalize_player_name(typed) == name
 
 
 def test_a_file_that_is_called_like_a_player_is_that_file(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "Random").touch()
-    assert [normalize_player(name) for name in ("Random", "Random:8", "RANDOM")] == ["Random", "Random:8", "random"]
+    assert [normalize_player_name(name) for name in ("Random", "Random:8", "RANDOM")] == [
+        "Random",
+        "Random:8",
+        "random",
+    ]
 
 
 def test_a_list_of_players_may_have_spaces_and_capitals():

@@ -9,13 +9,13 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.player import (
+    ArgmaxPolicyPlayer,
     GreedyPlayer,
     HeuristicPlayer,
     Player,
-    PolicyPlayer,
     RandomPlayer,
     argmax_legal_ids,
-    to_positions,
+    to_evaluator_input,
 )
 from ringrift_core.players.search_player import SearchPlayer
 from tests.property.programs.random_games import random_batch
@@ -35,7 +35,7 @@ def players() -> list[Player]:
         GreedyPlayer(generator()),
         HeuristicPlayer(generator()),
         HeuristicPlayer(generator(), epsilon=0.5),
-        PolicyPlayer("policy", HeuristicEvaluator(), generator()),
+        ArgmaxPolicyPlayer("policy", HeuristicEvaluator(), generator()),
     ]
 
 
@@ -66,7 +66,7 @@ def test_the_policy_of_the_heuristic_evaluator_is_the_heuristic_player():
     batch.advance()
     rows = np.flatnonzero(~batch.over)
     np.testing.assert_array_equal(
-        PolicyPlayer("policy", HeuristicEvaluator(), generator()).choose(batch, rows),
+        ArgmaxPolicyPlayer("policy", HeuristicEvaluator(), generator()).choose(batch, rows),
         HeuristicPlayer(generator()).choose(batch, rows),
     )
 
@@ -106,18 +106,18 @@ def test_heuristic_beats_greedy_beats_random(board):
 def test_decisions_of_the_first_turns_are_drawn_by_the_policy():
     start = GameBatch.start("hex8_2p", 2000)
     rows = np.arange(2000)
-    logits = HeuristicEvaluator().evaluate(to_positions(start, rows[:1])).logits
+    logits = HeuristicEvaluator().evaluate(to_evaluator_input(start, rows[:1])).logits
     chances = np.exp(logits - logits.max()) / np.exp(logits - logits.max()).sum()
     likely = start.legal([0]).ids[np.argmax(chances)]
-    drawn = PolicyPlayer("policy", HeuristicEvaluator(), generator(), drawn_turns=1).choose(start, rows)
+    drawn = ArgmaxPolicyPlayer("policy", HeuristicEvaluator(), generator(), drawn_turns=1).choose(start, rows)
     assert abs((drawn == likely).mean() - chances.max()) < 0.03
     assert len(set(drawn.tolist())) > 50
     later = random_batch("hex8_2p", 32, 1, 40)
     later.advance()
     rows = np.flatnonzero(~later.over)
     np.testing.assert_array_equal(
-        PolicyPlayer("policy", HeuristicEvaluator(), generator(), drawn_turns=1).choose(later, rows),
-        PolicyPlayer("policy", HeuristicEvaluator(), generator()).choose(later, rows),
+        ArgmaxPolicyPlayer("policy", HeuristicEvaluator(), generator(), drawn_turns=1).choose(later, rows),
+        ArgmaxPolicyPlayer("policy", HeuristicEvaluator(), generator()).choose(later, rows),
     )
 
 

@@ -9,7 +9,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, win_rate_after_drop, win_rate_to_elo
-from ringrift_core.registry.betting_test import STAKES, log_capital, log_capital_factors, log_evidence, mean_lower_bound
+from ringrift_core.registry.betting_test import (
+    STAKES,
+    log_betting_capital,
+    log_capital_factors,
+    log_e_value,
+    mean_lower_bound,
+)
 
 SHARES = st.floats(0.01, 0.99)
 
@@ -46,18 +52,18 @@ def test_no_stake_wins_on_average_while_the_claim_holds(claimed, scores):
 
 @given(st.lists(st.integers(0, 40), min_size=3, max_size=3), SHARES, SHARES)
 def test_evidence_grows_with_the_claim(counts, a, b):
-    found = [float(log_evidence(log_capital(claim, [0.0, 0.5, 1.0], counts))) for claim in sorted([a, b])]
+    found = [float(log_e_value(log_betting_capital(claim, [0.0, 0.5, 1.0], counts))) for claim in sorted([a, b])]
     assert found[0] <= found[1] + 1e-9
 
 
 def test_evidence_is_the_mean_of_the_capitals():
     capitals = [math.prod(1 + stake * (0.4 - score) / 0.6 for score in (0, 0, 0, 0.5, 0.5, 1)) for stake in STAKES]
-    found = float(log_evidence(log_capital(0.4, [0.0, 0.5, 1.0], [3, 2, 1])))
+    found = float(log_e_value(log_betting_capital(0.4, [0.0, 0.5, 1.0], [3, 2, 1])))
     assert found == pytest.approx(math.log(np.mean(capitals)))
 
 
 def test_no_scores_are_no_evidence():
-    assert float(log_evidence(log_capital(0.4, [0.0, 1.0], [0, 0]))) == pytest.approx(0.0)
+    assert float(log_e_value(log_betting_capital(0.4, [0.0, 1.0], [0, 0]))) == pytest.approx(0.0)
 
 
 @given(st.lists(st.integers(0, 200), min_size=3, max_size=5).filter(any))

@@ -430,7 +430,7 @@ def test_a_link_that_cannot_be_made_leaves_an_install_to_finish(filled, nets, mo
     def refuse(*_args: object) -> None:
         raise PermissionError(1, "Operation not permitted")
 
-    filled.files.link_path(KEY).unlink()
+    filled.files.best_symlink_path(KEY).unlink()
     with monkeypatch.context() as patch:
         patch.setattr(os, "symlink", refuse)
         with pytest.raises(StorageError, match="make the folder writable"):
@@ -542,8 +542,8 @@ def test_what_is_missing_is_found_and_made_again(filled, nets):
     filled.files.canonical_path(KEY).unlink()
     assert faults(filled) == [Fault.MISSING_CANONICAL, Fault.DANGLING_LINK]
     assert filled.repair(NOW) == ("recreated canonical_hex8_2p.pth",)
-    filled.files.link_path(KEY).unlink()
-    filled.files.link_path(KEY).symlink_to("nowhere.pth")
+    filled.files.best_symlink_path(KEY).unlink()
+    filled.files.best_symlink_path(KEY).symlink_to("nowhere.pth")
     assert faults(filled) == [Fault.DANGLING_LINK]
     assert filled.repair(NOW) == ("recreated ringrift_best_hex8_2p.pth",)
     filled.files.blob_path(nets[1].sha256).unlink()

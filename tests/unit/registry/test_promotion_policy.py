@@ -24,10 +24,10 @@ from ringrift_core.evaluation.gate.thresholds import (
     GateThresholds,
     OpponentRole,
     PassRule,
-    candidate_alpha,
+    alpha_for_nth_candidate,
     matchup_rules,
 )
-from ringrift_core.evaluation.matches.stored_match import BookRef, MatchAgent
+from ringrift_core.evaluation.matches.stored_match import MatchAgent, OpeningBookRef
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent
@@ -56,13 +56,13 @@ def row(
 ) -> MatchupResult:
     """A row as a gauntlet makes it; `changes` pass the checks of the record."""
     rule = matchup_rules(len(blocks) - 1, thresholds or GateThresholds())[role]
-    test = Sprt(rule.h0, rule.h1, candidate_alpha(1))
+    test = Sprt(rule.h0, rule.h1, alpha_for_nth_candidate(1))
     return build_matchup_result(rule, AGENTS[role], test, blocks, STEMS[role]).model_copy(update=changes)
 
 
 def gauntlet(*rows: MatchupResult, **changes: Any) -> GauntletResult:
     """A gauntlet of these rows, past the checks of the record."""
-    book = BookRef(name="book", sha256="0" * 64)
+    book = OpeningBookRef(name="book", sha256="0" * 64)
     search = SearchParameters(considered=16, visit_weight=50.0, value_weight=0.1)
     first = row(OpponentRole.RANDOM, (0, 2, 60))
     return GauntletResult(

@@ -20,7 +20,7 @@ from ringrift_core.registry.rollback_policy import (
     RollbackPolicy,
     RollbackThresholds,
     Trigger,
-    open_windows,
+    active_test_windows,
 )
 from tests.unit.registry.nets import HOUR, KEY, NOW
 
@@ -145,7 +145,7 @@ def test_a_bad_time_that_is_over_does_not_trigger_any_more():
     ("now_h", "starts"), [(1, []), (12, []), (12.5, [12]), (24, [12]), (25, [12, 24]), (36, [24]), (719, [696, 708])]
 )
 def test_windows_begin_every_half_window_and_end_after_a_whole_one(now_h, starts):
-    reign, *windows = open_windows(now_h, 24.0, STRENGTH_BUDGET)
+    reign, *windows = active_test_windows(now_h, 24.0, STRENGTH_BUDGET)
     assert reign.recent
     assert [window.start_h for window in windows] == starts
     assert all(now_h - window.start_h < 24 for window in windows)
@@ -156,7 +156,7 @@ def test_all_tests_of_a_month_together_have_one_percent(window_h):
     starts = {
         span.start_h: span.alpha
         for now_h in np.arange(0.5, MONTH_H, 0.5)
-        for span in open_windows(float(now_h), window_h, STRENGTH_BUDGET)
+        for span in active_test_windows(float(now_h), window_h, STRENGTH_BUDGET)
     }
     assert sum(starts.values()) <= STRENGTH_BUDGET.reign + STRENGTH_BUDGET.month + 1e-12
     assert (

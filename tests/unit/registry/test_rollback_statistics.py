@@ -102,7 +102,7 @@ def test_a_policy_that_spends_its_error_at_every_look_is_found_out(monkeypatch):
         found: np.ndarray = capital.max(axis=-1)  # the best stake in hindsight
         return found
 
-    monkeypatch.setattr(simulation, "log_evidence", one_look)
+    monkeypatch.setattr(simulation, "log_e_value", one_look)
     monkeypatch.setattr(simulation, "STRENGTH_BUDGET", rollback_policy.FalseAlarmBudget(0.1, 60 * 0.1))
     assert np.isfinite(simulate(EDGE, 100, seed=12)).sum() > 6
 

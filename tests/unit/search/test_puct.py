@@ -131,7 +131,7 @@ def test_the_next_search_reuses_the_subtree_of_the_played_decision():
     batch = make_batch("hex8_2p", middle_states("hex8_2p", 16, 1, 16))
     search, slots = begin(batch, 64, THOROUGH)
     best = search.run(HashEvaluator(), slots).best
-    subtrees = sum(search.branches(slot)[best[slot]].visits for slot in slots)
+    subtrees = sum(search.root_branches(slot)[best[slot]].visits for slot in slots)
     batch.apply(best)
     batch.advance()
     before = search.counters.cached
@@ -174,7 +174,7 @@ def test_a_restricted_root_visits_only_the_allowed_decisions(batch):
     for slot in slots:
         search.restrict_root(int(slot), dict.fromkeys(allowed[slot], 0.0))
     roots = search.run(HashEvaluator(), slots)
-    assert all({roots.best[slot], *search.branches(slot)} <= set(allowed[slot]) for slot in slots)
+    assert all({roots.best[slot], *search.root_branches(slot)} <= set(allowed[slot]) for slot in slots)
 
 
 def test_a_stopped_search_has_a_result_with_legal_lines(batch):
@@ -186,7 +186,7 @@ def test_a_stopped_search_has_a_result_with_legal_lines(batch):
     search.stop(slots)
     assert search.roots(slots).distinct.max() < 100
     for slot in slots:
-        for branch in search.branches(slot).values():
+        for branch in search.root_branches(slot).values():
             game = batch.copy([slot])
             for decision in branch.line:
                 game.apply([decision])

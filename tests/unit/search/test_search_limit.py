@@ -31,7 +31,7 @@ def test_a_search_by_time_uses_most_of_it_and_little_more(monkeypatch, seconds, 
     batch = GameBatch.start("hex8_2p", games)
     search = GumbelSearch(batch.board, 2, games, GumbelSettings())
     slots = np.arange(games)
-    roots = SearchLimit(100_000, seconds).run(search, clock, slots, batch.states, slots + 1)
+    roots = SearchLimit(100_000, seconds).run_search(search, clock, slots, batch.states, slots + 1)
     made = int(roots.visits.sum()) // games
     assert clock.now <= max(1.2 * seconds, 0.01 * (search_limit.FIRST_SIMS + 1)) * games
     assert made >= max(search_limit.FIRST_SIMS, 100 * seconds / 2)
@@ -44,7 +44,7 @@ def test_a_search_by_time_has_a_largest_size(monkeypatch):
     batch = GameBatch.start("hex8_2p", 1)
     search = GumbelSearch(batch.board, 2, 1, GumbelSettings())
     for most, made in ((1_000, 100), (40, 40)):
-        roots = SearchLimit(most, 60.0).run(search, clock, np.arange(1), batch.states, np.ones(1, np.int64))
+        roots = SearchLimit(most, 60.0).run_search(search, clock, np.arange(1), batch.states, np.ones(1, np.int64))
         assert roots.visits.sum() == made
 
 
@@ -52,7 +52,7 @@ def test_a_search_without_simulations_evaluates_the_root():
     batch = GameBatch.start("hex8_2p", 2)
     search, clock = GumbelSearch(batch.board, 2, 2, GumbelSettings()), Clock()
     for seconds in (None, 1.0):
-        roots = SearchLimit(0, seconds).run(search, clock, np.arange(2), batch.states, np.arange(2) + 1)
+        roots = SearchLimit(0, seconds).run_search(search, clock, np.arange(2), batch.states, np.arange(2) + 1)
         assert roots.visits.sum() == 0
 
 
@@ -62,6 +62,6 @@ def test_version_2_keeps_its_time_when_the_cache_makes_the_first_searches_free(m
     batch, slots = GameBatch.start("hex8_2p", 1), np.arange(1)
     search = create_search(batch.board, 2, 1, PuctSettings())
     for repeat in range(1, 4):
-        roots = SearchLimit(100_000, 2.0).run(search, clock, slots, batch.states, slots + 1)
+        roots = SearchLimit(100_000, 2.0).run_search(search, clock, slots, batch.states, slots + 1)
         assert clock.now <= 2.05 * repeat
         assert roots.distinct[0] > 50

@@ -9,7 +9,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.search import turn_solver
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
-from ringrift_core.search.turn_solver import override_with_wins, winning_decisions
+from ringrift_core.search.turn_solver import override_with_wins, winning_decision_mask
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from tests.support.builders.forced_wins import winners
 from tests.unit.search.fake_evaluators import late_states
@@ -44,9 +44,9 @@ def test_all_wins_are_found_and_limits_never_invent_one(key, monkeypatch):
     def found(tries, depth):
         monkeypatch.setattr(turn_solver, "TRIES_MAX", tries)
         monkeypatch.setattr(turn_solver, "WIN_DEPTH_MAX", depth)
-        return set(np.flatnonzero(winning_decisions(games, rows)))
+        return set(np.flatnonzero(winning_decision_mask(games, rows)))
 
-    assert winning_decisions(games, rows).sum() > 0.9 * expected.sum()
+    assert winning_decision_mask(games, rows).sum() > 0.9 * expected.sum()
     every = found(10**7, 100)
     assert every == set(np.flatnonzero(expected))
     assert set() < found(2, 100) < every
@@ -60,7 +60,7 @@ def test_only_searches_with_a_win_are_corrected():
     before = search.run(UniformEvaluator(), rows)
     after, offsets, corrected = override_with_wins(before, games, rows), before.legal.offsets, 0
     for row in rows:
-        wins, own = winning_decisions(games, rows[[row]]), slice(offsets[row], offsets[row + 1])
+        wins, own = winning_decision_mask(games, rows[[row]]), slice(offsets[row], offsets[row + 1])
         if wins.any():
             assert after.target[own] == pytest.approx(wins / wins.sum())
             assert after.best[row] == after.drawn[row] in before.legal[row][wins]
@@ -80,7 +80,7 @@ def test_selfplay_ends_in_the_first_turn_that_can_be_won(find_wins):
     for game in (it for done in selfplay.play(iter(range(8))) for it in done):
         batch = GameBatch.start(key, 1)
         for choice in game.choices:
-            wins = batch.legal().ids[winning_decisions(batch, np.array([0]))]
+            wins = batch.legal().ids[winning_decision_mask(batch, np.array([0]))]
             missed += len(wins) > 0 and choice not in wins
             batch.apply(np.array([choice], np.int64))
             batch.advance()

@@ -11,7 +11,7 @@ def settled(games: ConcurrentGameLimit, rate: float, seconds: float = 60) -> int
     """The number of games after some time at so many positions per second."""
     steps = int(seconds / GROWS_EVERY_S)
     for step in range(1, steps + 2):
-        games.update(step * GROWS_EVERY_S, int(step * GROWS_EVERY_S * rate))
+        games.recompute_limit(step * GROWS_EVERY_S, int(step * GROWS_EVERY_S * rate))
     return games.count
 
 
@@ -51,11 +51,11 @@ def test_libraries_that_load_with_the_first_batch_do_not_count_as_games(limit_mb
     games = ConcurrentGameLimit(2048, 756, on_gpu=True, memory_bytes_max=limit_mb * 10**6, used_bytes=lambda: used[0])
     for second in range(1, 30):
         used[0] = 1550 * 10**6 + 10**5 * games.count
-        games.update(second, 10_000 * second)
+        games.recompute_limit(second, 10_000 * second)
     assert games.count == expected
 
 
 def test_games_double_each_second_only_far_below_the_limit():
     for rate, expected in ((100_000, [64, 128, 256, 512]), (1000, [64] * 4)):
         games = ConcurrentGameLimit(1024, 1000.0, on_gpu=True)
-        assert [games.update(second, rate * second) for second in range(1, 5)] == expected
+        assert [games.recompute_limit(second, rate * second) for second in range(1, 5)] == expected

@@ -7,14 +7,14 @@ from itertools import islice
 import numpy as np
 import pytest
 
-from ringrift_core.audit.shard_search import SIMS_MAX, count_auditable
-from ringrift_core.audit.shard_verdict import COVERAGE_GAMES, LAST_SAMPLES, AuditCoverage, CheatingTest
+from ringrift_core.audit.shard_search import SIMS_MAX, count_auditable_samples
+from ringrift_core.audit.shard_verdict import COVERAGE_GAMES, LAST_SAMPLES, CheatingTest, LowCoverageDetector
 from ringrift_core.errors import StorageError
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.reader import handle_request
-from ringrift_core.selfplay.reader_protocol import ShardReadRequest
+from ringrift_core.selfplay.reader_protocol import ShardCheckRequest
 from ringrift_core.selfplay.shard import read_manifest, read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import KEYS, ShardManifest, ShardPlayer
 from ringrift_core.selfplay.shard_spool import pack_spool
@@ -41,14 +41,14 @@ def games():
 
 def audit(folder, games, head=NET_HEAD, **limits):
     return handle_request(
-        ShardReadRequest(shard=write_shard(folder, games, head), replay=True, player="heuristic", share=1, **limits)
+        ShardCheckRequest(shard=write_shard(folder, games, head), replay=True, player="heuristic", share=1, **limits)
     )
 
 
 def test_only_samples_of_the_named_net_are_compared(tmp_path, games):
     result = audit(tmp_path / "true", games[0])
     assert result.compared.rows == sum(
-        min(LAST_SAMPLES, game.has_policy_target[game.takeover :].sum()) for game in games[0]
+        min(LAST_SAMPLES, game.policy_target_mask[game.takeover :].sum()) for game in games[0]
     )
     assert not CheatingTest().find_violation(result.compared)
     assert CheatingTest().find_violation(
@@ -65,7 +65,7 @@ def test_a_sample_has_as_many_positions_as_without_changes_of_net(tmp_path, game
 
 
 def test_a_built_in_player_cannot_claim_takeovers(tmp_path, games):
-    assert set(count_auditable(read_shard(write_shard(tmp_path, games[0][-5:], HEAD)))) == {LAST_SAMPLES}
+    assert set(count_auditable_samples(read_shard(write_shard(tmp_path, games[0][-5:], HEAD)))) == {LAST_SAMPLES}
 
 
 def test_without_takeovers_only_moves_are_checked(tmp_path, games):
@@ -111,10 +111,10 @@ def test_invalid_takeovers_are_refused(tmp_path, games, takeovers):
 
 
 def test_coverage_is_low_only_while_nearly_all_samples_are_hidden():
-    coverage = AuditCoverage()
+    coverage = LowCoverageDetector()
     for auditable in np.random.default_rng(1).random(10_000) < 0.3:  # a new net at every decision
-        coverage = coverage.add(1, auditable)
+        coverage = coverage.with_games(1, auditable)
         assert not coverage.is_low
-    coverage = coverage.add(100 * COVERAGE_GAMES, COVERAGE_GAMES)
+    coverage = coverage.with_games(100 * COVERAGE_GAMES, COVERAGE_GAMES)
     assert coverage.is_low
-    assert not coverage.add(10, 10 * LAST_SAMPLES).is_low
+    assert not coverage.with_games(10, 10 * LAST_SAMPLES).is_low

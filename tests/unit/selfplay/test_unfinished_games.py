@@ -22,7 +22,7 @@ from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
-from ringrift_core.selfplay.unfinished_files import list_unfinished, store_unfinished
+from ringrift_core.selfplay.unfinished_files import list_unfinished, store_unfinished_file
 from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
 
 KEY = ConfigKey.parse("hex8_2p")
@@ -58,7 +58,7 @@ def begun(folder: Path, ticks: int = 60) -> list[PlayedGame]:
     (path,) = list_unfinished(folder / "left")
     content = path.read_bytes()
     games = claim_unfinished(folder / "left", KEY, [NET], NOW_S)
-    store_unfinished(folder / "left", content)
+    store_unfinished_file(folder / "left", content)
     return games
 
 
@@ -132,4 +132,4 @@ def test_a_folder_keeps_few_files_and_only_valid_ones(tmp_path: Path, monkeypatc
         write_unfinished(tmp_path / "few", games[number:], HEAD)
     assert len(list_unfinished(tmp_path / "few")) == 2
     with pytest.raises(StorageError):
-        store_unfinished(tmp_path / "few", b"anything")
+        store_unfinished_file(tmp_path / "few", b"anything")

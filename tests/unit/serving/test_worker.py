@@ -47,7 +47,7 @@ class Asked:
         number = next(self._numbers)
         frame = b"%d %s %d\n%s" % (number, task.encode(), len(content), content)
         for part in (frame[:3], frame[3:-1], frame[-1:]):
-            self.worker.receive(part)
+            self.worker.receive_request_bytes(part)
         return number
 
     def order(self, task: str = "move", champion: ServedPlayer | None = None, **form) -> int:
@@ -256,7 +256,7 @@ def test_cancelled_searches_stop_and_do_not_affect_the_next(asked: Asked, monkey
     remaining = asked.order(game=GAME, plies=OPENING, sims=16)
     for _ in range(steps):
         asked.worker.step()
-    asked.worker.receive(b"%d cancel 0\n%d cancel 0\n" % (running, queued))
+    asked.worker.receive_request_bytes(b"%d cancel 0\n%d cancel 0\n" % (running, queued))
     assert asked.answer(remaining) == expected
     assert (asked.responses[running][0], asked.responses[queued][0], asked.worker.is_busy) == (499, 499, False)
 

@@ -9,7 +9,7 @@ import psutil
 import pytest
 
 from ringrift_core.commands.train import default_threads
-from ringrift_core.system.capacity import CpuMeter, UsableMemory, oom_kill_count, usable_cores, usable_memory
+from ringrift_core.system.capacity import CpuUtilizationMeter, UsableMemory, oom_kill_count, usable_cores, usable_memory
 from tests.support.system.cgroup_files import GB, write_cgroups
 
 Machine = namedtuple("Machine", "total available")
@@ -148,7 +148,7 @@ def test_files_that_cannot_be_read_limit_nothing(tmp_path: Path):
 
 def test_the_share_of_a_quota_is_measured(tmp_path: Path):
     times = iter((0.0, 10.0, 10.01, 20.0))
-    meter = CpuMeter(lambda: next(times), tmp_path)
+    meter = CpuUtilizationMeter(lambda: next(times), tmp_path)
     found = []
     for used_us in (5_000_000, 20_000_000, 30_000_000, 80_000_000):
         write_cgroups(tmp_path, {"cpu.max": "200000 100000", "cpu.stat": f"usage_usec {used_us}\nuser_usec 1"})
@@ -158,7 +158,7 @@ def test_the_share_of_a_quota_is_measured(tmp_path: Path):
 
 def test_version_1_may_count_in_another_hierarchy_than_it_limits(tmp_path: Path):
     times = iter((0.0, 10.0))
-    meter, found = CpuMeter(lambda: next(times), tmp_path), []
+    meter, found = CpuUtilizationMeter(lambda: next(times), tmp_path), []
     mounts = f"{HYBRID}\n34 32 0:34 / /sys/fs/cgroup/cpuacct rw - cgroup cgroup rw,cpuacct"
     for used_ns in (0, 10 * 10**9):
         files = {
@@ -173,7 +173,7 @@ def test_version_1_may_count_in_another_hierarchy_than_it_limits(tmp_path: Path)
 
 def test_two_groups_may_have_the_same_quota(tmp_path: Path):
     times = iter((0.0, 10.0))
-    meter, found = CpuMeter(lambda: next(times), tmp_path), []
+    meter, found = CpuUtilizationMeter(lambda: next(times), tmp_path), []
     for used_us in (0, 5_000_000):
         files = {"pod/cpu.max": "100000 100000", "cpu.max": "100000 100000", "cpu.stat": f"usage_usec {used_us}"}
         write_cgroups(tmp_path, files, "0::/pod")
@@ -186,7 +186,7 @@ def test_only_the_cpus_of_this_process_are_measured_from_whichever_thread(
 ):
     monkeypatch.setattr(os, "sched_getaffinity", lambda _process: {1, 2}, raising=False)
     times = iter((0.0, 10.0, 20.0))
-    meter, found = CpuMeter(lambda: next(times), tmp_path), []
+    meter, found = CpuUtilizationMeter(lambda: next(times), tmp_path), []
     for busy_s in (0.0, 5.0, 15.0):
         rows = [Times(0, 0, 20, 0), Times(busy_s, 0, 0, 7), Times(0, busy_s, 0, 0), Times(20, 0, 0, 0)]
         monkeypatch.setattr(psutil, "cpu_times", lambda percpu, rows=rows: rows)

@@ -4,17 +4,17 @@ import pytest
 import torch
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.autotune.speed_measurement import PRECISIONS, RunSettings
+from ringrift_core.nn.autotune.speed_measurement import PRECISIONS, TunedSettings
 from ringrift_core.nn.net import Net
 from ringrift_core.training import autotune
 from ringrift_core.training.autotune import (
-    StepTimer,
     ThreadTuner,
+    TrainingStepBenchmark,
     TuningOptions,
     benchmark_training,
     tune_training_settings,
 )
-from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder
 from tests.support.builders.training_shards import KEY, all_samples, shard
 
 CPU = torch.device("cpu")
@@ -24,9 +24,9 @@ FOUR_CORES = {1: 1.0, 2: 1.8, 4: 2.9, 6: 2.8}  # speed by threads
 
 
 @pytest.fixture
-def steps() -> StepTimer:
+def steps() -> TrainingStepBenchmark:
     """Steps whose rows nobody needs."""
-    return StepTimer(
+    return TrainingStepBenchmark(
         Net(ConfigKey.parse(KEY), "nano", version=2), CPU, 256, lambda _count: pytest.fail("these steps are not made")
     )
 
@@ -35,11 +35,11 @@ def machine(monkeypatch: pytest.MonkeyPatch, precisions: dict[str, float], threa
     """Steps as fast as on some machine; the numbers of threads that are timed."""
     timed = []
 
-    def fake(self: StepTimer, precision: str, count: int, _rows: int, _best: float = 0.0) -> RunSettings:
+    def fake(self: TrainingStepBenchmark, precision: str, count: int, _rows: int, _best: float = 0.0) -> TunedSettings:
         timed.append(count)
-        return RunSettings(precision, self.batch, precisions[precision] * threads[count], count)
+        return TunedSettings(precision, self.batch, precisions[precision] * threads[count], count)
 
-    monkeypatch.setattr(StepTimer, "time_steps", fake)
+    monkeypatch.setattr(TrainingStepBenchmark, "time_steps", fake)
     return timed
 
 
@@ -57,7 +57,7 @@ def test_the_faster_precision_is_taken_unless_one_is_asked_for(monkeypatch, step
 )
 def test_a_gpu_with_slow_bf16_trains_in_fp16(monkeypatch, steps, speeds, allowed, chosen):
     machine(monkeypatch, speeds | {"fp16": 200.0}, FOUR_CORES)
-    on_gpu = StepTimer(steps.net, torch.device("cuda"), steps.batch, steps.sample)
+    on_gpu = TrainingStepBenchmark(steps.net, torch.device("cuda"), steps.batch, steps.sample)
     assert benchmark_training(on_gpu, TuningOptions(allowed, 1)).precision == chosen
 
 
@@ -78,7 +78,7 @@ def test_threads_are_added_while_that_makes_it_faster(monkeypatch, steps, allowe
 
 
 def test_where_there_is_no_choice_nothing_is_timed_or_written(tmp_path, steps):
-    assert tune_training_settings(steps, TuningOptions("bf16", 1), tmp_path / "tuned.json") == RunSettings(
+    assert tune_training_settings(steps, TuningOptions("bf16", 1), tmp_path / "tuned.json") == TunedSettings(
         "bf16", 256, 0.0
     )
     assert list(tmp_path.iterdir()) == []
@@ -86,7 +86,7 @@ def test_where_there_is_no_choice_nothing_is_timed_or_written(tmp_path, steps):
 
 def test_real_steps_are_timed_and_leave_the_net_as_it_is(tmp_path):
     shard(tmp_path)
-    rows, assembler = all_samples(tmp_path), BatchBuilder(ConfigKey.parse(KEY), CPU)
+    rows, assembler = all_samples(tmp_path), BatchTensorBuilder(ConfigKey.parse(KEY), CPU)
     asked: list[int] = []
 
     def sample(count: int):
@@ -96,7 +96,7 @@ def test_real_steps_are_timed_and_leave_the_net_as_it_is(tmp_path):
 
     net = Net(ConfigKey.parse(KEY), "nano", version=2)
     before = [weight.clone() for weight in net.parameters()]
-    choice = benchmark_training(StepTimer(net, CPU, 8, sample), TuningOptions("auto", 1))
+    choice = benchmark_training(TrainingStepBenchmark(net, CPU, 8, sample), TuningOptions("auto", 1))
     assert choice.precision in PRECISIONS
     assert choice.positions_per_s > 0
     assert set(asked) == {1, 8}

@@ -11,7 +11,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.net import Net
-from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder
 from ringrift_core.training.loading.sample_stream import TrainingSamples
 from ringrift_core.training.losses import Losses
 from ringrift_core.training.trainer import Trainer, TrainerSettings
@@ -54,13 +54,13 @@ def trained_on(rows: TrainingSamples, judged: TrainingSamples) -> Losses:
     trainer = Trainer(
         Net(key, "nano", version=2), TrainerSettings(steps=STEPS, learning_rate=1e-2, ema=0.9), torch.device("cpu")
     )
-    assembler = BatchBuilder(key, torch.device("cpu"))
+    assembler = BatchTensorBuilder(key, torch.device("cpu"))
     for which, symmetries in drawn(assembler, len(rows)):
         trainer.step(*assembler.build_tensors(rows.select(which), symmetries))
     return trainer.validation_losses(*assembler.build_tensors(judged, np.zeros(len(judged), np.int64)))
 
 
-def drawn(assembler: BatchBuilder, count: int) -> Iterator[tuple[np.ndarray, np.ndarray]]:
+def drawn(assembler: BatchTensorBuilder, count: int) -> Iterator[tuple[np.ndarray, np.ndarray]]:
     rng = np.random.default_rng(3)
     for _ in range(STEPS):
         yield rng.choice(count, BATCH, replace=False), assembler.draw_symmetries(BATCH, rng)

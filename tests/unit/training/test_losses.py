@@ -10,7 +10,7 @@ from torch import Tensor
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
-from ringrift_core.training.loading.batch_builder import BatchBuilder, TrainingTargets
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder, TrainingTargets
 from ringrift_core.training.losses import compute_losses, policy_loss
 from tests.support.builders.training_shards import KEY, all_samples, games, shard
 
@@ -23,7 +23,7 @@ def batch(tmp_path_factory: pytest.TempPathFactory) -> Batch:
     folder = tmp_path_factory.mktemp("data")
     shard(folder, games(count=6))
     rows = all_samples(folder).select(np.arange(0, 60, 2))
-    return BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu")).build_tensors(rows, np.zeros(30, np.int64))
+    return BatchTensorBuilder(ConfigKey.parse(KEY), torch.device("cpu")).build_tensors(rows, np.zeros(30, np.int64))
 
 
 def drawn_outputs(batch: Batch) -> NetOutputs:

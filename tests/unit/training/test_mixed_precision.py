@@ -7,7 +7,7 @@ import torch.distributed as dist
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net
-from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder
 from ringrift_core.training.loading.sample_stream import StreamCursor
 from ringrift_core.training.run_files.train_state import TrainState, read_train_state, write_train_state
 from ringrift_core.training.trainer import Trainer, TrainerSettings
@@ -20,7 +20,7 @@ CPU = torch.device("cpu")
 def batch(tmp_path_factory):
     folder = tmp_path_factory.mktemp("data")
     shard(folder, games(count=6))
-    return BatchBuilder(ConfigKey.parse(KEY), CPU).build_tensors(
+    return BatchTensorBuilder(ConfigKey.parse(KEY), CPU).build_tensors(
         all_samples(folder).select(np.arange(2)), np.zeros(2, np.int64)
     )
 

@@ -16,7 +16,7 @@ from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_size import count_parameters
 from ringrift_core.storage import write_atomic
 from ringrift_core.training.diloco_deltas import DeltaMerger, WeightDelta, read_weights, write_weights
-from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader
+from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, RoundDeliveries, RoundHeader
 from ringrift_core.training.trainer import warmup_cosine_factor
 from tests.support.builders.training_shards import KEY, games, shard, spec, train
 
@@ -32,7 +32,7 @@ def data(tmp_path_factory):
 
 
 def close(folder, helpers=1, **changes):
-    write_atomic(folder / CLOSED_FILE, ClosedRound(changes=changes, helpers=helpers).model_dump_json().encode())
+    write_atomic(folder / CLOSED_FILE, RoundDeliveries(changes=changes, helpers=helpers).model_dump_json().encode())
 
 
 def net_of(reports):

@@ -15,7 +15,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from ringrift_core.training import trainer as module
-from ringrift_core.training.loading.batch_builder import BatchBuilder, TrainingTargets
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder, TrainingTargets
 from ringrift_core.training.loading.batch_encoder import sample_offsets
 from ringrift_core.training.trainer import (
     GRAD_NORM_MAX,
@@ -37,7 +37,7 @@ def batches(tmp_path_factory: pytest.TempPathFactory) -> list[Batch]:
     folder = tmp_path_factory.mktemp("data")
     shard(folder, games(count=6))
     rows = all_samples(folder)
-    assembler = BatchBuilder(ConfigKey.parse(KEY), CPU)
+    assembler = BatchTensorBuilder(ConfigKey.parse(KEY), CPU)
     parts = np.random.default_rng(1).permutation(len(rows))[:48].reshape(3, 16)
     return [assembler.build_tensors(rows.select(part), np.zeros(16, np.int64)) for part in parts]
 
@@ -106,7 +106,7 @@ import torch
 import torch.distributed as dist
 from pathlib import Path
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder
 from tests.support.builders.training_shards import *
 from tests.unit.training.test_trainer import CPU, FullNet, new_net
 

@@ -23,7 +23,7 @@ def step_table_offset(g: Table, direction: int) -> int:
 
 
 @kernel
-def compute_views(g: Table, s: Words, views: Rows, keep: Words, add: Words) -> None:
+def compute_ray_views(g: Table, s: Words, views: Rows, keep: Words, add: Words) -> None:
     """Write views[direction][cell]; `keep` and `add` are scratch."""
     cells, axes, mover = g[at.CELLS], g[at.AXES], s[at.PLAYER]
     following = mover % s[at.SEATS] + 1
@@ -38,12 +38,12 @@ def compute_views(g: Table, s: Words, views: Rows, keep: Words, add: Words) -> N
         for low in range(cells):
             high = cells - 1 - low
             after, before = g[ahead + high * axes], g[behind + low * axes]
-            forward[high] = extend_view(forward[after] & keep[after], add[after])
-            backward[low] = extend_view(backward[before] & keep[before], add[before])
+            forward[high] = extend_ray_view(forward[after] & keep[after], add[after])
+            backward[low] = extend_ray_view(backward[before] & keep[before], add[before])
 
 
 @kernel
-def extend_view(view: int, counts: int) -> int:
+def extend_ray_view(view: int, counts: int) -> int:
     """A cell's view with the cell itself in front."""
     is_last = (view - 1) >> 63  # all bits or none
     return view + (counts & ~(is_last & MARKERS))

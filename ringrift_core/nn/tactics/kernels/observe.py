@@ -4,7 +4,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.observation import CELL_FIELDS
 from ringrift_core.nn.tactics.kernels import fields as f
-from ringrift_core.nn.tactics.kernels.line_of_sight import compute_views, flag_sight_and_lines
+from ringrift_core.nn.tactics.kernels.line_of_sight import compute_ray_views, flag_sight_and_lines
 from ringrift_core.nn.tactics.kernels.regions import REGION_ROWS, flag_regions
 from ringrift_core.nn.tactics.kernels.stack_threats import flag_stack_moves, flag_threats_to_stack
 
@@ -36,7 +36,7 @@ def observe_tactics(g: Table, states: Rows, rows: Words, views: Rows, w: Rows, c
         s, out = states[rows[i]], cells[i][RAW_FIELDS * g[at.CELLS] :]
         for j in range(len(out)):
             out[j] = 0
-        compute_views(g, s, views, w[0], w[1])
+        compute_ray_views(g, s, views, w[0], w[1])
         flag_sight_and_lines(g, s, views, w[0], w[1], out)
         flag_all_stacks(g, s, views, w, out)
         for side in range(2):

@@ -33,7 +33,7 @@ def pack_cell_counts(g: Table, s: Words, cell: int) -> int:
 
 
 @kernel
-def is_claimable(s: Words, content: int) -> bool:
+def is_region_claimable(s: Words, content: int) -> bool:
     """Whether a seat with rings on the board controls no stack in a piece."""
     is_absent = False
     for seat in range(1, s[at.SEATS] + 1):
@@ -44,7 +44,7 @@ def is_claimable(s: Words, content: int) -> bool:
 @kernel
 def cut_point_flags(g: Table, s: Words, seat: int, content: int) -> int:
     """The flags of a cell that cuts off a piece."""
-    if content == 0 or not is_claimable(s, content):
+    if content == 0 or not is_region_claimable(s, content):
         return f.CUT
     size, rings, seats = content & MASK, content >> BITS & MASK, s[at.SEATS]
     by_territory = s[at.TERRITORY + seat] + s[at.MARKERS + seat] + size >= g[at.CELLS] // seats
@@ -92,7 +92,7 @@ def flag_regions(g: Table, s: Words, seat: int, w: Rows, out: Words) -> None:
         if key[root] > MASK:
             continue
         size = find_articulation_points(g, root, w)
-        flags = f.ENCLOSED * (2 * size <= open_cells) | f.CLAIMABLE * is_claimable(s, content[root])
+        flags = f.ENCLOSED * (2 * size <= open_cells) | f.CLAIMABLE * is_region_claimable(s, content[root])
         out[root] = flags
         for visit in range(1, size):
             cell = w[ORDER][visit]

@@ -16,7 +16,7 @@ CRAMPED_MOVES = 2
 
 
 @kernel
-def attacker_bit(capped: int, tall: int) -> int:
+def cap_height_bit(capped: int, tall: int) -> int:
     """The set that holds one kind of stack."""
     return 1 << HEIGHT_MAX * (min(capped, CAP_MAX) - 1) + min(tall, HEIGHT_MAX) - 1
 
@@ -36,7 +36,7 @@ def flag_threats_to_stack(g: Table, s: Words, target: int, views: Rows, attacker
     axes, mine, threat = g[at.AXES], at.STACK + s[at.PLAYER], out[f.THREAT * g[at.CELLS] :]
     side, needed = int(s[at.CODE + target] == mine), cap_height(g, s, target)
     hand, sets, launches = placeable_rings_max(s, side), attackers[side], 0
-    caps = EVERY_CAP & -attacker_bit(needed, 1)
+    caps = EVERY_CAP & -cap_height_bit(needed, 1)
     for direction in range(2 * axes):
         span = views[direction ^ 1][target] & BYTE  # from an attacker to its farthest landing
         if span == 0:
@@ -72,7 +72,7 @@ def flag_stack_moves(g: Table, s: Words, source: int, views: Rows, attackers: Ro
         steps, view, cell = step_table_offset(g, direction), views[direction], source
         flags, distance, markers, needed = f.REACHED, 0, 0, 0
         for captured in range(2):
-            start, attacker = cell, attacker_bit(capped, tall + captured)
+            start, attacker = cell, cap_height_bit(capped, tall + captured)
             for _ in range(view[start] & BYTE):
                 cell, distance = g[steps + cell * axes], distance + 1
                 code = s[at.CODE + cell]

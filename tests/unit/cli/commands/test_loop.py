@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 
 from p2p.cli.commands.loop import halt_or_resume, parse_game_options
 from p2p.cli.main import app
-from p2p.node.data_folder import apply_stored_node_id, open_stopped_state
+from p2p.node.data_folder import apply_stored_node_id, open_stopped_node_state
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
@@ -50,7 +50,7 @@ def test_a_halt_is_written_where_no_loop_runs_and_stands_until_it_is_taken_back(
     settings = Settings(node=NodeSettings(data_dir=tmp_path))
 
     async def begin() -> None:
-        async with open_stopped_state(settings):
+        async with open_stopped_node_state(settings):
             pass
 
     asyncio.run(begin())

@@ -5,7 +5,7 @@ import json
 import pytest
 from typer.testing import CliRunner
 
-from p2p.cli.commands.old_names import matches_name
+from p2p.cli.commands.old_names import contains_name_loosely
 from p2p.cli.main import app
 from p2p.client.documented import DEPRECATED
 from ringrift_core.errors import RulesError
@@ -68,5 +68,5 @@ def test_an_unknown_name_is_said(name):
 
 
 def test_parts_are_separated_by_dots_or_slashes():
-    assert matches_name("app.core.event_bus", "app/core/event_bus.py")
-    assert matches_name("app/core/event_bus.py", "app.core.event_bus.get_event_bus")
+    assert contains_name_loosely("app.core.event_bus", "app/core/event_bus.py")
+    assert contains_name_loosely("app/core/event_bus.py", "app.core.event_bus.get_event_bus")

@@ -24,7 +24,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.machine import StateMachine
 from managers.state.records.tasks import OpponentResult, SelfplayTask
-from p2p.api.admin.promotions import promotion_handlers
+from p2p.api.admin.promotions import promote_rollback_handlers
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.api.server import build_route_defs
 from p2p.cli.main import app
@@ -118,7 +118,7 @@ def test_the_exit_code_says_whether_the_net_is_champion(monkeypatch, tmp_path, r
 
     monkeypatch.setattr(promote_command, "promote", promote)
     monkeypatch.setattr(
-        promote_command, "wait_for_distribution", lambda *given: asyncio.sleep(0, f"{given[2][:4]} is at n")
+        promote_command, "wait_for_champion_install", lambda *given: asyncio.sleep(0, f"{given[2][:4]} is at n")
     )
     arguments = ["--gauntlet", "--board-type", "hex8", "--num-players", "2", "--games", "50", "--sync-to-cluster"]
     found, output = run("--model", "models/my_model.pth", *arguments, "--data-dir", str(tmp_path))
@@ -339,7 +339,7 @@ def beside_a_loop(root: Path, ask: Callable[[Pipeline], Awaitable[Any]], *, serv
                 launcher,
             )
             application = web.Application(middlewares=[error_middleware])
-            application.add_routes(build_route_defs(promotion_handlers(build_facade(pipeline))))
+            application.add_routes(build_route_defs(promote_rollback_handlers(build_facade(pipeline))))
             runner = web.AppRunner(application)
             await runner.setup()
             socket = make_socket_path(root)
@@ -390,7 +390,7 @@ def test_the_daemon_watches_a_loop_until_it_ends(tmp_path, monkeypatch):
             raise NodeNotRunningError("no loop") from None
 
     said: list[str] = []
-    asyncio.run(manual_promotion._print_node_promotions(PromotionClient(answer), 0.0, said.append))
+    asyncio.run(manual_promotion._watch_node_promotions(PromotionClient(answer), 0.0, said.append))
     assert [line for line in said if "too weak" in line] == [f"hex8_2p {B[:16]}: not promoted: too weak"]
     assert said[-1] == "the loop has stopped"
 
@@ -418,23 +418,23 @@ def a_node(answers: Iterable[tuple[tuple[str, ...], tuple[str, ...]]]) -> Promot
 def test_sync_to_cluster_waits_for_the_living_and_says_who_has_the_net(monkeypatch, tmp_path, patience_s, text):
     monkeypatch.setattr(promotion_orders, "POLL_S", 0)
     node = a_node([(("a",), ("b", "c", "d")), (("a", "b"), ("c", "d")), (("a", "b", "c"), ("d",))])
-    monkeypatch.setattr(manual_promotion, "promotion_client", lambda *_: node)
+    monkeypatch.setattr(manual_promotion, "make_promotion_client", lambda *_: node)
     section = PromotionSettings.model_construct(distribution_timeout_seconds=patience_s)
     found = asyncio.run(
-        manual_promotion.wait_for_distribution(settings(tmp_path).model_copy(update={"promotion": section}), KEY, A)
+        manual_promotion.wait_for_champion_install(settings(tmp_path).model_copy(update={"promotion": section}), KEY, A)
     )
     assert found == text
 
 
 def test_sync_to_cluster_without_a_cluster_or_champion_says_so(tmp_path, monkeypatch):
-    alone = asyncio.run(manual_promotion.wait_for_distribution(settings(tmp_path), KEY, A))
+    alone = asyncio.run(manual_promotion.wait_for_champion_install(settings(tmp_path), KEY, A))
     assert alone == "no node is running here, so the net is only in this folder"
 
     async def ask(*_: object) -> dict[str, object]:
         raise RequestError("it is unknown", 409, code="conflict")
 
-    monkeypatch.setattr(manual_promotion, "promotion_client", lambda *_: PromotionClient(ask))
-    found = asyncio.run(manual_promotion.wait_for_distribution(settings(tmp_path), KEY, A))
+    monkeypatch.setattr(manual_promotion, "make_promotion_client", lambda *_: PromotionClient(ask))
+    found = asyncio.run(manual_promotion.wait_for_champion_install(settings(tmp_path), KEY, A))
     assert found == f"nothing was distributed: {A[:16]} is not the champion of {GAME}"
 
 
@@ -447,7 +447,7 @@ def test_champions_are_those_of_all_games_that_a_node_knows():
     async def ask(_method: str, path: str, _body: object = None) -> dict[str, object]:
         return answers[path]
 
-    assert asyncio.run(PromotionClient(ask).champions()) == ("hex8_2p", "square8_2p")
+    assert asyncio.run(PromotionClient(ask).games_with_champion()) == ("hex8_2p", "square8_2p")
 
 
 def test_a_short_silence_while_a_leader_is_elected_ends_no_request(monkeypatch):

@@ -9,8 +9,8 @@ import pytest
 from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.state.commands import ChangeSettings
 from p2p.cli.node import main
-from p2p.node.orchestrator import open_node
-from p2p.node.running import running_node
+from p2p.node.orchestrator import run_node_without_http
+from p2p.node.running import run_embedded_node
 from p2p.transport.client.local_node import fetch_blocking
 from ringrift_core.config.loading import load_settings
 from ringrift_core.errors import RingriftError
@@ -27,7 +27,7 @@ class Session:
 
     def run(self, scenario, *commands, **flags):
         async def run():
-            async with running_node(self.load(**flags)) as pipeline:
+            async with run_embedded_node(self.load(**flags)) as pipeline:
                 for command in commands:
                     assert (await pipeline.node.write(command)).accepted
                 await asyncio.to_thread(scenario, pipeline.node)
@@ -146,7 +146,7 @@ def test_a_setting_of_another_release_blocks_nothing_and_can_be_unset(config):
 
 def test_a_restart_applies_its_flags_before_any_service_runs_and_a_one_off_command_stores_none(config):
     async def start(seed, **options):
-        async with open_node(config.load(seed=seed), **options) as node:
+        async with run_node_without_http(config.load(seed=seed), **options) as node:
             return node.local.settings.seed, node.local.state.settings.values["seed"]
 
     assert asyncio.run(start(2)) == (2, 2)

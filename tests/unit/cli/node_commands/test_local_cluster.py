@@ -9,21 +9,21 @@ from cryptography import x509
 from p2p.cli.node_commands.local_cluster import (
     ensure_certificate,
     ensure_cluster_token,
-    find_leftover_folders,
+    find_unused_node_folders,
     format_final_summary,
     lock_cluster_folder,
     reject_custom_certificate,
     require_free_ports,
 )
-from p2p.local_cluster.cluster_view import LocalClusterView
-from p2p.local_cluster.plan import NodePlan, plan_nodes
+from p2p.local_cluster.cluster_view import LocalClusterSnapshot
+from p2p.local_cluster.plan import NodeLaunchPlan, plan_nodes
 from p2p.local_cluster.runner import LocalClusterResult
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import RingriftError
 
 
-def plans(folder: Path, port: int = 8770) -> tuple[NodePlan, ...]:
+def plans(folder: Path, port: int = 8770) -> tuple[NodeLaunchPlan, ...]:
     return plan_nodes(NodeSettings(data_dir=folder, port=port), 2, 2, many_hosts=False)
 
 
@@ -67,7 +67,7 @@ def test_the_certificate_of_a_cluster_is_made_once_for_every_size(tmp_path: Path
 def test_nodes_of_a_larger_cluster_are_named(tmp_path: Path):
     for name in ("node-1", "node-2", "node-3", "other"):
         (tmp_path / name).mkdir()
-    assert find_leftover_folders(plans(tmp_path)) == ["node-3"]
+    assert find_unused_node_folders(plans(tmp_path)) == ["node-3"]
 
 
 def test_certificates_are_refused(tmp_path: Path):
@@ -76,7 +76,7 @@ def test_certificates_are_refused(tmp_path: Path):
 
 
 def test_the_last_words_name_the_files_and_how_to_play(tmp_path: Path):
-    ending = LocalClusterResult(0, True, 600.0, LocalClusterView((), ("hex8_2p",), 600.0))
+    ending = LocalClusterResult(0, True, 600.0, LocalClusterSnapshot((), ("hex8_2p",), 600.0))
     words = format_final_summary(ending, 900.0, {"hex8_2p": ("/a/canonical_hex8_2p.pth", "/b/canonical_hex8_2p.pth")})
     assert words[0] == "took 10 min, and 15 min of CPU time across all processes"
     assert words[1:3] == [

@@ -11,8 +11,8 @@ import pytest
 from p2p.cli.report import command
 from p2p.cli.report.command import report, validate_output_file
 from p2p.cli.report.html_page import build_report_page
-from p2p.cli.report.response_recorder import ResponseRecorder, record_dashboard_data
-from p2p.node.data_folder import open_stopped_state
+from p2p.cli.report.response_recorder import ResponseRecorder, capture_dashboard_responses
+from p2p.node.data_folder import open_stopped_node_state
 from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
@@ -55,10 +55,10 @@ def test_a_large_cluster_keeps_its_views_and_leaves_out_the_rest():
     cluster = FakeCluster(machines=200, now=1e9)
     views = {"advice", "models", "jobs", "nodes", "events"}
     large = ResponseRecorder(prepared(cluster), 10**9)
-    record_dashboard_data(large, cluster.on_status("", {}))
+    capture_dashboard_responses(large, cluster.on_status("", {}))
     room_bytes = sum(len(route) + len(large.responses[route]) for route in views) + 2000
     small = ResponseRecorder(prepared(cluster), room_bytes)
-    record_dashboard_data(small, cluster.on_status("", {}))
+    capture_dashboard_responses(small, cluster.on_status("", {}))
     assert views <= small.responses.keys() < large.responses.keys()
     assert (large.left_out, small.left_out > 0) == (0, True)
     assert sum(len(route) + len(content) for route, content in small.responses.items()) <= room_bytes
@@ -73,7 +73,7 @@ def test_the_room_is_that_in_the_page():
 
 def test_slow_nodes_are_not_asked_for_ever():
     recorder = ResponseRecorder(lambda _: b"{}", 1000, iter((0.0, 100.0, 200.0)).__next__)
-    assert recorder.record(NodeSettings, "a") is None
+    assert recorder.fetch_and_store(NodeSettings, "a") is None
     assert (recorder.responses, recorder.left_out) == ({}, 1)
 
 
@@ -103,7 +103,7 @@ def test_a_folder_at_rest_is_shown_and_what_is_missing_is_said(tmp_path: Path, c
     data = tmp_path / "data"
 
     async def begin() -> None:
-        async with open_stopped_state(Settings(node=NodeSettings(data_dir=data))):
+        async with open_stopped_node_state(Settings(node=NodeSettings(data_dir=data))):
             pass
 
     asyncio.run(begin())

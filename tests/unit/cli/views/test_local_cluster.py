@@ -11,11 +11,16 @@ from managers.cluster.game_rates import NodeThroughput
 from managers.cluster.heartbeats import NodesSnapshot
 from managers.events.transition_text import ActivityLine, describe_transitions
 from managers.report.status import StatusInputs, build_node_status
-from managers.report.status_records import CandidateStage, JobStatusRow, NetDistribution, NodeStatus
+from managers.report.status_records import CandidateStage, JobStatusRow, NetInstallStatus, NodeStatus
 from managers.state.commands import Join
 from p2p.cli.views.displays import BackgroundWriter, PlainTextDisplay
-from p2p.cli.views.local_cluster import CLUSTER_RENDERER, JsonClusterDisplay, render_cluster
-from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, OutcomeDeduplicator, describe_missing_champions
+from p2p.cli.views.local_cluster import CLUSTER_RENDERER, ClusterJsonLinesDisplay, render_cluster
+from p2p.local_cluster.cluster_view import (
+    ActivityLineDeduplicator,
+    LocalClusterSnapshot,
+    LocalNodeSnapshot,
+    describe_missing_champions,
+)
 from p2p.local_cluster.plan import plan_nodes
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
@@ -36,7 +41,7 @@ def said(name: str, *, has: bool = True, **more: object) -> NodeStatus:
     seen = NodesSnapshot(outputs={plan.name: NodeThroughput(360.0) for plan in PLANS})
     known = StatusInputs(loop.state, settings, loop.now + 60, (GAME,), games_per_h={GAME: 1080.0}, known_nodes=seen)
     status = build_node_status(replace(known, running=True, pid=7))
-    where = NetDistribution(nodes=(name,) if has else (), missing=() if has else (name,))
+    where = NetInstallStatus(nodes=(name,) if has else (), missing=() if has else (name,))
     update = {"role": "follower", "leader_id": "node-2", "cluster_id": "ab" * 16, "epoch": 5}
     return status.model_copy(update={**update, "model_distribution": {CHAMPION: where}, **more})
 
@@ -48,15 +53,17 @@ def training(node: str, progress: str) -> JobStatusRow:
     )  # fmt: skip
 
 
-def sight(*statuses: NodeStatus | None, aim: str = "a champion on every node", **more: object) -> LocalClusterView:
+def sight(*statuses: NodeStatus | None, aim: str = "a champion on every node", **more: object) -> LocalClusterSnapshot:
     nodes = tuple(
-        NodeView(plan, "running" if status else "starts again", 7, 0 if status else 2, status, "no answer in 2 s")
+        LocalNodeSnapshot(
+            plan, "running" if status else "starts again", 7, 0 if status else 2, status, "no answer in 2 s"
+        )
         for plan, status in zip(PLANS, statuses, strict=True)
     )
-    return LocalClusterView(nodes, (GAME,), 120.0, aim, **more)  # type: ignore[arg-type]
+    return LocalClusterSnapshot(nodes, (GAME,), 120.0, aim, **more)  # type: ignore[arg-type]
 
 
-def shown(found: LocalClusterView) -> list[str]:
+def shown(found: LocalClusterSnapshot) -> list[str]:
     console = Console(file=io.StringIO(), width=140, color_system=None)
     console.print(render_cluster(found))
     assert isinstance(console.file, io.StringIO)
@@ -123,13 +130,13 @@ def test_plain_lines_tell_each_outcome_once_whoever_leads():
         return ActivityLine(at=3.0, event="e", game=GAME, weight="outcome", text=text)
 
     first, second = said("node-1", recent=(told("one"),)), said("node-2", recent=(told("one"), told("two")))
-    out, news = io.StringIO(), OutcomeDeduplicator()
+    out, news = io.StringIO(), ActivityLineDeduplicator()
     with BackgroundWriter() as writer:
         screen = PlainTextDisplay(writer, out, CLUSTER_RENDERER)
         for found in (sight(first, None, None), sight(None, None, None), sight(None, second, None)):
             for outcome in news.filter_new(found.leader_status):
                 screen.show_outcome(outcome)
-            screen.show(found)
+            screen.show_status(found)
     lines = out.getvalue().splitlines()
     assert [line[9:] for line in lines if line.endswith((": one", ": two"))] == [f"{GAME}: one", f"{GAME}: two"]
     assert sum("1 of 3 nodes responding" in line for line in lines) == 1
@@ -160,7 +167,7 @@ def test_plain_lines_report_progress_in_fifths():
             step = CandidateStage(number=0, share=count / 100, text=f"{count} new games")
             game = status.games[0].model_copy(update={"step": step, "games_per_h": 1000 + count})
             view = sight(*[status.model_copy(update={"games": (game,)})] * 3, aim="")
-            screen.show(replace(view, uptime_s=30.0 * count))
+            screen.show_status(replace(view, uptime_s=30.0 * count))
     nodes, *progress = out.getvalue().splitlines()
     assert nodes.startswith("3 of 3 nodes responding")
     assert [line.split("; ")[1] for line in progress] == [f"{count} new games" for count in range(0, 100, 20)]
@@ -170,10 +177,10 @@ def test_json_lines_hold_the_cluster_when_it_has_changed():
     out = io.StringIO()
     everybody = sight(*(said(plan.name) for plan in PLANS))
     with BackgroundWriter() as writer:
-        screen = JsonClusterDisplay(writer, out, lambda: 9.0)
+        screen = ClusterJsonLinesDisplay(writer, out, lambda: 9.0)
         screen.show_message("begins")
         for found in (everybody, everybody, sight(None, None, None)):
-            screen.show(found)
+            screen.show_status(found)
     found_lines = [json.loads(line) for line in out.getvalue().splitlines()]
     clusters = [it for it in found_lines if it["event"] == "cluster"]
     assert [it["missing"] for it in clusters] == [[], ["no node has responded yet"]]

@@ -6,10 +6,10 @@ import threading
 
 from rich.console import Console
 
-from managers.deciders.decision import build_wait
+from managers.deciders.decision import wait_condition
 from managers.events.transition_text import ActivityLine
 from managers.jobs.job_progress import JobProgress
-from managers.promotion.model_installer import file_condition
+from managers.promotion.model_installer import champion_file_condition
 from managers.report.status import JobActivity, StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.state.commands import HaltAll
@@ -49,7 +49,7 @@ def test_outcomes_stand_first():
     text = shown(
         status(
             loop,
-            waits=(build_wait(GAME, "training", "12 of 1500 new games"),),
+            waits=(wait_condition(GAME, "training", "12 of 1500 new games"),),
             work={job: JobActivity({"games": 31}, JobUsage(300 << 20, 12.0, 0.0), JobProgress(progress="31 games"))},
             games_per_h={GAME: 900.0},
             uptime_s=200.0,
@@ -79,7 +79,7 @@ def test_what_a_person_should_look_at_stands_above_the_table():
         status(
             loop,
             conditions=(
-                file_condition("Damaged", "canonical file has another digest", GAME).model_copy(
+                champion_file_condition("Damaged", "canonical file has another digest", GAME).model_copy(
                     update={"node": SETTINGS.node.node_id}
                 ),
             ),
@@ -99,7 +99,7 @@ def test_a_state_without_a_loop_says_so():
 def test_nothing_that_is_shown_steers_the_terminal():
     loop = single_node()
     loop.do(HaltAll(by="admin\x1b[2J", reason="\x1b]0;owned\x07[bold]"))
-    text = shown(status(loop, waits=(build_wait(GAME, "training", "\x1b[31m[red]x[/nope]"),), notes=("\x9b31m",)))
+    text = shown(status(loop, waits=(wait_condition(GAME, "training", "\x1b[31m[red]x[/nope]"),), notes=("\x9b31m",)))
     assert not {"\x1b", "\x07", "\x9b"} & set(text)
     assert "[red]x[/nope]" in text
 
@@ -115,7 +115,7 @@ def test_plain_lines_leave_out_steps_and_repeat_nothing():
         screen.show_outcome(outcome("a step", "step"))
         screen.show_outcome(outcome("a new champion"))
         for uptime_s in (0.0, 30.0, 61.0):
-            screen.show(status(learning(), uptime_s=uptime_s))
+            screen.show_status(status(learning(), uptime_s=uptime_s))
     lines = out.getvalue().splitlines()
     assert lines[0].endswith(f" {GAME}: a new champion")
     assert [line.startswith(f"{GAME}: champion 0000000000 Elo") for line in lines[1:]] == [True]
@@ -127,7 +127,7 @@ def test_json_lines_hold_everything_that_happened():
         screen = JsonLinesDisplay(writer, out, lambda: 11.0)
         screen.show_outcome(outcome("a step", "step"))
         screen.show_message("a port is taken")
-        screen.show(status(learning()))
+        screen.show_status(status(learning()))
     found = [json.loads(line) for line in out.getvalue().splitlines()]
     assert [(it["event"], it["text"], it["at"]) for it in found] == [
         ("e", "a step", 10.0),
@@ -139,7 +139,7 @@ def test_the_last_live_picture_stays():
     out = io.StringIO()
     console = Console(file=out, width=120, force_terminal=True, color_system=None)
     with BackgroundWriter() as writer, LiveDisplay(writer, console, LOOP_RENDERER.view) as screen:
-        screen.show(status(learning()))
+        screen.show_status(status(learning()))
     assert "won against" in out.getvalue()
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ringrift_core.commands.bench.engine import bench_engine, format_engine_report, ratio_to_baseline, report_to_dict
+from ringrift_core.commands.bench.engine import bench_engine, format_engine_report, median_speedup, report_to_dict
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 
@@ -28,9 +28,9 @@ def test_the_report_has_the_documented_keys_and_a_stable_checksum():
 
 
 def test_a_run_is_compared_with_the_bare_runs_around_it():
-    assert ratio_to_baseline([9.0, 6.0, 30.0], [10.0, 8.0, 12.0, 28.0]) == 1.0, "medians of 1, 0.6 and 1.5"
+    assert median_speedup([9.0, 6.0, 30.0], [10.0, 8.0, 12.0, 28.0]) == 1.0, "medians of 1, 0.6 and 1.5"
     with pytest.raises(ValueError, match="zip"):
-        ratio_to_baseline([9.0], [10.0])
+        median_speedup([9.0], [10.0])
 
 
 def test_a_benchmark_of_nothing_is_refused():

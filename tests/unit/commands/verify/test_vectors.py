@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from ringrift_core.commands.verify.vectors import find_line_by_index, read_position, verify_vectors
+from ringrift_core.commands.verify.vectors import find_marker_line, read_position, verify_vectors
 from ringrift_core.errors import StorageError
 
 CAPTURE: dict[str, Any] = {
@@ -191,7 +191,7 @@ def test_a_line_that_is_longer_than_needed_stays_until_an_option_is_chosen(tmp_p
 def test_lines_are_numbered_in_the_order_of_their_markers(index, cells):
     vector = line_vector({"lineIndex": index}, "5", "2")["input"]
     position = read_position(vector["state"], vector["move"])
-    assert find_line_by_index(position, vector["state"], index) == {"positions": cells.split()}
+    assert find_marker_line(position, vector["state"], index) == {"positions": cells.split()}
 
 
 def test_an_index_without_a_line_is_a_mismatch_that_says_so(tmp_path):

@@ -12,18 +12,18 @@ from ringrift_core.evaluation.gate import ci_regression
 from ringrift_core.evaluation.gate.ci_regression import (
     CI_GAMES,
     NIGHTLY_GAMES,
-    FixedMatch,
-    GateMode,
+    GateMatchSpec,
+    GateThoroughness,
     build_match_report,
-    built_in_matches,
-    model_matches,
+    built_in_match_specs,
+    model_match_specs,
     run_gate,
 )
 from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.factory import load_agent
 
-MATCH = FixedMatch("hex8_2p", "heuristic", "random", 100, 0.5)
+MATCH = GateMatchSpec("hex8_2p", "heuristic", "random", 100, 0.5)
 
 
 def test_a_bound_has_to_exceed_the_rate_where_proof_is_asked_for():
@@ -47,13 +47,13 @@ def test_nothing_passes_without_a_decided_game():
             report = build_match_report(match, [0, 0, 0], draws)
             assert (report.games, report.draws, report.decisive_games, report.passes) == (draws, draws, 0, False)
     with pytest.raises(RulesError, match="at least one match"):
-        run_gate([], GateMode.CI, 1, None, lambda _: None)
+        run_gate([], GateThoroughness.CI, 1, None, lambda _: None)
 
 
 @pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)
 def test_every_game_has_frozen_matches_that_can_be_won(key):
-    for mode in GateMode:
-        matches = built_in_matches(key, mode)
+    for mode in GateThoroughness:
+        matches = built_in_match_specs(key, mode)
         assert {match.opponent for match in matches} >= {"random"}
         for match in matches:
             assert match.games >= 50
@@ -69,32 +69,32 @@ def test_the_default_games_exist():
 
 
 def test_a_net_meets_random_and_heuristic_at_the_documented_rates():
-    ci = model_matches(ConfigKey.parse("hex8_2p"), "net", GateMode.CI, GateThresholds())
+    ci = model_match_specs(ConfigKey.parse("hex8_2p"), "net", GateThoroughness.CI, GateThresholds())
     assert [(match.opponent, match.min_win_rate, match.require_significance) for match in ci] == [
         ("random", 0.85, False),
         ("heuristic", 0.60, False),
     ]
-    nightly = model_matches(ConfigKey.parse("hex8_4p"), "net", GateMode.NIGHTLY, GateThresholds(random=0.9))
+    nightly = model_match_specs(ConfigKey.parse("hex8_4p"), "net", GateThoroughness.NIGHTLY, GateThresholds(random=0.9))
     assert [round(match.min_win_rate, 3) for match in nightly] == [0.75, 0.333]
     assert all(match.require_significance for match in nightly)
 
 
 def test_the_same_seed_makes_the_same_report():
     matches = [
-        FixedMatch("square8_3p", "heuristic", "random", 12, 0.3),
-        FixedMatch("hex8_2p", "greedy", "random", 8, 0.5),
+        GateMatchSpec("square8_3p", "heuristic", "random", 12, 0.3),
+        GateMatchSpec("hex8_2p", "greedy", "random", 8, 0.5),
     ]
-    reports = [run_gate(matches, GateMode.CI, seed, None, lambda _: None) for seed in (1, 1, 2)]
+    reports = [run_gate(matches, GateThoroughness.CI, seed, None, lambda _: None) for seed in (1, 1, 2)]
     assert reports[0] == reports[1]
     assert reports[0].matches != reports[2].matches
     assert [report.games for report in reports[0].matches] == [12, 8]
 
 
 def test_only_blocking_matches_block():
-    lost = FixedMatch("hex8_2p", "random", "heuristic", 8, 0.9)
-    assert not run_gate([lost], GateMode.CI, 1, None, lambda _: None).passes
-    won = FixedMatch("hex8_2p", "heuristic", "random", 40, 0.5)
-    report = run_gate([won, replace(lost, blocking=False)], GateMode.CI, 1, None, lambda _: None)
+    lost = GateMatchSpec("hex8_2p", "random", "heuristic", 8, 0.9)
+    assert not run_gate([lost], GateThoroughness.CI, 1, None, lambda _: None).passes
+    won = GateMatchSpec("hex8_2p", "heuristic", "random", 40, 0.5)
+    report = run_gate([won, replace(lost, blocking=False)], GateThoroughness.CI, 1, None, lambda _: None)
     assert [match.passes for match in report.matches] == [True, False]
     assert report.passes
 
@@ -102,15 +102,15 @@ def test_only_blocking_matches_block():
 def test_a_model_plays_in_the_place_of_the_named_agent():
     weak = load_agent("random", ConfigKey.parse("hex8_2p"))
     report = run_gate(
-        [replace(MATCH, agent="net", opponent="heuristic", games=20)], GateMode.CI, 1, weak, lambda _: None
+        [replace(MATCH, agent="net", opponent="heuristic", games=20)], GateThoroughness.CI, 1, weak, lambda _: None
     )
     assert report.matches[0].wins < 10
     assert report.model_sha256 == weak.identity.sha256
 
 
 def test_the_report_is_written_when_the_gate_fails_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys):
-    monkeypatch.setattr(ci_regression, "GAMES", dict.fromkeys(GateMode, 8))
-    monkeypatch.setattr(ci_regression, "SEARCH_GAMES", dict.fromkeys(GateMode, 4))
+    monkeypatch.setattr(ci_regression, "GAMES", dict.fromkeys(GateThoroughness, 8))
+    monkeypatch.setattr(ci_regression, "SEARCH_GAMES", dict.fromkeys(GateThoroughness, 4))
     monkeypatch.setattr(ci_regression, "SEARCH_RATES", {"hex8_2p": 1.01})
     path = tmp_path / "new" / "gate.json"
     assert command.run_gate_command("ci", "hex8_2p", None, 1, path) == 1

@@ -6,8 +6,13 @@ from typing import Any
 
 import pytest
 
-from ringrift_core.evaluation.gate.part_offer import OfferedPart, PartOffer, read_offer, write_offer
-from ringrift_core.evaluation.gate.split_matchup import OfferFilePartSource
+from ringrift_core.evaluation.gate.part_offer import (
+    DelegatedChunk,
+    DelegatedChunkList,
+    read_delegated_chunks,
+    write_delegated_chunks,
+)
+from ringrift_core.evaluation.gate.split_matchup import FileChunkSource
 from ringrift_core.evaluation.matches.series import MatchSeries
 from ringrift_core.evaluation.matches.stored_match import StoredMatch, write_match
 from ringrift_core.evaluation.openings import OpeningBook
@@ -36,18 +41,18 @@ class Judge:
     def __init__(self, folder: Path) -> None:
         self.path = folder / "parts.json"
         self.told: list[tuple[str, str]] = []
-        self.parts = OfferFilePartSource(self.path, lambda name, reason: self.told.append((name, reason)))
+        self.parts = FileChunkSource(self.path, lambda name, reason: self.told.append((name, reason)))
 
-    def offered_parts(self, *parts: OfferedPart) -> None:
-        write_offer(self.path, PartOffer(parts=parts))
+    def offered_parts(self, *parts: DelegatedChunk) -> None:
+        write_delegated_chunks(self.path, DelegatedChunkList(parts=parts))
 
 
 def test_a_sound_part_gives_the_games_that_the_judge_would_have_played(tmp_path, series, part):
     judge = Judge(tmp_path)
     path = write_match(tmp_path, part)
-    judge.offered_parts(OfferedPart(row=0, first=2, last=4, file=str(path)), OfferedPart(row=1, first=0, last=2))
-    assert judge.parts.offered_chunks(0) == {CHUNK: path}
-    assert judge.parts.offered_chunks(1) == {(0, 2): None}
+    judge.offered_parts(DelegatedChunk(row=0, first=2, last=4, file=str(path)), DelegatedChunk(row=1, first=0, last=2))
+    assert judge.parts.delegated_chunks(0) == {CHUNK: path}
+    assert judge.parts.delegated_chunks(1) == {(0, 2): None}
     assert judge.parts.load_games(path, series, CHUNK) == series.play(*CHUNK)
     assert judge.told == []
 
@@ -90,9 +95,9 @@ def test_a_part_that_is_wrong_in_any_way_is_refused_once_with_the_reason(tmp_pat
     make, reason = LIES[lie]
     judge = Judge(tmp_path)
     path = write_match(tmp_path, make(part))
-    judge.offered_parts(OfferedPart(row=0, first=2, last=4, file=str(path)))
+    judge.offered_parts(DelegatedChunk(row=0, first=2, last=4, file=str(path)))
     assert judge.parts.load_games(path, series, CHUNK) == ()
-    assert judge.parts.offered_chunks(0) == {}
+    assert judge.parts.delegated_chunks(0) == {}
     assert [(name, reason in why) for name, why in judge.told] == [(path.name, True)], judge.told
 
 
@@ -110,16 +115,18 @@ def test_a_part_that_is_not_there_or_damaged_is_refused(tmp_path, series, part):
 
 def test_a_damaged_offer_offers_nothing_until_it_is_whole_again(tmp_path):
     judge = Judge(tmp_path)
-    assert judge.parts.offered_chunks(0) == {}
+    assert judge.parts.delegated_chunks(0) == {}
     judge.path.write_text("{")
-    assert judge.parts.offered_chunks(0) == judge.parts.offered_chunks(0) == {}
+    assert judge.parts.delegated_chunks(0) == judge.parts.delegated_chunks(0) == {}
     assert [name for name, _ in judge.told] == ["parts.json"]
-    judge.offered_parts(OfferedPart(row=0, first=0, last=2))
-    assert judge.parts.offered_chunks(0) == {(0, 2): None}
+    judge.offered_parts(DelegatedChunk(row=0, first=0, last=2))
+    assert judge.parts.delegated_chunks(0) == {(0, 2): None}
 
 
 def test_an_offer_is_read_as_it_was_written(tmp_path):
-    offer = PartOffer(parts=(OfferedPart(row=1, first=0, last=2), OfferedPart(row=2, first=1, last=3, file="/a")))
-    write_offer(tmp_path / "parts.json", offer)
-    assert read_offer(tmp_path / "parts.json") == offer
-    assert read_offer(tmp_path / "none.json") == PartOffer()
+    offer = DelegatedChunkList(
+        parts=(DelegatedChunk(row=1, first=0, last=2), DelegatedChunk(row=2, first=1, last=3, file="/a"))
+    )
+    write_delegated_chunks(tmp_path / "parts.json", offer)
+    assert read_delegated_chunks(tmp_path / "parts.json") == offer
+    assert read_delegated_chunks(tmp_path / "none.json") == DelegatedChunkList()

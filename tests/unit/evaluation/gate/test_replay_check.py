@@ -12,7 +12,7 @@ from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
 from ringrift_core.evaluation.gate.replay_check import check_gauntlet, check_match
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import OpponentRole
-from ringrift_core.evaluation.matches.stored_match import BookRef, StoredMatch, read_match, write_match
+from ringrift_core.evaluation.matches.stored_match import OpeningBookRef, StoredMatch, read_match, write_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent
 from tests.unit.evaluation.match_fixtures import NOW, stored_match, strong
@@ -64,7 +64,7 @@ def test_the_first_of_several_lies_is_named(monkeypatch: pytest.MonkeyPatch):
 def test_the_book_is_ours_and_no_opening_is_used_twice():
     match = stored_match()
     with pytest.raises(StorageError, match=r"the openings are from the book other \(0000"):
-        check_match(match.model_copy(update={"book": BookRef(name="other", sha256="0" * 64)}))
+        check_match(match.model_copy(update={"book": OpeningBookRef(name="other", sha256="0" * 64)}))
     twice = match.model_copy(update={"games": match.games[:2] * 2})
     with pytest.raises(StorageError, match=r"game 2: opening \d+: .*was already used"):
         check_match(twice)

@@ -10,14 +10,14 @@ from ringrift_core.evaluation.gate.split_matchup import (
     AHEAD_MAX,
     TIMEOUT_FACTOR,
     UNMEASURED_S,
+    AdaptiveHelperTimeout,
     ChunkRange,
     ChunkStarted,
     HelperHooks,
-    HelperTimeout,
     MatchupRunner,
     choose_next_chunk,
 )
-from ringrift_core.evaluation.matches.match import MatchGame
+from ringrift_core.evaluation.matches.match import MatchGameRecord
 from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game.config_key import ConfigKey
@@ -54,13 +54,13 @@ class Table:
     kept: list[int] = field(default_factory=list)
     begun: list[ChunkStarted] = field(default_factory=list)
     remembered: frozenset[int] = frozenset()
-    pace: HelperTimeout = field(default_factory=HelperTimeout)
+    pace: AdaptiveHelperTimeout = field(default_factory=AdaptiveHelperTimeout)
 
     def row(self, count: int) -> MatchupRunner:
         table = self
 
         class Games(MatchSeries):
-            def play(self, first: int, last: int) -> list[MatchGame]:
+            def play(self, first: int, last: int) -> list[MatchGameRecord]:
                 table.now += BLOCK_S * (last - first)
                 table.played.append(first)
                 return games(self, first)
@@ -76,28 +76,28 @@ class Table:
     def sleep(self, seconds: float) -> None:
         self.now += seconds
 
-    def load(self, _series: str, first: int) -> Sequence[MatchGame]:
+    def load(self, _series: str, first: int) -> Sequence[MatchGameRecord]:
         return games(self.series, first) if first in self.remembered else ()
 
-    def save(self, _series: str, first: int, _games: Sequence[MatchGame]) -> None:
+    def save(self, _series: str, first: int, _games: Sequence[MatchGameRecord]) -> None:
         self.kept.append(first)
 
-    def offered_chunks(self, row: int) -> Mapping[ChunkRange, Path | None]:
+    def delegated_chunks(self, row: int) -> Mapping[ChunkRange, Path | None]:
         assert row == 0
         return {
             (number, number + 1): None if self.now < until else Path(str(number))
             for number, (since, until) in self.plan.items() if since <= self.now
         }  # fmt: skip
 
-    def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGame]:
+    def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGameRecord]:
         assert chunk == (int(path.name), int(path.name) + 1)
         return () if chunk[0] in self.lies else games(series, chunk[0])
 
 
-def games(series: MatchSeries, first: int) -> list[MatchGame]:
+def games(series: MatchSeries, first: int) -> list[MatchGameRecord]:
     """A block from the right opening."""
     number = series.openings[first].number
-    return [MatchGame(0, (1, 2), "elimination", 3, number, rotation, (1, 2)) for rotation in range(2)]
+    return [MatchGameRecord(0, (1, 2), "elimination", 3, number, rotation, (1, 2)) for rotation in range(2)]
 
 
 def firsts(table: Table, count: int) -> list[int]:

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.elo_conversion import scale_win_rate
+from ringrift_core.evaluation.elo_conversion import to_multiplayer_win_rate
 from ringrift_core.evaluation.gate.sprt import Sprt
 from ringrift_core.evaluation.gate.thresholds import (
     DEFAULT_THRESHOLDS,
@@ -13,7 +13,7 @@ from ringrift_core.evaluation.gate.thresholds import (
     GateThresholds,
     OpponentRole,
     PassRule,
-    candidate_alpha,
+    alpha_for_nth_candidate,
     matchup_rules,
 )
 
@@ -77,18 +77,18 @@ def test_a_threshold_that_is_no_share_is_refused(wrong):
 @pytest.mark.parametrize("players", [1, 5])
 def test_other_numbers_of_players_are_refused(players):
     with pytest.raises(RulesError, match="2 to 4 players"):
-        scale_win_rate(0.5, players)
+        to_multiplayer_win_rate(0.5, players)
     with pytest.raises(RulesError, match="2 to 4 players"):
         matchup_rules(players, DEFAULT_THRESHOLDS)
 
 
 def test_error_rates_of_a_reign_sum_to_the_whole():
-    assert [round(candidate_alpha(k), 6) for k in (1, 2, 20)] == [0.030396, 0.007599, 0.000076]
-    total = sum(candidate_alpha(k) for k in range(1, 200_000))
+    assert [round(alpha_for_nth_candidate(k), 6) for k in (1, 2, 20)] == [0.030396, 0.007599, 0.000076]
+    total = sum(alpha_for_nth_candidate(k) for k in range(1, 200_000))
     assert 0.04999 < total <= 0.05
-    assert candidate_alpha(1, 0.1) == 2 * candidate_alpha(1)
+    assert alpha_for_nth_candidate(1, 0.1) == 2 * alpha_for_nth_candidate(1)
 
 
 def test_candidates_are_counted_from_one():
     with pytest.raises(RulesError, match="numbers start at 1"):
-        candidate_alpha(0)
+        alpha_for_nth_candidate(0)

@@ -9,7 +9,7 @@ import torch
 from benchmarks.contest_statistics import growth_rates
 from ringrift_core.config.environment import GPU_LEASES
 from ringrift_core.evaluation.matches import equal_time
-from ringrift_core.evaluation.matches.equal_time import equal_time_sims, is_weaker, play_equal_time
+from ringrift_core.evaluation.matches.equal_time import equal_time_sims, is_weaker_at_equal_sims, play_equal_time
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.gpu_priority import QUIET, GpuPriorityLease
 from ringrift_core.nn.backends import gpu_net
@@ -78,7 +78,10 @@ def test_a_larger_net_gains_nothing_if_the_other_has_a_slow_precision_by_mistake
 def test_a_net_is_weaker_only_if_it_clearly_loses_at_equal_simulations(monkeypatch, one, wanted):
     monkeypatch.setattr(equal_time, "SHORT_GAMES", 60)
     monkeypatch.setattr(equal_time, "SHORT_SIMS", 2)
-    assert is_weaker(KEY, load_evaluator(one, KEY), load_evaluator("heuristic", KEY), 1, lambda: None) is wanted
+    assert (
+        is_weaker_at_equal_sims(KEY, load_evaluator(one, KEY), load_evaluator("heuristic", KEY), 1, lambda: None)
+        is wanted
+    )
 
 
 def test_a_net_wins_half_of_the_games_against_itself(monkeypatch):
@@ -160,4 +163,4 @@ def test_a_clear_contest_ends_early(monkeypatch, names):
         KEY, *(load_evaluator(name, KEY) for name in names), 160, 1, lambda: None, equal_time.STAGES
     )
     assert result.games in {40, 80}
-    assert (result.share >= equal_time.required_win_rate(2, result.games)) is (names[0] == "heuristic")
+    assert (result.share >= equal_time.significant_win_rate(2, result.games)) is (names[0] == "heuristic")

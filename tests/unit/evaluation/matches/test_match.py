@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.matches.match import MatchResult, play_match, to_stored_match
 from ringrift_core.evaluation.openings import OpeningBook, random_openings
 from ringrift_core.game import Game, GameBatch
@@ -99,7 +99,7 @@ def test_a_share_has_bounds_over_blocks():
     result = match("hex8_3p", 12)
     share, low, high = result.share(0)
     assert share == result.wins[0] / 12
-    assert (low, high) == block_interval(result.blocks(0))
+    assert (low, high) == block_win_rate_interval(result.blocks(0))
     for player in range(3):
         won = [sum(game.winner == player for game in result.games[first : first + 3]) for first in range(0, 12, 3)]
         assert result.blocks(player) == [won.count(number) for number in range(4)]

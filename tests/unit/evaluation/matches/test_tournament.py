@@ -8,7 +8,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.matches.stored_match import StoredMatch, read_rated_matches, write_match
-from ringrift_core.evaluation.matches.tournament import Tournament, play_tournament
+from ringrift_core.evaluation.matches.tournament import TournamentSpec, play_tournament
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent
 
@@ -20,7 +20,7 @@ def entrants(key: ConfigKey, *names: str):
 
 
 def run(folder: Path, games: int, seed: int = 1, names: tuple[str, ...] = ("random", "greedy")) -> int:
-    tournament = Tournament(HEX2, entrants(HEX2, *names), games, seed)
+    tournament = TournamentSpec(HEX2, entrants(HEX2, *names), games, seed)
     return play_tournament(tournament, folder, lambda: datetime(2026, 1, 1, tzinfo=UTC), lambda _: None)
 
 
@@ -29,14 +29,14 @@ def openings(match: StoredMatch) -> set[int]:
 
 
 def test_two_players_meet_in_every_pair():
-    found = Tournament(HEX2, entrants(HEX2, "random", "greedy", "heuristic"), 2, 1).pairings
+    found = TournamentSpec(HEX2, entrants(HEX2, "random", "greedy", "heuristic"), 2, 1).pairings
     assert len({frozenset(agent.identity.name for agent in pairing) for pairing in found}) == len(found) == 3
 
 
 @pytest.mark.parametrize("players", [3, 4])
 def test_more_players_meet_as_one_against_copies_both_ways_round(players):
     key = ConfigKey("hex8", players)
-    found = Tournament(key, entrants(key, "random", "greedy", "heuristic"), 2, 1).pairings
+    found = TournamentSpec(key, entrants(key, "random", "greedy", "heuristic"), 2, 1).pairings
     assert len(found) == 6
     counts = [Counter(agent.identity.name for agent in pairing) for pairing in found]
     assert all(sorted(count.values()) == [1, players - 1] for count in counts)
@@ -91,8 +91,8 @@ def test_only_openings_of_the_same_seed_purpose_and_book_count_as_played(tmp_pat
 
 def test_tournaments_of_nobody_or_of_no_games_are_errors():
     with pytest.raises(RulesError, match="at least one game"):
-        Tournament(HEX2, entrants(HEX2, "random", "greedy"), 0, 1)
+        TournamentSpec(HEX2, entrants(HEX2, "random", "greedy"), 0, 1)
     with pytest.raises(RulesError, match="at least two different agents, not 1"):
-        Tournament(HEX2, entrants(HEX2, "random"), 2, 1)
+        TournamentSpec(HEX2, entrants(HEX2, "random"), 2, 1)
     with pytest.raises(RulesError, match="given twice"):
-        Tournament(HEX2, entrants(HEX2, "random", "random"), 2, 1)
+        TournamentSpec(HEX2, entrants(HEX2, "random", "random"), 2, 1)

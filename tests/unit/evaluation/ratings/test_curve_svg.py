@@ -8,9 +8,9 @@ from ringrift_core.evaluation.ratings.curve_svg import (
     AxisScale,
     axis_from_zero,
     format_compact,
+    nice_tick_values,
     padded_axis,
-    round_ticks,
-    separate_labels,
+    spread_label_positions,
 )
 
 
@@ -48,14 +48,14 @@ def test_every_amount_lies_on_the_axis_in_its_order(values):
     ("low", "high", "ticks"), [(0, 1, 6), (870, 1530, 7), (-0.3, 8.7, 5), (-900, 2500, 7), (1199, 1201, 5)]
 )
 def test_ticks_are_few_and_round(low, high, ticks):
-    values = round_ticks(low, high)
+    values = nice_tick_values(low, high)
     assert len(values) == ticks
     assert all(low <= value <= high for value in values)
 
 
 def test_lines_of_text_are_moved_apart():
-    assert separate_labels([100, 104, 300], 14) == [100, 114, 300]
-    assert separate_labels([104, 100], 14) == [114, 100]
+    assert spread_label_positions([100, 104, 300], 14) == [100, 114, 300]
+    assert spread_label_positions([104, 100], 14) == [114, 100]
 
 
 @pytest.mark.parametrize(

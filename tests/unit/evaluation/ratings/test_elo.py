@@ -1,4 +1,4 @@
-"""Ratings: agreement with an independent library, errors that mean what they say, seats, anchor, links."""
+"""FittedRatings: agreement with an independent library, errors that mean what they say, seats, anchor, links."""
 
 from collections import Counter
 from itertools import permutations
@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT
-from ringrift_core.evaluation.ratings.elo import ANCHOR, AnchorConnectivity, Ratings, fit_ratings
+from ringrift_core.evaluation.ratings.elo import ANCHOR, AnchorConnectivity, FittedRatings, fit_ratings
 from ringrift_core.evaluation.ratings.plackett_luce import Rankings, fit_strengths
 from ringrift_core.evaluation.ratings.tally import FinishOrder, GameTally
 from ringrift_core.game.config_key import ConfigKey
@@ -20,7 +20,7 @@ from tests.unit.evaluation.simulated_matches import name, round_robin, simulate,
 NO_PRIOR = 1e-7
 
 
-def elos(ratings: Ratings) -> dict[str, float]:
+def elos(ratings: FittedRatings) -> dict[str, float]:
     return {row.agent: row.elo for row in ratings.ratings()}
 
 
@@ -123,7 +123,7 @@ def test_intervals_cover_the_truth_about_95_times_in_100():
         for row in ratings.ratings():
             if row.agent != ANCHOR:
                 truth = elo[[name(agent) for agent in range(4)].index(row.agent)]
-                inside += abs(row.elo - truth) < row.margin
+                inside += abs(row.elo - truth) < row.confidence_half_width
                 tests += 1
         difference, se = ratings.difference(name(3), name(2))
         inside += abs(difference - 170) < 1.96 * se
@@ -212,7 +212,7 @@ def test_one_game_is_enough_and_none_is_an_error():
     row = fit_ratings(tally({FinishOrder((name(1), name(0)), (1, 2)): 1})).ratings()[0]
     assert row.agent == name(1)
     assert 1200 < row.elo < 1400
-    assert row.margin > 300
+    assert row.confidence_half_width > 300
     with pytest.raises(RulesError, match="no games of hex8_2p"):
         fit_ratings(GameTally(ConfigKey("hex8", 2), {}, {}, 0))
 

@@ -11,9 +11,9 @@ from ringrift_core.evaluation.ratings.leaderboard import (
     build_leaderboard,
     format_leaderboard,
     leaderboard_to_json,
-    read_tally,
+    tally_match_files,
 )
-from ringrift_core.evaluation.ratings.tally import GameTally, tally_config
+from ringrift_core.evaluation.ratings.tally import GameTally, tally_one_config
 from ringrift_core.game.config_key import ConfigKey
 from tests.unit.evaluation.simulated_matches import HEURISTIC, net, stored
 
@@ -23,7 +23,7 @@ def write(folder: Path, *matches: StoredMatch) -> list[Path]:
 
 
 def read_tally_of(*matches: StoredMatch) -> GameTally:
-    return tally_config(matches, ConfigKey("hex8", 2))
+    return tally_one_config(matches, ConfigKey("hex8", 2))
 
 
 def test_everybody_who_played_stands_in_the_table_best_first(tmp_path: Path):
@@ -32,7 +32,7 @@ def test_everybody_who_played_stands_in_the_table_best_first(tmp_path: Path):
         stored([net(1, version=1), HEURISTIC], [0] * 6 + [1] * 4),
         stored([net(2, version=2), HEURISTIC], [0] * 3 + [1] * 7),
     )
-    form = leaderboard_to_json(build_leaderboard(read_tally([tmp_path])))
+    form = leaderboard_to_json(build_leaderboard(tally_match_files([tmp_path])))
     agents = form["agents"]
     assert isinstance(agents, list)
     assert [(row["rank"], row["name"], row["games"], row["wins"]) for row in agents] == [
@@ -48,23 +48,23 @@ def test_everybody_who_played_stands_in_the_table_best_first(tmp_path: Path):
 def test_a_table_holds_one_configuration(tmp_path: Path):
     write(tmp_path, stored([net(1), HEURISTIC], [0, 0]), stored([net(1), HEURISTIC], [1, 1], "square8_2p"))
     for key, wins in (("hex8_2p", 2), ("square8_2p", 0)):
-        assert read_tally([tmp_path], ConfigKey.parse(key)).wins_by_agent()[net(1).id] == wins
+        assert tally_match_files([tmp_path], ConfigKey.parse(key)).wins_by_agent()[net(1).id] == wins
     with pytest.raises(StorageError, match="matches of hex8_2p, square8_2p; choose one with --game"):
-        read_tally([tmp_path])
+        tally_match_files([tmp_path])
     with pytest.raises(StorageError, match="no stored matches of hexagonal_4p, only of hex8_2p, square8_2p"):
-        read_tally([tmp_path], ConfigKey("hexagonal", 4))
+        tally_match_files([tmp_path], ConfigKey("hexagonal", 4))
 
 
 def test_folders_and_files_are_read_and_a_copy_counts_once(tmp_path: Path):
     (path,) = write(tmp_path / "a", stored([net(1), HEURISTIC], [0, 1]))
-    assert read_tally([tmp_path / "a", path]).games == 2
+    assert tally_match_files([tmp_path / "a", path]).games == 2
 
 
 def test_an_empty_or_missing_folder_is_an_error(tmp_path: Path):
     with pytest.raises(StorageError, match="no stored matches; play some"):
-        read_tally([tmp_path])
+        tally_match_files([tmp_path])
     with pytest.raises(StorageError, match="nowhere: this file does not exist"):
-        read_tally([tmp_path / "nowhere"])
+        tally_match_files([tmp_path / "nowhere"])
 
 
 @pytest.mark.parametrize(
@@ -78,14 +78,14 @@ def test_a_damaged_match_is_named(tmp_path: Path, old, new, reason):
     good, bad = write(tmp_path, stored([net(1), HEURISTIC], [0, 1]), stored([net(2), HEURISTIC], [0, 1]))
     bad.write_bytes(bad.read_bytes().replace(old, new, 1))
     with pytest.raises(StorageError, match=f"{bad.name}: .*{reason}"):
-        read_tally([tmp_path])
-    assert read_tally([good]).games == 2
+        tally_match_files([tmp_path])
+    assert tally_match_files([good]).games == 2
 
 
 def test_matches_of_other_rules_are_refused(tmp_path: Path):
     (path,) = write(tmp_path, stored([net(1), HEURISTIC], [0, 1]).model_copy(update={"rules_digest": "0" * 64}))
     with pytest.raises(StorageError, match=f"{path.name}: played under rules 0000"):
-        read_tally([tmp_path])
+        tally_match_files([tmp_path])
 
 
 def test_the_text_says_what_it_does_not_know():

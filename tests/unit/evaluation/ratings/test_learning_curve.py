@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch
 from ringrift_core.evaluation.ratings.curve_svg import render_curve_svg
 from ringrift_core.evaluation.ratings.elo import AnchorConnectivity
@@ -21,7 +21,7 @@ from ringrift_core.evaluation.ratings.learning_curve import (
     curve_to_json,
     format_curve_table,
 )
-from ringrift_core.evaluation.ratings.tally import tally_config
+from ringrift_core.evaluation.ratings.tally import tally_one_config
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent
 from tests.unit.evaluation.simulated_matches import HEURISTIC, net, stored
@@ -36,7 +36,7 @@ def meeting(agent: MatchAgent, rival: MatchAgent, won: int, games: int, players:
 
 
 def curve(matches: Sequence[StoredMatch], key: ConfigKey = KEY) -> LearningCurve:
-    return build_learning_curve(tally_config(matches, key))
+    return build_learning_curve(tally_one_config(matches, key))
 
 
 def three_nets() -> list[StoredMatch]:
@@ -95,7 +95,7 @@ def test_shares_and_their_bounds_are_drawn_where_they_belong():
     for css, won in (("random", (50, 80, 96)), ("heuristic", (4, 30, 70))):
         for (_, y, low, high), wins in zip(marks(root, css), won, strict=True):
             assert y == pytest.approx(height_of(root, 0, wins / 100), abs=0.2)
-            ends = block_interval((50 - wins // 2, 0, wins // 2))  # `meeting` has them won two by two
+            ends = block_win_rate_interval((50 - wins // 2, 0, wins // 2))  # `meeting` has them won two by two
             assert (low, high) == pytest.approx([height_of(root, 0, end) for end in ends], abs=0.2)
 
 

@@ -29,7 +29,7 @@ class World:
         run = spec(folder, folder, group={"network": "127.0.0.0/8", "folder": folder, "only_if_faster": True})
         control = JobControl(lambda: 0.0)
         control.emit = self.reports.append
-        self.host = host.DdpHost(folder, run, run.group, 1, control)
+        self.host = host.DdpHostSupervisor(folder, run, run.group, 1, control)
         self.host._membership._store.add(membership.REGISTRATIONS, 2)
 
     def run(self):

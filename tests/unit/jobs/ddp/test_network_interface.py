@@ -42,7 +42,7 @@ def test_an_interface_whose_first_address_is_untrusted_is_refused(network):
 
 def test_the_environment_cannot_choose_another_interface():
     names = ("GLOO_SOCKET_IFNAME", "NCCL_SOCKET_IFNAME", "NCCL_COMM_ID", "PET_STANDALONE", "NCCL_DEBUG")
-    confined = NetworkInterface("eth1", "10.3.0.5").confine_environment(dict.fromkeys(names, "own"))
+    confined = NetworkInterface("eth1", "10.3.0.5").gloo_nccl_environment(dict.fromkeys(names, "own"))
     assert [*map(confined.get, names)] == ["eth1", "=eth1", None, None, "own"]
 
 

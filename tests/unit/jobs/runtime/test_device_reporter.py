@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.jobs.canary import run_canary
+from ringrift_core.jobs.canary import run_canary_matches
 from ringrift_core.jobs.ddp.process_group import select_rank_gpu
 from ringrift_core.jobs.gauntlet import run_gauntlet
 from ringrift_core.jobs.gauntlet_part import run_gauntlet_part
@@ -31,7 +31,10 @@ def jobs(net: Path, out: Path) -> dict[str, tuple[Callable[..., None], Any]]:
         "selfplay": (run_selfplay, SelfplaySpec(**easy, model=str(net), out=out, games=2, sims=2)),
         "gauntlet": (run_gauntlet, whole),
         "part": (run_gauntlet_part, GauntletPartSpec(kind="part", gauntlet=whole, row=0, first=0, last=4, out=out)),
-        "canary": (run_canary, CanarySpec(**easy, kind="canary", model=net, opponents=("random",), out=out, games=2)),
+        "canary": (
+            run_canary_matches,
+            CanarySpec(**easy, kind="canary", model=net, opponents=("random",), out=out, games=2),
+        ),
     }
 
 

@@ -11,11 +11,11 @@ from ringrift_core.jobs.runtime import gpu_priority
 from ringrift_core.jobs.runtime.gpu_priority import (
     LEASE_MAX_S,
     GpuPriorityLease,
-    MatchThrottle,
+    GpuYieldThrottle,
     SelfplayPauser,
     pause_other_gpu_jobs,
 )
-from ringrift_core.jobs.runtime.selfplay_quota import SelfplayQuota
+from ringrift_core.jobs.runtime.selfplay_quota import SelfplayProcessQuota
 
 
 class Clock:
@@ -40,7 +40,7 @@ def clock(monkeypatch, tmp_path):
 
 def test_selfplay_pauses_while_a_run_makes_steps_and_resumes_when_it_ends(clock):
     lease, pause = GpuPriorityLease(), SelfplayPauser()
-    ticks = pause.pause_between(repeat(["game"]))
+    ticks = pause.iter_ticks_with_pauses(repeat(["game"]))
     assert next(ticks) == next(ticks) == ["game"]
     assert not any(next(ticks) for _ in lease.renew_per_batch(range(500)))
     lease.release()
@@ -82,7 +82,7 @@ def test_a_rank_leases_only_its_own_gpu(monkeypatch):
 @pytest.mark.parametrize(("training", "share"), [(False, 1.0), (True, 0.2)])
 def test_matches_compute_for_a_fifth_of_the_time_beside_a_run(clock, training, share):
     started = clock.now
-    with closing(MatchThrottle(lambda: bool(training and GpuPriorityLease().renew()))) as throttle:
+    with closing(GpuYieldThrottle(lambda: bool(training and GpuPriorityLease().renew()))) as throttle:
         for _ in range(50):
             assert not throttle()
             clock.sleep(0.5)
@@ -90,10 +90,10 @@ def test_matches_compute_for_a_fifth_of_the_time_beside_a_run(clock, training, s
 
 
 def test_a_match_rests_after_the_work_during_which_a_run_began(clock):
-    with closing(MatchThrottle(lambda: False)) as throttle:
+    with closing(GpuYieldThrottle(lambda: False)) as throttle:
         throttle()
         clock.sleep(0.5)
-        GpuPriorityLease().hold_for(LEASE_MAX_S)
+        GpuPriorityLease().set_expiry_after(LEASE_MAX_S)
         began = clock.now
         throttle()
     assert clock.now - began == pytest.approx(2, abs=0.1)
@@ -104,17 +104,17 @@ def stop_after(polls):
 
 
 def test_matches_take_turns_beside_a_run_and_can_stop_while_they_wait():
-    GpuPriorityLease().hold_for(LEASE_MAX_S)
-    with closing(MatchThrottle(stop_after(9))) as first:
+    GpuPriorityLease().set_expiry_after(LEASE_MAX_S)
+    with closing(GpuYieldThrottle(stop_after(9))) as first:
         assert not first()
-        assert MatchThrottle(stop_after(9))()
+        assert GpuYieldThrottle(stop_after(9))()
 
 
 def test_a_measurement_pauses_selfplay_and_matches():
     with pause_other_gpu_jobs():
-        assert list(islice(SelfplayPauser().pause_between(repeat(["game"])), 3)) == [["game"], [], []]
-        assert MatchThrottle(stop_after(9))()
-    assert not MatchThrottle(stop_after(9))()
+        assert list(islice(SelfplayPauser().iter_ticks_with_pauses(repeat(["game"])), 3)) == [["game"], [], []]
+        assert GpuYieldThrottle(stop_after(9))()
+    assert not GpuYieldThrottle(stop_after(9))()
 
 
 def test_a_lease_that_cannot_be_written_is_logged_once(monkeypatch, tmp_path, caplog, clock):
@@ -125,7 +125,7 @@ def test_a_lease_that_cannot_be_written_is_logged_once(monkeypatch, tmp_path, ca
 
 
 def test_only_the_processes_within_the_quota_continue(clock):
-    players = [SelfplayPauser().pause_between(repeat(["game"])) for _ in range(3)]
+    players = [SelfplayPauser().iter_ticks_with_pauses(repeat(["game"])) for _ in range(3)]
     assert all(next(player) for player in players)
     for _ in GpuPriorityLease().renew_per_batch(range(55), shared=True):
         clock.sleep(0.03)
@@ -135,9 +135,9 @@ def test_only_the_processes_within_the_quota_continue(clock):
 @pytest.mark.parametrize("gpu_ms", [1, 3, 9, 500])
 def test_the_quota_keeps_a_run_fast_and_its_gpu_busy(gpu_ms):
     """A step takes its core 8 ms, and each of 12 selfplay processes always has work for the GPU."""
-    quota, noise, now, idle_s, steps = SelfplayQuota(), Random(1), 0.0, 0.0, 4000
+    quota, noise, now, idle_s, steps = SelfplayProcessQuota(), Random(1), 0.0, 0.0, 4000
     for _ in range(steps):
-        quota.record_step(now)
+        quota.record_training_step(now)
         step_s = max(noise.uniform(6, 10), gpu_ms * (1 + min(12, quota.processes))) / 1000
         now += step_s
         idle_s += 0 if quota.processes else step_s - gpu_ms / 1000

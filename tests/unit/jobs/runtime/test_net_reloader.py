@@ -160,10 +160,10 @@ def test_a_net_takes_the_place_of_a_compiled_one_on_a_gpu(nets: Nets, monkeypatc
     plug_in(monkeypatch)
     monkeypatch.setattr(result_cache, "cache_dir", lambda: nets.folder)
     judge = load_evaluator(str(nets.folder / "a.pth"), KEY, device="cuda")
-    judge.evaluator.compile()
+    judge.evaluator.enable_compilation()
     found = load_next_net(judge, str(nets.folder / "b.pth"), KEY, "cuda")
     found.evaluator.evaluate(random_positions(found.evaluator.net, 4))
-    assert (found.sha256, found.batch, found.computed_on) == (nets.digest("b"), judge.batch, "GPU-timed")
+    assert (found.sha256, found.batch, found.device_id) == (nets.digest("b"), judge.batch, "GPU-timed")
     assert found.evaluator is judge.evaluator, "which other parts of the job may hold"
     assert found.evaluator.compiled
 

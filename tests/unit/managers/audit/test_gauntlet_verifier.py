@@ -15,7 +15,7 @@ from managers.deciders.learning.feedback_loop_controller import FeedbackLoopCont
 from managers.deciders.learning.promotion_controller import PromotionController
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
-from managers.state.commands import Assign, Complete, QueueGauntlet, Release
+from managers.state.commands import Assign, Complete, QueueGauntlet, RequeueJob
 from managers.state.records.tasks import GauntletOutcome, GauntletPartOutcome
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet, write_gauntlet
 from ringrift_core.evaluation.matches.stored_match import list_rated_files
@@ -39,7 +39,7 @@ class Desk:
         self.folder, self.launcher, self.quarantine = NodeFolder(root), FakeLauncher(), Quarantine()
         job = cluster.gauntlet()
         if judge != "a":
-            cluster.do(Release(job=job.id, fence=cluster.fence, reason="test"))
+            cluster.do(RequeueJob(job=job.id, fence=cluster.fence, reason="test"))
             cluster.fence = cluster.do(Assign(job=job.id, node=judge, session=1)).seq
         if helper:
             part = cluster.part()
@@ -54,7 +54,7 @@ class Desk:
             self.folder, self.launcher, cluster, self.quarantine, lambda: cluster.now, lambda: self.withdrawn
         )
         self.controller = PromotionController(
-            LiveSettings(build_settings()), self.evidence.read_result, self.evidence.find_blocker
+            LiveSettings(build_settings()), self.evidence.read_result, self.evidence.find_promotion_blocker
         )
 
     def bring_files(self) -> None:

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 
-from managers.audit.guest_shard_rules import COUNT_LAG_S, JOB_LAG_S, RequestedSelfplay, replay_window_start
+from managers.audit.guest_shard_rules import COUNT_LAG_S, JOB_LAG_S, SelfplayJobMatcher, replay_window_start
 from managers.jobs.spec_builder import build_job_spec
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Cancel
@@ -38,7 +38,7 @@ def test_an_ended_job_covers_later_games_only_for_the_node_that_may_be_continuin
     def mismatch(node, after_s):
         head = SimpleNamespace(config_key=GAME, players=[ShardPlayer("", HEURISTIC_V1_DIGEST)], search={"sims": 16},
                                created_at=datetime.fromtimestamp(cluster.now + after_s, UTC))  # fmt: skip
-        return RequestedSelfplay(cluster.state).mismatch_reason(node, SimpleNamespace(header=head))
+        return SelfplayJobMatcher(cluster.state).mismatch_reason(node, SimpleNamespace(header=head))
 
     assert mismatch("other", JOB_LAG_S) == mismatch("cut-off", 10 * JOB_LAG_S) == ""
     assert "no job has asked" in mismatch("other", JOB_LAG_S + 1)
@@ -56,7 +56,7 @@ def test_a_shard_must_have_the_search_that_the_settings_give_its_job():
     def mismatch(**changes):
         head = SimpleNamespace(config_key=GAME, players=[ShardPlayer("", digest(1))], search=record | changes,
                                created_at=datetime.fromtimestamp(cluster.now, UTC))  # fmt: skip
-        return RequestedSelfplay(cluster.state).mismatch_reason("guest", SimpleNamespace(header=head))
+        return SelfplayJobMatcher(cluster.state).mismatch_reason("guest", SimpleNamespace(header=head))
 
     assert (record["search"]["target_weight"], mismatch()) == (25, "")
     assert mismatch(search_version=1)

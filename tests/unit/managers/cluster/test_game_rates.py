@@ -1,12 +1,12 @@
 """The output of nodes, from their counts in the state."""
 
-from managers.cluster.game_rates import IDLE_S, NodeThroughput, ThroughputMeter
+from managers.cluster.game_rates import IDLE_S, NodeThroughput, NodeThroughputMeter
 from managers.state.commands import Join
 from tests.support.builders.cluster_state import NODE, single_node
 
 
 def test_each_node_has_the_rate_of_its_own_games_and_an_idle_one_has_none():
-    loop, meter = single_node(), ThroughputMeter()
+    loop, meter = single_node(), NodeThroughputMeter()
     loop.do(Join(node="idle", session=1, cores=1))
     loop.start_selfplay()
     meter.record(loop.now, loop.state)

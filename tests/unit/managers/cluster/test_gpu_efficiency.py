@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from managers.state.commands import Leave
+from managers.state.commands import RemoveMember
 from p2p.auth.cluster_tokens import make_view_token
 from tests.support.builders.rented_fleet import MeteredFleet
 
@@ -41,7 +41,7 @@ def test_machines_that_never_start():
 def test_machines_that_are_replaced_before_they_start():
     fleet = MeteredFleet(1)
     fleet.run(10)
-    fleet.cluster.do(Leave(node=fleet.nodes[0]))
+    fleet.cluster.do(RemoveMember(node=fleet.nodes[0]))
     fleet.invite("guest.bb000000")
     assert_waste(fleet, 1, "starting", 1)
 
@@ -123,6 +123,6 @@ def test_a_pause_of_the_leader_is_not_charged_to_the_machines():
 def test_nothing_needs_attention_once_all_machines_are_returned():
     fleet = MeteredFleet(1)
     fleet.run(25)
-    fleet.cluster.do(Leave(node=fleet.nodes[0]))
+    fleet.cluster.do(RemoveMember(node=fleet.nodes[0]))
     assert not any(efficiency.needs_attention for efficiency in fleet.run(31))
     assert fleet.estimator.efficiency is None

@@ -2,7 +2,13 @@
 
 import pytest
 
-from managers.cluster.heartbeats import HeartbeatTable, NodeReport, NodesSnapshot, RunningJob, reported_capacities
+from managers.cluster.heartbeats import (
+    HeartbeatTable,
+    NodeReport,
+    NodesSnapshot,
+    ReportedRunningJob,
+    reported_capacities,
+)
 from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, NodeGpus, NodeResources
 from managers.deciders.scheduling.capacity import ReportedCapacity
 from managers.report.status_sections import build_node_rows
@@ -105,7 +111,9 @@ def test_a_machine_is_what_its_node_said_last():
         index=1, name="", uuid="", memory_bytes=None, memory_free_bytes=None, busy_percent=None, trouble="", jobs=("j",)
     )
     seen = HeartbeatTable()
-    told = report().model_copy(update={"jobs": (RunningJob(job="j", fence=1), RunningJob(job="k", fence=1))})
+    told = report().model_copy(
+        update={"jobs": (ReportedRunningJob(job="j", fence=1), ReportedRunningJob(job="k", fence=1))}
+    )
     with_gpu = told.model_copy(
         update={"gpus": NodeGpus(devices=(gpu,)), "resources": MACHINE.model_copy(update={"gpus": 2})}
     )
@@ -124,7 +132,7 @@ def test_what_a_judge_will_need_is_known_while_it_has_the_gauntlet():
     job = cluster.gauntlet()
 
     def tells(node: str, fence: int) -> None:
-        running = RunningJob(job=job.id, fence=fence, ahead=ahead(25))
+        running = ReportedRunningJob(job=job.id, fence=fence, ahead=ahead(25))
         assert seen.heard(node, report().model_copy(update={"jobs": (running,)}), NOW)
 
     tells("b", job.fence)

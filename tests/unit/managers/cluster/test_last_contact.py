@@ -13,7 +13,7 @@ class FakeGossip:
     def __init__(self, *nodes: str, is_cut_off: bool = False, session: int = 1) -> None:
         self.nodes, self.is_cut_off, self.session = nodes, is_cut_off, session
 
-    def observations(self) -> dict[str, GossipObservation]:
+    def member_observations(self) -> dict[str, GossipObservation]:
         return {node: GossipObservation(session=self.session, is_alive=node in self.nodes) for node in "abc"}
 
 

@@ -2,13 +2,13 @@
 
 import pytest
 
-from managers.cluster.learning_watchdog import JOB_DEADLINE_S, MEMORY_WAIT_S, LearningSnapshot, LearningWatchdog
-from managers.deciders.decision import build_wait
+from managers.cluster.learning_watchdog import JOB_DEADLINE_S, MEMORY_WAIT_S, LearningWatchdog, LearningWatchdogInputs
+from managers.deciders.decision import wait_condition
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.state.commands import Complete, Fail, HaltAll
-from managers.state.records.learners import DataCount
+from managers.state.records.learners import SelfplayCount
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, A, StateBuilder, selfplay, training_outcome
 
@@ -26,7 +26,7 @@ class Voter:
     def run(self, seconds=10, progress=None, **more):
         for _ in range(int(seconds) // 10):
             now = self.cluster.advance(10)
-            self.learning.update(LearningSnapshot(self.cluster.state, self.settings, now, progress or {}, **more))
+            self.learning.update(LearningWatchdogInputs(self.cluster.state, self.settings, now, progress or {}, **more))
             self.conditions.refresh()
         return {condition.subject: condition.reason for condition in self.conditions.active}
 
@@ -99,7 +99,7 @@ def test_lost_games_are_a_failure_only_the_second_time(cluster):
     voter = Voter(cluster)
     for expected in ({}, {"training": "Failing"}):
         job = cluster.enqueue_training()
-        cluster.do(Fail(job=job, fence=cluster.lease(job), reason="", retry_after_s=None, available=DataCount()))
+        cluster.do(Fail(job=job, fence=cluster.lease(job), reason="", retry_after_s=None, available=SelfplayCount()))
         assert voter.run() == expected
 
 
@@ -108,6 +108,6 @@ def test_run_that_fits_on_no_machine_is_reported(cluster, is_busy, limit_s):
     if is_busy:
         cluster.start_job(cluster.add_candidate(A))
     cluster.enqueue_training()
-    voter, waits = Voter(cluster), [build_wait(GAME, "training", "it needs 9 GB", is_stuck=True, lacks_memory=True)]
+    voter, waits = Voter(cluster), [wait_condition(GAME, "training", "it needs 9 GB", is_stuck=True, lacks_memory=True)]
     assert not voter.run(limit_s - 10, dispatch_waits=waits)
     assert voter.run(40, dispatch_waits=waits)["training"] == "Failing"

@@ -4,7 +4,7 @@ import time
 from pathlib import Path
 from types import SimpleNamespace
 
-from managers.cluster.heartbeats import NodeReport, RunningJob
+from managers.cluster.heartbeats import NodeReport, ReportedRunningJob
 from managers.cluster.last_contact import GossipObservation, champions_digest
 from managers.cluster.leader_summary import LeaderSummary, build_summary, trim_summary
 from managers.cluster.machine_reports import OWN_VERSIONS
@@ -67,7 +67,7 @@ def test_gossip_tells_who_has_all_champions_before_a_heartbeat_or_a_list_of_file
         node: GossipObservation(session, is_alive=True, champions=champions_digest(present))
         for node, session in (("b", 1), ("c", 0))  # what c has said in an earlier session does not count
     }
-    membership.gossip = SimpleNamespace(observations=lambda: observed)
+    membership.gossip = SimpleNamespace(member_observations=lambda: observed)
     for node in "bc":
         membership.record_heartbeat(node, NodeReport(session=1, versions=OWN_VERSIONS, champions=former), 1.0)
     assert membership.installed_champions(cluster.state, {"b": {}, "c": {}}) == {"b": present, "c": {}}
@@ -84,16 +84,19 @@ def test_the_leader_tells_of_silent_and_unfit_nodes_and_of_the_jobs_that_nodes_h
     progress = JobProgress(progress="12 games", silent_s=2.0)
     name = cluster.enqueue(selfplay())
     fence = cluster.start_job(name, "b")
-    jobs = (RunningJob(job=name, fence=fence, word=progress), RunningJob(job="another", fence=1, word=progress))
+    jobs = (
+        ReportedRunningJob(job=name, fence=fence, word=progress),
+        ReportedRunningJob(job="another", fence=1, word=progress),
+    )
     old = OWN_VERSIONS.model_copy(update={"rules": "f" * 64})
     membership.record_heartbeat("b", NodeReport(session=1, versions=old, jobs=jobs), 1020.0)
     told = membership.leader_summary(cluster.state, 1040.0)
     assert told.silent_s == {"c": 40.0}
     assert told.unfit["b"].startswith("plays by other rules")
     assert told.jobs == {name: progress}
-    assert membership.decide_revocations(cluster.state, 1060.0).commands == (ExpireLeases(node="b", session=1),)
+    assert membership.decide_lease_revocations(cluster.state, 1060.0).commands == (ExpireLeases(node="b", session=1),)
     membership._leadership = SimpleNamespace(is_leader=False)
-    assert not membership.decide_revocations(cluster.state, 1060.0).commands
+    assert not membership.decide_lease_revocations(cluster.state, 1060.0).commands
 
 
 def test_the_longest_word_fits_an_answer():
@@ -123,7 +126,7 @@ def test_the_leader_requeues_unnamed_jobs_but_does_not_count_the_time_in_which_i
     for at in (*range(61), *range(1000, 1100)):
         membership.record_heartbeat("b", NodeReport(session=1, versions=OWN_VERSIONS), at)
         membership.update(cluster.state, at)
-        if bodies := membership.decide_revocations(cluster.state, at).commands:
+        if bodies := membership.decide_lease_revocations(cluster.state, at).commands:
             break
     assert (at, [body.kind for body in bodies]) == (1061, ["release", "release"])
     assert "stalled" in membership.unfit_nodes(cluster.state, at)["b"]

@@ -15,10 +15,10 @@ def check_unreachable(observation, heartbeat_at, is_cut_off, **options):
     cluster = StateBuilder()
     cluster.join("b", session=2)
     membership = SimpleNamespace(
-        gossip=SimpleNamespace(observations=lambda: {"b": observation}, is_cut_off=is_cut_off),
+        gossip=SimpleNamespace(member_observations=lambda: {"b": observation}, is_cut_off=is_cut_off),
         sightings=SimpleNamespace(latest={"b": SimpleNamespace(at=heartbeat_at)}),
-        silent_s=lambda _state, _at: {},
-        observation_time=lambda at: at,
+        silent_nodes_s=lambda _state, _at: {},
+        stall_adjusted_now=lambda at: at,
     )
     reachability = Reachability("a", membership)
     for at in (90, 100):

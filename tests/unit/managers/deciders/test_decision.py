@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.decision import Decision, FailureStreak, build_wait, failure_backoff, failure_streak
+from managers.deciders.decision import Decision, FailureStreak, backoff_condition, failure_streak, wait_condition
 from managers.state.commands import Cancel, Fail, HaltAll
 from managers.state.records.jobs import LOSSES_MAX
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, selfplay, training
@@ -16,7 +16,7 @@ def cluster() -> StateBuilder:
 
 
 def test_decisions_add_up_in_order():
-    one = Decision((HaltAll(by="a", reason="x"),), (build_wait(GAME, "training", "x"),))
+    one = Decision((HaltAll(by="a", reason="x"),), (wait_condition(GAME, "training", "x"),))
     two = Decision((HaltAll(by="b", reason="y"),))
     assert [body.by for body in (one + two).commands if isinstance(body, HaltAll)] == ["a", "b"]
     assert (one + two).waits == one.waits
@@ -26,18 +26,18 @@ def test_decisions_add_up_in_order():
     ("count", "pause_s"), [(0, 0), (1, 60), (2, 120), (3, 240), (6, 1920), (7, 3600), (100, 3600), (10**6, 3600)]
 )
 def test_the_pause_doubles_up_to_an_hour(count, pause_s):
-    assert FailureStreak(count, 1000.0, "").pause_left_s(1000.0, 100) == pause_s
-    assert FailureStreak(count, 1000.0, "").pause_left_s(1000.0 + pause_s, 100) == 0
-    assert FailureStreak(count, 1000.0, "").pause_left_s(1e9, 100) == 0
+    assert FailureStreak(count, 1000.0, "").backoff_left_s(1000.0, 100) == pause_s
+    assert FailureStreak(count, 1000.0, "").backoff_left_s(1000.0 + pause_s, 100) == 0
+    assert FailureStreak(count, 1000.0, "").backoff_left_s(1e9, 100) == 0
 
 
 def test_after_so_many_failures_in_a_row_the_pause_is_the_longest():
-    assert [FailureStreak(count, 0.0, "").pause_left_s(0.0, 3) for count in (1, 2, 3)] == [60, 120, 3600]
+    assert [FailureStreak(count, 0.0, "").backoff_left_s(0.0, 3) for count in (1, 2, 3)] == [60, 120, 3600]
 
 
 def test_without_failures_nothing_pauses(cluster: StateBuilder):
     assert failure_streak(cluster.state, GAME, "training").count == 0
-    assert failure_backoff(cluster.state, GAME, "training", cluster.now, 100) is None
+    assert backoff_condition(cluster.state, GAME, "training", cluster.now, 100) is None
 
 
 def test_failures_in_a_row_count_and_the_last_one_is_told(cluster: StateBuilder):
@@ -46,7 +46,7 @@ def test_failures_in_a_row_count_and_the_last_one_is_told(cluster: StateBuilder)
         cluster.fail_job(cluster.enqueue(training()), reason)
     assert failure_streak(cluster.state, GAME, "training") == FailureStreak(3, cluster.now, "third")
     cluster.advance(40)
-    assert failure_backoff(cluster.state, GAME, "training", cluster.now, 100) == build_wait(
+    assert backoff_condition(cluster.state, GAME, "training", cluster.now, 100) == wait_condition(
         GAME, "training", "failed 3 times in a row (third); next attempt in 200 s", is_stuck=True
     )
 

@@ -4,7 +4,7 @@ import pytest
 
 from managers.deciders.member_expiry import HOUR_S, MemberExpiryPolicy, SilenceAccumulator
 from managers.runtime.live_settings import LiveSettings
-from managers.state.commands import Join, Leave, SetVoters
+from managers.state.commands import Join, RemoveMember, SetVoters
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.builders.settings import build_settings
 
@@ -21,7 +21,7 @@ def gone(silent_h: dict[str, float], **node: float) -> list[str]:
         cluster.state, cluster.now, {name: HOUR_S * for_h for name, for_h in silent_h.items()}
     )
     for body in decision.commands:
-        assert isinstance(body, Leave)
+        assert isinstance(body, RemoveMember)
         cluster.do(body)
     return sorted({"a", "b", "spot", "voter"} - cluster.state.members.keys())
 
@@ -49,7 +49,9 @@ def test_an_invitation_ends_when_it_says_and_a_guest_that_has_come_stays():
         cluster.invite(name, for_s)
     cluster.join(names[2])
     silent_s = dict.fromkeys(names[:2], 1e9)
-    assert MemberExpiryPolicy(SETTINGS).decide(cluster.state, cluster.now, silent_s).commands == (Leave(node=names[0]),)
+    assert MemberExpiryPolicy(SETTINGS).decide(cluster.state, cluster.now, silent_s).commands == (
+        RemoveMember(node=names[0]),
+    )
 
 
 def test_a_silence_is_counted_over_a_change_of_the_leader():

@@ -59,7 +59,7 @@ class Churn:
             self.cluster.do(body)
         if wanted := {*self.cluster.state.voters}:
             before = self.group or frozenset({self.leader})
-            self.group = frozenset(voter_policy.next_voters(before, wanted, self.up, self.leader))
+            self.group = frozenset(voter_policy.next_single_voter_change(before, wanted, self.up, self.leader))
             self.check(before)
             if self.leader not in self.group:
                 self.leader = min(self.group & self.up)
@@ -99,7 +99,7 @@ def test_the_simulation_finds_a_successor_that_comes_before_its_predecessor_has_
         ready, extra = sorted(wanted - voters & heard), sorted(voters - wanted)
         return voters | {*ready[:1]} if wanted - voters else voters - {*extra[:1]}
 
-    monkeypatch.setattr(voter_policy, "next_voters", added_first)
+    monkeypatch.setattr(voter_policy, "next_single_voter_change", added_first)
     with pytest.raises(AssertionError, match="->"):
         random_run(0)
 

@@ -7,7 +7,7 @@ from managers.deciders.voter_policy import (
     STABLE_S,
     VoterPolicy,
     choose_voters,
-    describe_voter_wait,
+    describe_voter_shortage,
     find_better_leader,
 )
 from managers.state.commands import Drain, Join, SetVoters, TakeRole
@@ -223,4 +223,4 @@ def test_a_voter_that_people_have_chosen_stays():
 def test_it_says_what_it_waits_for(nodes: str, deaf: str, silent_s: dict[str, float], expected: str):
     cluster = cluster_of(nodes, deaf=deaf, spot="sz")
     wanted(cluster)
-    assert describe_voter_wait(cluster.state, silent_s) == expected
+    assert describe_voter_shortage(cluster.state, silent_s) == expected

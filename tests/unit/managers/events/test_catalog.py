@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import ValidationError
 
-from managers.events.catalog import CurriculumRebalanced, LoopHalted, TrainingCompleted, make_event
+from managers.events.catalog import CurriculumRebalanced, LoopHalted, TrainingCompleted, make_event_by_name
 from managers.events.event import DataEventType
 from ringrift_core.errors import RulesError
 
@@ -48,7 +48,7 @@ def test_any_other_name_is_refused(name: str):
 def test_any_payload_is_an_event_or_refused_by_name(name: str, payload: dict[str, object]):
     message = name
     try:
-        json.dumps(make_event(name, payload, "test", 1.0).as_json(), allow_nan=False)
+        json.dumps(make_event_by_name(name, payload, "test", 1.0).as_json(), allow_nan=False)
     except RulesError as error:
         message = str(error)
     assert message.startswith(name)
@@ -61,7 +61,7 @@ def test_an_event_of_a_transition_is_named_after_it():
 
 
 def test_an_event_cannot_be_changed_by_who_gets_it():
-    event = make_event("CURRICULUM_REBALANCED", {"weights": {"hex8_2p": 1.0}}, "test", 1.0)
+    event = make_event_by_name("CURRICULUM_REBALANCED", {"weights": {"hex8_2p": 1.0}}, "test", 1.0)
     assert isinstance(event, CurriculumRebalanced)
     with pytest.raises(ValidationError):
         event.at = 2.0

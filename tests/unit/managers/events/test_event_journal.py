@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from managers.events.catalog import make_event
+from managers.events.catalog import make_event_by_name
 from managers.events.event import DataEventType
 from managers.events.event_journal import (
     BEGINNING,
@@ -18,7 +18,7 @@ from managers.events.event_journal import (
     parse_cursor,
 )
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.commands import Command, CommandPayload, Enqueue, HaltAll, Join, ResumeAll
+from managers.state.commands import CommandEnvelope, CommandPayload, Enqueue, HaltAll, Join, ResumeAll
 from managers.state.records.tasks import SelfplayTask
 from managers.state.reducers.apply import apply
 from ringrift_core.errors import RulesError
@@ -37,13 +37,13 @@ def steps() -> Iterator[tuple[ClusterState, ClusterState, CommandResult]]:
     state = ClusterState()
     for number, body in enumerate(BODIES):
         before = state
-        state, result = apply(before, Command(client="c", sequence=number + 1, at=float(number + 1), body=body))
+        state, result = apply(before, CommandEnvelope(client="c", sequence=number + 1, at=float(number + 1), body=body))
         assert result.accepted
         yield before, state, result
 
 
 def local(name: str = "DAEMON_STARTED", daemon: str = "X"):
-    return make_event(name, {"daemon": daemon}, "here", 1.0).model_copy(update={"event_id": f"here/1/{daemon}"})
+    return make_event_by_name(name, {"daemon": daemon}, "here", 1.0).model_copy(update={"event_id": f"here/1/{daemon}"})
 
 
 def read_back(kept_max: int = 100) -> EventJournal:
@@ -156,7 +156,7 @@ def test_a_jump_is_told_to_who_was_before_it_and_is_a_gap_to_who_stands_within()
     journal.note_gap(4, 4)  # nothing came in between
     assert not journal.after((4, LAST), 10).gap
     journal.note_gap(4, 90)
-    missed = make_event("EVENTS_MISSED", {"node_id": NODE, "first_seq": 5, "last_seq": 90}, NODE, 1.0)
+    missed = make_event_by_name("EVENTS_MISSED", {"node_id": NODE, "first_seq": 5, "last_seq": 90}, NODE, 1.0)
     journal.append(missed)
     journal.advance(95)
     journal.append(local())

@@ -6,7 +6,7 @@ import pytest
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from managers.events.catalog import EVENTS, make_event
+from managers.events.catalog import EVENTS, make_event_by_name
 from managers.events.event import DataEventType, Event
 from managers.events.event_journal import EventFilter
 from managers.events.event_text import describe_event, event_importance
@@ -32,7 +32,7 @@ def least(name: DataEventType) -> Event:
     """An event with only the fields that it must have."""
     kind: type[BaseModel] = EVENTS[name]
     own = {key: it for key, it in kind.model_fields.items() if key not in Event.model_fields and it.is_required()}
-    return make_event(name, {key: value_of(key, it) for key, it in own.items()}, "here", 1.0)
+    return make_event_by_name(name, {key: value_of(key, it) for key, it in own.items()}, "here", 1.0)
 
 
 @pytest.mark.parametrize("name", list(DataEventType))
@@ -46,26 +46,26 @@ def test_every_event_is_a_sentence_also_when_most_is_unknown(name: DataEventType
 
 def test_a_promotion_says_how_strong_the_champion_is():
     more = {"version": 14, "new_elo": 1482.4, "elo_delta": 27.0}
-    event = make_event("MODEL_PROMOTED", {"config_key": GAME, "model_sha256": digest(7), **more}, "here", 1.0)
+    event = make_event_by_name("MODEL_PROMOTED", {"config_key": GAME, "model_sha256": digest(7), **more}, "here", 1.0)
     assert describe_event(event) == "hex8_2p has a new champion: v14, Elo 1482, +27 over the previous champion."
     assert event_importance(event) == "outcome"
 
 
 @pytest.mark.parametrize(("status", "weight"), [("running", "step"), ("failed", "trouble")])
 def test_a_service_is_trouble_only_while_it_is_down(status: str, weight: str):
-    event = make_event("DAEMON_STATUS_CHANGED", {"daemon": "SYNC", "status": status}, "here", 1.0)
+    event = make_event_by_name("DAEMON_STATUS_CHANGED", {"daemon": "SYNC", "status": status}, "here", 1.0)
     assert event_importance(event) == weight
 
 
 def test_one_outcome_is_told_of_a_gauntlet():
     """That it was lost is told by MODEL_PROMOTION_FAILED, which has the reason."""
     payload = {"config_key": GAME, "games_played": 50, "model_sha256": digest(7)}
-    found = [make_event("EVALUATION_COMPLETED", {**payload, "passed": it}, "here", 1.0) for it in (True, False)]
+    found = [make_event_by_name("EVALUATION_COMPLETED", {**payload, "passed": it}, "here", 1.0) for it in (True, False)]
     assert [event_importance(it) for it in found] == ["outcome", "step"]
 
 
 def test_a_filter_takes_what_fits_all_its_parts():
-    event = make_event("TRAINING_STARTED", {"config_key": GAME, "node_id": "b"}, "cluster", 1.0)
+    event = make_event_by_name("TRAINING_STARTED", {"config_key": GAME, "node_id": "b"}, "cluster", 1.0)
     assert all(
         it.accepts(event)
         for it in (

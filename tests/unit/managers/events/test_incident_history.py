@@ -37,7 +37,7 @@ def run_node(folder, seq, events=()):
             router.publish(*event(ConditionRaised, "published by a program"))
             for kind, payload in events:
                 router.journal.advance(router.journal.end[0] + 1)
-                history.record(kind, payload)
+                history.publish_and_retain(kind, payload)
                 await history.save()
         for _ in range(20):
             router.publish("DAEMON_STARTED", {"daemon": "X"})

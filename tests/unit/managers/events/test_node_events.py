@@ -10,14 +10,14 @@ from managers.events.event import DataEventType
 from managers.events.event_router import EventRouter
 from managers.events.publishers import PROGRESS_S, NodeEventPublisher, ServiceEventPublisher
 from managers.machine.resource_monitor import ResourceSnapshot
-from managers.promotion.model_installer import file_condition
+from managers.promotion.model_installer import champion_file_condition
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.runtime.unschedulable import DISK_PRESSURE
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
-from managers.state.records.tasks import GateOptions, GauntletTask, Task
+from managers.state.records.tasks import GauntletOptions, GauntletTask, Task
 from ringrift_core.errors import RulesError
 from tests.support.builders.cluster_state import (
     GAME,
@@ -60,7 +60,7 @@ def job(task: Task, name: str = "j1") -> Job:
 
 
 def gauntlet() -> GauntletTask:
-    return GauntletTask(game=GAME, candidate=A, champion=B, candidate_number=1, seed=1, form=GateOptions())
+    return GauntletTask(game=GAME, candidate=A, champion=B, candidate_number=1, seed=1, form=GauntletOptions())
 
 
 # ---- transitions ----
@@ -207,7 +207,7 @@ def test_too_little_memory():
 @pytest.mark.parametrize("found", [None, B])
 def test_a_damaged_canonical_file(found: str | None):
     node = Node()
-    node.events.publish_damaged_champion(file_condition("Damaged", "it is strange", GAME, found), A)
+    node.events.publish_damaged_champion(champion_file_condition("Damaged", "it is strange", GAME, found), A)
     payload = {"config_key": GAME, "node_id": "n1", "path": f"models/canonical_{GAME}.pth", "expected_sha256": A}
     assert node.told() == [("CANONICAL_DAMAGED", payload if found is None else {**payload, "found_sha256": B})]
 
@@ -242,7 +242,7 @@ def of_a_node() -> set[DataEventType]:
     node.events.publish_progress(job(gauntlet(), "j2"), GAUNTLET_ROW)
     node.events.publish_low_resources(RESOURCES, "/data")
     node.events.publish_low_resources(ResourceSnapshot(0, 1, 0, 1, 0.0, 0, 1, "memory: none"), "/data")
-    node.events.publish_damaged_champion(file_condition("Damaged", "gone", GAME), A)
+    node.events.publish_damaged_champion(champion_file_condition("Damaged", "gone", GAME), A)
     node.events.publish_curriculum({GAME: 1.0}, {})
     node.events.publish_events_missed(3, 9)
     node.events.publish_games_copied(GAME, 17)

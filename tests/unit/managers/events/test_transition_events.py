@@ -7,8 +7,8 @@ from managers.events.transition_events import GAME_EVENTS, JOB_EVENTS, NO_REASON
 from managers.state import commands as asked
 from managers.state.cluster_state import TransitionKind
 from managers.state.records import jobs
-from managers.state.records.learners import DataCount
-from managers.state.records.tasks import AgentRating, GateOptions
+from managers.state.records.learners import SelfplayCount
+from managers.state.records.tasks import AgentRating, GauntletOptions
 from tests.support.builders.cluster_state import (
     GAME,
     START,
@@ -71,9 +71,9 @@ def test_silent_transitions_are_told_as_nothing(cluster: EventRecorder):
         asked.Join(node="n2", session=1, cores=2),
         asked.TakeRole(role="LEADER", node="n2", session=1, lease_s=5),
         asked.Drain(node="n2"),
-        asked.Leave(node="n2"),
+        asked.RemoveMember(node="n2"),
         asked.AddNet(game=GAME, sha256=B, size_bytes=1, version=1, parent=None),
-        asked.HoldRollbacks(game=GAME, reason="a look"),
+        asked.SuspendAutoRollbacks(game=GAME, reason="a look"),
     ):
         result = cluster.do(body)
         assert {it.what for it in result.transitions} <= set(SILENT)
@@ -131,7 +131,7 @@ def test_an_assigned_job_says_to_whom_and_which_attempt_it_is(cluster: EventReco
 def test_a_training_that_begins(cluster: EventRecorder):
     job = cluster.enqueue(training())
     fence = cluster.lease(job)
-    assert cluster.told(asked.Start(job=job, fence=fence)) == [
+    assert cluster.told(asked.MarkJobStarted(job=job, fence=fence)) == [
         ("WORK_STARTED", {**work(job, "training"), "node_id": "n1", "fence": fence}),
         ("TRAINING_STARTED", {"config_key": GAME, "job_id": job, "node_id": "n1", "steps": 100, "samples": 1000}),
     ]
@@ -140,7 +140,7 @@ def test_a_training_that_begins(cluster: EventRecorder):
 def test_a_gauntlet_that_begins(cluster: EventRecorder):
     job = cluster.add_candidate(A)
     fence = cluster.lease(job)
-    told = cluster.told(asked.Start(job=job, fence=fence))
+    told = cluster.told(asked.MarkJobStarted(job=job, fence=fence))
     assert told[1:] == [("EVALUATION_STARTED", {"config_key": GAME, "job_id": job, "model_sha256": A})]
 
 
@@ -149,7 +149,7 @@ def test_selfplay_and_canaries_begin_as_work_alone(cluster: EventRecorder, kind)
     cluster.add_champion(A)
     job = cluster.enqueue(selfplay() if kind == "selfplay" else canary(A))
     fence = cluster.lease(job)
-    assert cluster.names(asked.Start(job=job, fence=fence)) == ["WORK_STARTED"]
+    assert cluster.names(asked.MarkJobStarted(job=job, fence=fence)) == ["WORK_STARTED"]
 
 
 def test_selfplay_that_is_done(cluster: EventRecorder):
@@ -162,7 +162,7 @@ def test_selfplay_that_is_done(cluster: EventRecorder):
 
 
 def test_a_training_that_is_done(cluster: EventRecorder):
-    job = cluster.enqueue(training(gate=GateOptions()))
+    job = cluster.enqueue(training(gate=GauntletOptions()))
     fence = cluster.start_job(job)
     cluster.now += 100
     made = training_outcome(A).model_copy(update={"losses": {"total": 2.5, "policy": 1.5}})
@@ -269,7 +269,7 @@ def test_other_work_that_is_given_up_is_no_failed_training(cluster: EventRecorde
 
 def test_a_job_that_is_given_back_is_queued(cluster: EventRecorder):
     job = cluster.enqueue(training())
-    release = asked.Release(job=job, fence=cluster.lease(job), reason="it stops")
+    release = asked.RequeueJob(job=job, fence=cluster.lease(job), reason="it stops")
     assert cluster.told(release) == [("WORK_QUEUED", work(job, "training"))]
 
 
@@ -306,7 +306,9 @@ def test_jobs_that_are_lost_with_their_node_are_tried_again_until_they_are_given
 
 def test_counted_games_are_told_as_those_that_are_new(cluster: EventRecorder):
     def counted(node: str, games: int, rows: int) -> list[tuple[str, dict[str, object]]]:
-        return cluster.told(asked.ReportDataCount(game=GAME, node=node, count=DataCount(games=games, rows=rows)))
+        return cluster.told(
+            asked.ReportSelfplayCount(game=GAME, node=node, count=SelfplayCount(games=games, rows=rows))
+        )
 
     for node in ("n1", "n2"):
         cluster.join(node)

@@ -54,7 +54,7 @@ class Lab(StateBuilder):
             self.apply_decision(Dispatcher(SETTINGS, SelfplayScheduler(SETTINGS)).decide(self.state, now, unfit))
         for job in self.state.jobs.active_trials():
             if job.status == "leased":
-                self.do(commands.Start(job=job.id, fence=job.fence))
+                self.do(commands.MarkJobStarted(job=job.id, fence=job.fence))
         return self.state.jobs.active_trials()
 
     def completion(self, job, extra=0):
@@ -105,7 +105,7 @@ def test_rented_gpus_run_the_trials_and_the_loop_gets_other_ones():
 def test_trials_wait_at_no_cost_when_the_gpus_are_gone():
     lab = Lab(nodes=1, rented=1)
     lab.start()
-    lab.do(commands.Leave(node=lab.tick()[0].node))
+    lab.do(commands.RemoveMember(node=lab.tick()[0].node))
     lab.tick(0)
     assert [job.node for job in lab.tick(9999)] == [None]
     assert "Waiting for a machine that offers a GPU" in lab.report().summary
@@ -244,7 +244,7 @@ def test_players_are_fixed_at_the_start():
         "expert-v1:8",
         "level:novice",
     ]
-    assert plan.design.nets == (digest(1), digest(2))
+    assert plan.design.required_net_digests == (digest(1), digest(2))
 
 
 @pytest.mark.parametrize(

@@ -45,8 +45,8 @@ def counted(table: ShardTable, *, is_alone: bool = False) -> tuple[int, int]:
 def test_what_has_counted_still_does_after_a_restart_and_after_it_is_deleted(folder: NodeFolder):
     table, stems = started(folder), put(folder, 3)
     assert counted(table) == (0, 3)
-    table.announce(stems[:2])
-    table.announce(stems[1:2])
+    table.mark_replicated(stems[:2])
+    table.mark_replicated(stems[1:2])
     assert counted(table) == counted(started(folder)) == (4, 1)
     assert table.delete(ref for ref in table.list_shards_blocking() if ref.stem == stems[0]) == 1
     assert counted(table) == counted(started(folder)) == (4, 1)
@@ -54,11 +54,11 @@ def test_what_has_counted_still_does_after_a_restart_and_after_it_is_deleted(fol
 
 def test_a_shard_that_was_announced_just_before_a_kill_is_announced_again_and_counts_once(folder: NodeFolder):
     stems = put(folder, 1)
-    started(folder).announce(stems)
+    started(folder).mark_replicated(stems)
     for before in ((0, 1), (2, 0)):
         table = started(folder)
         assert counted(table) == before
-        table.announce(stems)
+        table.mark_replicated(stems)
         assert counted(table) == (2, 0)
 
 
@@ -132,7 +132,7 @@ def test_a_folder_and_the_index_are_read_again_only_after_a_change(folder: NodeF
     stems = put(folder, 1)
     os.utime(folder.shards(GAME), (0, 0))
     assert [count(), count(), count()] == [["list", "index"], ["list"], []]
-    table.announce(stems)
+    table.mark_replicated(stems)
     assert [count(), count()] == [["index"], []]
 
 

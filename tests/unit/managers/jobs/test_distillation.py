@@ -36,7 +36,7 @@ class Trainer(JobManagerHarness):
         self.arch = "micro"
         write = Proposer(self.consensus, "a/1/DISTILLATION", lambda: cluster.now).propose_once
         role = ExclusiveRole(DISTILLATION_LEADER, "a", 1, cluster, write, lambda: cluster.now)
-        training = distillation.BackgroundTraining(self.manager, self.inputs, cluster, self.machine)
+        training = distillation.LocalTrainingRunner(self.manager, self.inputs, cluster, self.machine)
         self.made = DistillationService(training, role, lambda: cluster.now)
         self.made._registry = SimpleNamespace(production=lambda _: SimpleNamespace(arch=self.arch))
         net = self.manager.host.folder.net(SMALL)

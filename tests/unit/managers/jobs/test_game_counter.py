@@ -9,10 +9,10 @@ import pytest
 from managers.files.guest_shard_log import GuestShardLog
 from managers.files.shard_table import ShardTable
 from managers.jobs import game_counter
-from managers.jobs.game_counter import INCOMING_AGE_S, GameCounter
+from managers.jobs.game_counter import INCOMING_AGE_S, GameCountReporter
 from managers.machine.node_folder import NodeFolder
-from managers.state.commands import ReportDataCount
-from managers.state.records.learners import DataCount
+from managers.state.commands import ReportSelfplayCount
+from managers.state.records.learners import SelfplayCount
 from ringrift_core.config.schema import Settings
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S
 from tests.support.builders.cluster_state import GAME, START, StateBuilder
@@ -28,21 +28,21 @@ def folder(tmp_path: Path) -> NodeFolder:
     return made
 
 
-def counter_of(settings: Settings, folder: NodeFolder) -> GameCounter:
+def counter_of(settings: Settings, folder: NodeFolder) -> GameCountReporter:
     """A counter of a node that has started without shards."""
     table = ShardTable(folder, advancing_clock())
     table.list_shards_blocking()
-    return GameCounter(settings.node.node_id, folder, table)
+    return GameCountReporter(settings.node.node_id, folder, table)
 
 
 def test_an_index_that_knows_fewer_games_than_were_counted_is_told(folder: NodeFolder):
     """Or nobody knows why new games do not count."""
     settings, cluster = build_settings(GAME), StateBuilder("a")
     counter = counter_of(settings, folder)
-    assert counter.decide(cluster.state).waits == ()
+    assert counter.decide_count_updates(cluster.state).waits == ()
     cluster.join(settings.node.node_id)
-    cluster.do(ReportDataCount(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
-    decision = counter.decide(cluster.state)
+    cluster.do(ReportSelfplayCount(game=GAME, node=settings.node.node_id, count=SelfplayCount(games=5, rows=50)))
+    decision = counter.decide_count_updates(cluster.state)
     assert decision.commands == ()
     assert "has 0 games, but 5 were counted before" in decision.waits[0].message
 
@@ -70,13 +70,13 @@ def test_only_announced_shards_count_and_fetched_ones_never(folder: NodeFolder):
     write_fake_shard(folder.fetched_shards(GAME), b"of another node", rows=1000)
     cluster.join("n1")
     cluster.join("n2")
-    counter.shards.announce([second.stem])
-    (body,) = counter.decide(cluster.state).commands
-    assert isinstance(body, ReportDataCount)
+    counter.shards.mark_replicated([second.stem])
+    (body,) = counter.decide_count_updates(cluster.state).commands
+    assert isinstance(body, ReportSelfplayCount)
     assert (body.count.games, body.count.rows) == (2, 20)
-    counter.shards.announce([first.stem])
-    (body,) = counter.decide(cluster.state).commands
-    assert isinstance(body, ReportDataCount)
+    counter.shards.mark_replicated([first.stem])
+    (body,) = counter.decide_count_updates(cluster.state).commands
+    assert isinstance(body, ReportSelfplayCount)
     assert (body.count.games, body.count.rows) == (4, 30)
 
 
@@ -86,9 +86,9 @@ def test_shards_that_wait_for_a_copy_are_told(folder: NodeFolder):
     write_fake_shard(folder.shards(GAME), b"games")
     cluster.join("another")
     cluster.join(settings.node.node_id)
-    cluster.do(ReportDataCount(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
+    cluster.do(ReportSelfplayCount(game=GAME, node=settings.node.node_id, count=SelfplayCount(games=5, rows=50)))
     assert (
-        counter.decide(cluster.state).waits[0].message
+        counter.decide_count_updates(cluster.state).waits[0].message
         == "1 shards will be counted once another node has verified a copy"
     )
 
@@ -108,21 +108,23 @@ def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder,
     """Voters refuse the reports of guests, except those of earlier releases."""
     settings, cluster, guest = build_settings(GAME), StateBuilder("a"), "guest.0123abcd"
     cluster.join(guest)
-    made = {guest: DataCount(games=5, rows=50), "guest.ffffffff": DataCount(games=7, rows=70)}
+    made = {guest: SelfplayCount(games=5, rows=50), "guest.ffffffff": SelfplayCount(games=7, rows=70)}
     monkeypatch.setattr(GuestShardLog, "counts_by_guest", lambda _games, game: made if game == GAME else {})
     counter = counter_of(settings, folder)
-    assert counter.decide(cluster.state).commands == (ReportDataCount(game=GAME, node=guest, count=made[guest]),)
-    cluster.do(ReportDataCount(game=GAME, node=guest, count=made[guest]))
-    assert counter.decide(cluster.state).commands == ()
+    assert counter.decide_count_updates(cluster.state).commands == (
+        ReportSelfplayCount(game=GAME, node=guest, count=made[guest]),
+    )
+    cluster.do(ReportSelfplayCount(game=GAME, node=guest, count=made[guest]))
+    assert counter.decide_count_updates(cluster.state).commands == ()
 
     write_fake_shard(folder.shards(GAME), b"games")
     node = settings.node.model_copy(update={"node_id": guest})
     own = counter_of(settings.model_copy(update={"node": node}), folder)
     cluster.join("guest.ffffffff")
-    cluster.do(ReportDataCount(game=GAME, node="guest.ffffffff", count=DataCount(games=1)))
+    cluster.do(ReportSelfplayCount(game=GAME, node="guest.ffffffff", count=SelfplayCount(games=1)))
     uncounted = StateBuilder(guest)
     uncounted.join()
-    assert [len(own.decide(uncounted.state).commands) for _ in range(3)] == [1, 0, 0]
+    assert [len(own.decide_count_updates(uncounted.state).commands) for _ in range(3)] == [1, 0, 0]
 
 
 @pytest.mark.parametrize(("members", "is_paced"), [(game_counter.UNPACED_MAX, False), (200, True)])
@@ -134,15 +136,15 @@ def test_the_nodes_of_a_large_cluster_report_their_counts_less_often(
     for name in (settings.node.node_id, *(f"n{number}" for number in range(1, members))):
         cluster.join(name)
     counter = counter_of(settings, folder)
-    counter.shards.announce([write_fake_shard(folder.shards(GAME), b"one").stem])
-    cluster.do(*counter.decide(cluster.state).commands)
-    counter.shards.announce([write_fake_shard(folder.shards(GAME), b"two").stem])
-    assert bool(counter.decide(cluster.state).commands) != is_paced
+    counter.shards.mark_replicated([write_fake_shard(folder.shards(GAME), b"one").stem])
+    cluster.do(*counter.decide_count_updates(cluster.state).commands)
+    counter.shards.mark_replicated([write_fake_shard(folder.shards(GAME), b"two").stem])
+    assert bool(counter.decide_count_updates(cluster.state).commands) != is_paced
     now[0] += 2 * members / game_counter.COUNTS_PER_S_MAX
-    assert counter.decide(cluster.state).commands
+    assert counter.decide_count_updates(cluster.state).commands
 
 
 def test_a_node_counts_whichever_game_the_leader_had_it_play(folder: NodeFolder):
     settings, cluster = build_settings("square19_4p"), StateBuilder("a")
     write_fake_shard(folder.shards(GAME), b"games")
-    assert [body.game for body in counter_of(settings, folder).decide(cluster.state).commands] == [GAME]
+    assert [body.game for body in counter_of(settings, folder).decide_count_updates(cluster.state).commands] == [GAME]

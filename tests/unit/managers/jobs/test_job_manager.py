@@ -18,12 +18,12 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import (
     Assign,
     Cancel,
-    Command,
+    CommandEnvelope,
     CommandPayload,
     Enqueue,
     Fail,
     HaltAll,
-    Release,
+    RequeueJob,
     ResumeAll,
     decode,
 )
@@ -37,7 +37,7 @@ from managers.state.ports import (
     LaunchError,
     LaunchRequest,
     LeftoverJob,
-    NoJobInputs,
+    NoOpInputFetcher,
 )
 from managers.state.proposer import Proposer
 from managers.state.records.jobs import Job
@@ -72,7 +72,7 @@ class State:
         return self.state.seq
 
     async def propose(self, body: bytes, timeout_s: float) -> CommandResult:
-        command: Command = decode(body)
+        command: CommandEnvelope = decode(body)
         self.bodies.append(command.body)
         await asyncio.sleep(self.slow_s)
         if self.refuses(command.body):
@@ -152,7 +152,7 @@ class JobManagerHarness:
             lambda _, report: self.reports.append(report),
             grants or GpuAllocator(lambda _devices: 1),
         )
-        self.inputs = inputs or NoJobInputs()
+        self.inputs = inputs or NoOpInputFetcher()
         self.machine = SimpleNamespace(unfit_message="")
 
     @property
@@ -321,7 +321,7 @@ def test_a_part_is_run_within_its_limits_and_completed(tmp_path: Path):
     cluster = SplitGauntletState()
     cluster.member("b")
     whole = cluster.gauntlet()
-    cluster.do(Release(job=whole.id, fence=cluster.fence, reason="to another node"))
+    cluster.do(RequeueJob(job=whole.id, fence=cluster.fence, reason="to another node"))
     cluster.start_job(whole.id, "b")
     part = cluster.part()
     node, name = JobManagerHarness(tmp_path, cluster), assigned(cluster, part)

@@ -9,7 +9,7 @@ from managers.state.records.jobs import Job
 from managers.state.records.tasks import (
     CanaryOutcome,
     CanaryTask,
-    GateOptions,
+    GauntletOptions,
     GauntletOutcome,
     GauntletTask,
     SelfplayOutcome,
@@ -27,7 +27,7 @@ RATING = {"sha256": A, "sims": 64, "elo": 1300.0, "margin": 20.0, "link": "measu
 TASKS: dict[str, Task] = {
     "selfplay": selfplay(),
     "training": training(),
-    "gauntlet": GauntletTask(game=GAME, candidate=A, champion=B, candidate_number=1, seed=1, form=GateOptions()),
+    "gauntlet": GauntletTask(game=GAME, candidate=A, champion=B, candidate_number=1, seed=1, form=GauntletOptions()),
     "canary": CanaryTask(game=GAME, model=A, opponents=(B,), number=0, games=16, seed=1),
 }
 DONE: dict[str, dict[str, Any]] = {

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.jobs.offline_selfplay import JOB_PREFIX, OFFLINE_MAX_S, START_DELAY_S, OfflineSelfplay
+from managers.jobs.offline_selfplay import JOB_PREFIX, OFFLINE_MAX_S, START_DELAY_S, NoQuorumSelfplay
 from managers.machine.gpu_probe import Gpu
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Cancel, Drain, HaltAll
@@ -23,11 +23,11 @@ class Alone(JobManagerHarness):
     def __init__(self, root: Path, cluster: StateBuilder) -> None:
         super().__init__(root, cluster)
         self.now = 0.0
-        self.own = OfflineSelfplay(self.manager, self.machine, lambda: self.now)
+        self.own = NoQuorumSelfplay(self.manager, self.machine, lambda: self.now)
 
     async def look(self, group: asyncio.TaskGroup, trouble: str = TROUBLE, after_s: float = 0.0) -> None:
         self.now += after_s
-        await self.own.update(self.consensus.state, trouble, group)
+        await self.own.start_or_stop_processes(self.consensus.state, trouble, group)
 
     @property
     def played(self) -> list[FakeChild]:

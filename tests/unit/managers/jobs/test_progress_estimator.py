@@ -7,11 +7,13 @@ from pydantic import ValidationError
 
 from managers.jobs.job_progress import ProgressMetrics, build_job_progress
 from managers.jobs.progress_estimator import FINISH_S, ProgressEstimator
-from managers.state.records.tasks import CanaryTask, GateOptions, GauntletTask, SelfplayTask, Task, TrainingTask
+from managers.state.records.tasks import CanaryTask, GauntletOptions, GauntletTask, SelfplayTask, Task, TrainingTask
 from tests.support.builders.cluster_state import GAME, digest
 
 TRAINING = TrainingTask(game=GAME, seed=1, steps=1500, rows_made=1, games_made=1)
-GAUNTLET = GauntletTask(game=GAME, candidate=digest(1), champion=None, candidate_number=1, seed=1, form=GateOptions())
+GAUNTLET = GauntletTask(
+    game=GAME, candidate=digest(1), champion=None, candidate_number=1, seed=1, form=GauntletOptions()
+)
 SELFPLAY = SelfplayTask(game=GAME, model="heuristic", sims=16)
 CANARY = CanaryTask(game=GAME, model=digest(1), opponents=("heuristic",), number=0, games=2, seed=1)
 

@@ -150,9 +150,9 @@ def test_a_report_is_a_sign_of_work_and_a_beat_only_when_it_counts_on():
 
 def test_a_job_that_waits_for_its_reader_is_not_silent():
     signs = ActivityTracker(0.0)
-    signs.set_waiting(waiting=True, now=1.0)
+    signs.set_blocked_on_reader(waiting=True, now=1.0)
     assert signs.silent_s(1000.0) == 0.0
-    signs.set_waiting(waiting=False, now=1000.0)
+    signs.set_blocked_on_reader(waiting=False, now=1000.0)
     assert signs.silent_s(1003.0) == 3.0
 
 

@@ -5,9 +5,9 @@ import json
 
 import pytest
 
-from managers.deciders.learning.net_growth import RivalNet, find_rival
+from managers.deciders.learning.net_growth import RivalNet, find_rival_net_to_train
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.scheduling.child_jobs import decide_rivals
+from managers.deciders.scheduling.child_jobs import decide_rival_training
 from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Cancel, Complete
 from managers.state.ports import ExitCause
@@ -58,7 +58,7 @@ class Keeper(JobManagerHarness):
             self.loop.start_job(self.job, "b")
         settings = build_settings(training=training)
         return self.loop.apply_decision(
-            decide_rivals(settings, TrainingCoordinator(settings), self.loop.state, self.loop.now)
+            decide_rival_training(settings, TrainingCoordinator(settings), self.loop.state, self.loop.now)
         )
 
     def reconcile(self):
@@ -92,11 +92,11 @@ def keeper(tmp_path):
 
 
 def test_it_needs_a_lost_contest_a_second_machine_and_a_free_choice_of_size():
-    assert find_rival(after_contest().state, GAME, build_settings(training=TWO)) == RivalNet("a", "micro")
-    assert find_rival(after_contest(schema=1).state, GAME, build_settings(training=TWO)) is None
-    assert find_rival(after_contest("micro").state, GAME, build_settings(training=TWO)) is None
-    assert find_rival(after_contest().state, GAME, build_settings()) is None
-    assert find_rival(after_contest().state, GAME, build_settings(training=TWO | {"size": "nano"})) is None
+    assert find_rival_net_to_train(after_contest().state, GAME, build_settings(training=TWO)) == RivalNet("a", "micro")
+    assert find_rival_net_to_train(after_contest(schema=1).state, GAME, build_settings(training=TWO)) is None
+    assert find_rival_net_to_train(after_contest("micro").state, GAME, build_settings(training=TWO)) is None
+    assert find_rival_net_to_train(after_contest().state, GAME, build_settings()) is None
+    assert find_rival_net_to_train(after_contest().state, GAME, build_settings(training=TWO | {"size": "nano"})) is None
 
 
 def test_the_status_names_the_net_and_its_node():

@@ -41,25 +41,25 @@ class Job:
     ],
 )
 def test_a_job_that_slurm_ended_for_lack_of_memory_says_so(monkeypatch, capsys, state, exit_code, code, is_for_memory):
-    assert slurm_job.forward_until_done(Job(monkeypatch, state, exit_code), []) == code
+    assert slurm_job.relay_output_until_exit(Job(monkeypatch, state, exit_code), []) == code
     assert ('{"event": "out_of_memory"}' in capsys.readouterr().out.splitlines()) is is_for_memory
 
 
 @pytest.mark.parametrize("state", ["COMPLETED", ""])
 def test_a_job_counts_whose_end_appears_two_minutes_late(monkeypatch, state):
-    assert slurm_job.forward_until_done(Job(monkeypatch, state, 0, visible_at=120), []) == 0
+    assert slurm_job.relay_output_until_exit(Job(monkeypatch, state, 0, visible_at=120), []) == 0
 
 
 @pytest.mark.parametrize(("state", "beats"), [("SUSPENDED", True), ("STOPPED", True), ("RUNNING", False)])
 def test_a_suspended_job_does_not_count_as_hung(monkeypatch, capsys, state, beats):
-    assert slurm_job.forward_until_done(Job(monkeypatch, state, 0, visible_at=1000), []) == 0
+    assert slurm_job.relay_output_until_exit(Job(monkeypatch, state, 0, visible_at=1000), []) == 0
     assert (len(set(capsys.readouterr().out.splitlines())) > 30) is beats
 
 
 @pytest.mark.parametrize("state", ["REQUEUE_HOLD", slurm_job.NOT_LAUNCHED])
 def test_a_job_that_slurm_has_requeued_fails_and_leaves_the_queue(monkeypatch, state):
     job = Job(monkeypatch, state, None)
-    assert (slurm_job.forward_until_done(job, []), job.is_cancelled) == (2, True)
+    assert (slurm_job.relay_output_until_exit(job, []), job.is_cancelled) == (2, True)
 
 
 def test_options_are_those_of_old_versions_and_never_allow_a_requeue(monkeypatch, tmp_path: Path):

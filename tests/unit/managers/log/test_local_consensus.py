@@ -10,7 +10,7 @@ import pytest
 
 from managers.log import local_consensus
 from managers.log.durable_log import DurableLog
-from managers.log.local_consensus import LocalConsensus, LogSettings
+from managers.log.local_consensus import LocalConsensus, LogWriteLimits
 from managers.log.log_files import DiskFolder
 from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError, Consensus
@@ -38,7 +38,7 @@ class History:
 
 
 def consensus(files: FaultyFiles | DiskFolder, **given: int) -> LocalConsensus[State, int]:
-    return LocalConsensus(History(), DurableLog(files), LogSettings(**given))
+    return LocalConsensus(History(), DurableLog(files), LogWriteLimits(**given))
 
 
 async def propose_all(served: Consensus[State, int], bodies: list[bytes]) -> list[int]:
@@ -94,7 +94,7 @@ def test_a_write_takes_no_more_bodies_or_bytes_than_fit():
 
 def test_a_proposal_too_many_is_refused_and_forgotten():
     async def run() -> None:
-        async with LocalConsensus(History(), None, LogSettings(waiting_max=3)) as served:
+        async with LocalConsensus(History(), None, LogWriteLimits(waiting_max=3)) as served:
             found = await asyncio.gather(*(served.propose(body, WAIT_S) for body in bodies(5)), return_exceptions=True)
             assert found[:3] == [0, 1, 2]
             assert [type(error) for error in found[3:]] == [BusyError, BusyError]
@@ -332,7 +332,7 @@ class HungFiles(FaultyFiles):
 def test_a_hung_disk_delays_closing_only_as_agreed_and_its_proposals_are_refused():
     async def run() -> None:
         files = HungFiles(FaultyDisk())
-        async with LocalConsensus(History(), DurableLog(files), LogSettings(close_timeout_s=0.01)) as served:
+        async with LocalConsensus(History(), DurableLog(files), LogWriteLimits(close_timeout_s=0.01)) as served:
             files.hang = True
             waiting = asyncio.create_task(served.propose(b"a", WAIT_S))
             assert await asyncio.to_thread(files.reached.wait, WAIT_S)

@@ -5,8 +5,15 @@ from pathlib import Path
 import pynvml
 import pytest
 
-from managers.machine.driver_diagnosis import running_version
-from managers.machine.gpu_monitor import FORGET_S, PERIOD_S, GpuInventory, GpuMonitor, GpuUse, describe_idle_gpus
+from managers.machine.driver_diagnosis import loaded_driver_version
+from managers.machine.gpu_monitor import (
+    FORGET_S,
+    PERIOD_S,
+    GpuInventory,
+    GpuJobAllocation,
+    GpuProblemDetector,
+    describe_idle_gpus,
+)
 from managers.machine.gpu_probe import RETRY_S, Gpu, GpuProbe, GpuSnapshot
 from tests.support.system.gpu_driver_files import OPEN, write_driver, write_files, write_nvml_library, write_pci_devices
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
@@ -47,7 +54,7 @@ def test_an_upgrade_is_found_by_a_node_that_still_uses_the_old_library(tmp_path:
 
 @pytest.mark.parametrize(("text", "version"), [(OPEN, "580.65.06"), ("", ""), ("NVRM version: x\n", "")])
 def test_the_version_of_the_running_driver_is_read(tmp_path: Path, text: str, version: str):
-    assert running_version(write_driver(tmp_path, 1, version=text)) == version
+    assert loaded_driver_version(write_driver(tmp_path, 1, version=text)) == version
 
 
 def test_missing_device_files_come_with_the_command_that_makes_them(tmp_path: Path):
@@ -95,12 +102,14 @@ def test_a_container_without_gpus_is_told_how_to_get_them(tmp_path: Path, loaded
 
 def test_a_gpu_that_disappears_is_reported_for_a_week(tmp_path: Path):
     path, one, two = tmp_path / "gpus.json", Gpu(0, "H100", "GPU-aaaaaaaa-1"), Gpu(1, "H100", "GPU-bbbbbbbb-1")
-    assert GpuInventory(path, None).find_missing([one, two], 0.0) == ()
+    assert GpuInventory(path, None).update_and_find_missing([one, two], 0.0) == ()
     clock = Clock()
-    lacks = GpuMonitor(GpuInventory(path, None), clock, clock)  # after a restart of the node
+    lacks = GpuProblemDetector(GpuInventory(path, None), clock, clock)  # after a restart of the node
     (lack,) = lacks.find_conditions(GpuSnapshot((one,)))
     assert lack.summary.startswith("a GPU of this machine disappeared: H100 (GPU-bbbbbbbb); check dmesg")
-    assert len(GpuInventory(path, "0").find_missing([one], clock.now)) == 0, "the user has hidden the other one"
+    assert len(GpuInventory(path, "0").update_and_find_missing([one], clock.now)) == 0, (
+        "the user has hidden the other one"
+    )
     assert [*lacks.find_conditions(GpuSnapshot((one, two)))] == []
     assert len([*lacks.find_conditions(GpuSnapshot((one,)))]) == 1
     clock.now += FORGET_S
@@ -109,12 +118,15 @@ def test_a_gpu_that_disappears_is_reported_for_a_week(tmp_path: Path):
 
 def test_a_damaged_list_of_gpus_is_begun_anew(tmp_path: Path):
     (tmp_path / "gpus.json").write_text("{")
-    assert GpuInventory(tmp_path / "gpus.json", None).find_missing([Gpu(0, "H100", "GPU-a")], 0.0) == ()
-    assert GpuInventory(tmp_path / "nowhere" / "gpus.json", None).find_missing([Gpu(0, "H100", "GPU-a")], 0.0) == ()
+    assert GpuInventory(tmp_path / "gpus.json", None).update_and_find_missing([Gpu(0, "H100", "GPU-a")], 0.0) == ()
+    assert (
+        GpuInventory(tmp_path / "nowhere" / "gpus.json", None).update_and_find_missing([Gpu(0, "H100", "GPU-a")], 0.0)
+        == ()
+    )
 
 
 def test_a_broken_gpu_is_named():
-    (lack,) = GpuMonitor().find_conditions(GpuSnapshot((Gpu(0, trouble="NVML: GPU is lost"),)))
+    (lack,) = GpuProblemDetector().find_conditions(GpuSnapshot((Gpu(0, trouble="NVML: GPU is lost"),)))
     assert lack.summary == "GPU 0 cannot be used (NVML: GPU is lost); check dmesg and restart the machine"
 
 
@@ -123,22 +135,24 @@ def test_a_broken_gpu_is_named():
     [
         (
             12.0,
-            GpuUse({0: 1}, slots=1, cores=16),
+            GpuJobAllocation({0: 1}, slots=1, cores=16),
             "with 1 job; let more jobs share it: set jobs.gpu_slots_per_device to auto",
         ),
         (
             12.0,
-            GpuUse({0: 16}, cores=16),
+            GpuJobAllocation({0: 16}, cores=16),
             "with 16 jobs; use a larger net (`ringrift net new`), or find",
         ),
-        (40.0, GpuUse({0: 1}, slots=1, cores=16), ""),
-        (0.0, GpuUse({}, slots=1, cores=16), ""),  # no job has computed there
-        (None, GpuUse({0: 1}, slots=1, cores=16), ""),  # its driver does not report the load
+        (40.0, GpuJobAllocation({0: 1}, slots=1, cores=16), ""),
+        (0.0, GpuJobAllocation({}, slots=1, cores=16), ""),  # no job has computed there
+        (None, GpuJobAllocation({0: 1}, slots=1, cores=16), ""),  # its driver does not report the load
     ],
 )
-def test_a_gpu_that_idles_although_it_has_jobs_is_named_after_minutes(busy: float | None, use: GpuUse, words: str):
+def test_a_gpu_that_idles_although_it_has_jobs_is_named_after_minutes(
+    busy: float | None, use: GpuJobAllocation, words: str
+):
     clock, found = Clock(), list[str]()
-    lacks, gpus = GpuMonitor(monotonic=clock), GpuSnapshot((Gpu(0, "H100", "GPU-a", busy_percent=busy),))
+    lacks, gpus = GpuProblemDetector(monotonic=clock), GpuSnapshot((Gpu(0, "H100", "GPU-a", busy_percent=busy),))
     for _ in range(11):
         assert found == []
         found = [it.summary for it in lacks.find_conditions(gpus, use)]
@@ -148,5 +162,5 @@ def test_a_gpu_that_idles_although_it_has_jobs_is_named_after_minutes(busy: floa
 
 
 def test_idle_gpus_are_one_line():
-    text = describe_idle_gpus({0: 12.4, 3: 20.0}, GpuUse({0: 1, 3: 1}, slots=1, cores=16), 4)
+    text = describe_idle_gpus({0: 12.4, 3: 20.0}, GpuJobAllocation({0: 1, 3: 1}, slots=1, cores=16), 4)
     assert text.startswith("2 GPUs were busy for only 12 to 20 % of the last 5 minutes with 1 job each; let more jobs")

@@ -8,10 +8,10 @@ import pytest
 
 from managers.machine import state_manager
 from managers.machine.local_state_saver import SAMPLE_S, TREND_SAMPLES, LocalStateSaver
-from managers.machine.node_store import RefusalCount, ResourceSample
+from managers.machine.node_store import RefusedRequestCount, ResourceSample
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.machine.state_manager import StateManager
-from managers.machine.trend_conditions import find_trend_conditions, forecast_disk_full
+from managers.machine.trend_conditions import find_disk_and_refusal_trends, forecast_disk_full
 from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
@@ -93,10 +93,10 @@ def test_a_file_that_cannot_be_written_is_told_once_and_tried_again(
             keeper = world.create_saver(kept)
             for _ in range(3):
                 await keeper.save_once()
-            assert [condition.detail for condition in keeper.conditions("a")] == ["the disk is full"]
+            assert [condition.detail for condition in keeper.save_failure_conditions("a")] == ["the disk is full"]
             full[0] = False
             await keeper.save_once()
-            assert not list(keeper.conditions("a"))
+            assert not list(keeper.save_failure_conditions("a"))
             return len(await kept.samples())
 
     with caplog.at_level(logging.INFO):
@@ -131,10 +131,10 @@ def test_a_disk_that_does_not_fill_soon_or_is_full_already_is_not_foreseen(first
 def test_calls_that_a_node_refuses_again_and_again_are_a_lack_with_what_to_do():
     now, hour = 3600.0 * 101.5, 101
     refusals = [
-        RefusalCount(hour, "clock_off", 75), RefusalCount(hour, "unknown_sender", 59),
-        RefusalCount(hour - 2, "other_cluster", 900), RefusalCount(hour, "wrong_token", 900),
+        RefusedRequestCount(hour, "clock_off", 75), RefusedRequestCount(hour, "unknown_sender", 59),
+        RefusedRequestCount(hour - 2, "other_cluster", 900), RefusedRequestCount(hour, "wrong_token", 900),
     ]  # fmt: skip
-    (lack,) = find_trend_conditions((), refusals, 0, now)
+    (lack,) = find_disk_and_refusal_trends((), refusals, 0, now)
     assert (lack.type, lack.value) == ("NetworkDegraded", 75)
     assert lack.summary.startswith(
         "it refused 75 calls from other nodes within an hour: their clocks differ from its own"

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from managers.cluster.self_report import OwnMemberFields, build_join_command
-from managers.machine.resource_monitor import ResourceMonitor, check_min_memory
+from managers.machine.resource_monitor import ResourceMonitor, explain_low_memory
 from ringrift_core.system.capacity import UsableMemory
 from tests.support.builders.settings import build_settings
 
@@ -54,7 +54,7 @@ def test_it_looks_at_the_disk_of_the_data_folder(tmp_path: Path):
 )
 def test_too_little_memory_is_refused_with_what_to_do(wanted, memory, disabled, refused):
     settings = build_settings(safety={"min_memory_gb": wanted}, node={"disable_local_tasks": disabled})
-    reason = check_min_memory(settings, int(memory))
+    reason = explain_low_memory(settings, int(memory))
     assert (reason is not None) is refused
     if reason:
         assert reason.startswith(

@@ -21,7 +21,7 @@ from managers.machine.node_store import (
     VALUE_BYTES_MAX,
     Json,
     NodeStore,
-    RefusalCount,
+    RefusedRequestCount,
     ResourceSample,
 )
 from managers.machine.resource_monitor import ResourceSnapshot
@@ -157,7 +157,7 @@ def test_a_sample_sums_up_the_gpus_that_work():
 def test_refusals_are_counted_by_hour_and_code_for_seven_days(path: Path):
     now = [NOW]
 
-    async def work(state: StateManager) -> tuple[RefusalCount, ...]:
+    async def work(state: StateManager) -> tuple[RefusedRequestCount, ...]:
         await state.count_refusal("replayed")
         now[0] += HOUR_S
         await state.count_refusal("replayed", 2)
@@ -169,9 +169,9 @@ def test_refusals_are_counted_by_hour_and_code_for_seven_days(path: Path):
 
     hour = int(NOW // HOUR_S)
     assert during(path, work, lambda: now[0]) == (
-        RefusalCount(hour + 1, "malformed", 1),
-        RefusalCount(hour + 1, "replayed", 3),
-        RefusalCount(hour + 1 + 7 * 24, "late", 1),
+        RefusedRequestCount(hour + 1, "malformed", 1),
+        RefusedRequestCount(hour + 1, "replayed", 3),
+        RefusedRequestCount(hour + 1 + 7 * 24, "late", 1),
     )
 
 
@@ -329,13 +329,13 @@ def test_sqlite_is_touched_by_the_threads_own_thread_only(path: Path, monkeypatc
 
 def test_a_thousand_writes_share_few_transactions_and_all_are_there(path: Path, monkeypatch: pytest.MonkeyPatch):
     transactions: list[int] = []
-    write = NodeStore.write
+    write = NodeStore.run_transaction
 
     def counted(store: NodeStore, actions) -> None:
         transactions.append(len(actions))
         write(store, actions)
 
-    monkeypatch.setattr(NodeStore, "write", counted)
+    monkeypatch.setattr(NodeStore, "run_transaction", counted)
 
     async def work(state: StateManager) -> None:
         await asyncio.gather(*(state.count_refusal(f"code {number % 7}") for number in range(1000)))
@@ -362,14 +362,14 @@ class Hang:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.reached, self.go = threading.Event(), threading.Event()
-        write = NodeStore.write
+        write = NodeStore.run_transaction
 
         def slow(store: NodeStore, actions) -> None:
             self.reached.set()
             self.go.wait(30)
             write(store, actions)
 
-        monkeypatch.setattr(NodeStore, "write", slow)
+        monkeypatch.setattr(NodeStore, "run_transaction", slow)
 
 
 def test_what_waits_for_the_disk_is_bounded(path: Path, monkeypatch: pytest.MonkeyPatch):

@@ -7,11 +7,11 @@ import pytest
 
 from managers.cluster.machine_reports import MachineCondition
 from managers.machine.gpu_probe import Gpu, GpuProbe
-from managers.machine.hardware import detect_hardware
-from managers.machine.throttling import ConditionStartTimes, find_throttling
+from managers.machine.hardware import read_cpu_and_boot_id
+from managers.machine.throttling import ConditionStartTimes, find_hardware_slowdowns
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.unschedulable import DISK_PRESSURE, unschedulable_condition
-from ringrift_core.system.cpu_throttling import HEAT_FILE, MEASURE_S, CpuThrottling, ThrottlingMeter
+from ringrift_core.system.cpu_throttling import HEAT_FILE, MEASURE_S, ThrottlingMeasurement, ThrottlingMeter
 from tests.support.system.cgroup_files import write_cgroups
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
@@ -43,7 +43,7 @@ def test_only_a_gpu_that_heat_slows_down_is_too_hot(new: bool):
     cards = [FakeGpu(uuid=f"GPU-{it}", celsius=91, slow_for=why, has_new_driver=new) for it, why in reasons]
     gpus = GpuProbe(Clock(), nvml=FakeNvml(*cards, FakeGpu(uuid="GPU-2"))).look().devices
     assert [(it.celsius, it.slowed_by_heat) for it in gpus] == [(91, False), (91, True), (None, None)]
-    (lack,) = find_throttling(CpuThrottling(), gpus)
+    (lack,) = find_hardware_slowdowns(ThrottlingMeasurement(), gpus)
     assert (lack.type, lack.value) == ("Overheating", 91)
     assert lack.summary.startswith("GPU 1 is at 91 °C and is being throttled")
 
@@ -70,14 +70,14 @@ def test_a_quota_is_measured_by_the_time_that_it_stopped_jobs(
     clock = Clock()
     meter = ThrottlingMeter(clock, tmp_path)
     files(before)
-    assert meter.measure() == CpuThrottling()
+    assert meter.measure() == ThrottlingMeasurement()
     files(after)
     clock.now += MEASURE_S - 1
-    assert meter.measure() == CpuThrottling(), "too early"
+    assert meter.measure() == ThrottlingMeasurement(), "too early"
     clock.now += 1
     found = meter.measure()
     assert (found.quota_cores, found.stopped_share) == (4.0, pytest.approx(share))
-    texts = [it.summary for it in find_throttling(found, ())]
+    texts = [it.summary for it in find_hardware_slowdowns(found, ())]
     expected = (
         "its CPU quota of 4 cores throttled its jobs for 25% of the time: raise the quota, or set node.cores to 3"
     )
@@ -94,7 +94,7 @@ def test_heat_of_the_processor_counts_from_a_tenth_of_the_time(tmp_path: Path):
         found.append(meter.measure())
         clock.now += MEASURE_S
     assert [it.hot_share for it in found] == [None, 0.0, pytest.approx(2.9 / 30), pytest.approx(0.5)]
-    assert [len([*find_throttling(it, ())]) for it in found] == [0, 0, 0, 1]
+    assert [len([*find_hardware_slowdowns(it, ())]) for it in found] == [0, 0, 0, 1]
 
 
 @pytest.mark.parametrize(
@@ -109,11 +109,11 @@ def test_a_machine_is_named_by_its_processor(tmp_path: Path, name: str, shown: s
     for path, text in (("proc/cpuinfo", processors), ("proc/sys/kernel/random/boot_id", "abc\n")):
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / path).write_text(text)
-    found = detect_hardware(tmp_path)
+    found = read_cpu_and_boot_id(tmp_path)
     assert (found.processor, found.boot_id) == (shown, "abc")
-    assert detect_hardware(tmp_path / "nowhere").boot_id == ""
+    assert read_cpu_and_boot_id(tmp_path / "nowhere").boot_id == ""
 
 
 def test_a_gpu_without_a_temperature_is_hot_all_the_same():
-    (lack,) = find_throttling(CpuThrottling(), [Gpu(0, slowed_by_heat=True)])
+    (lack,) = find_hardware_slowdowns(ThrottlingMeasurement(), [Gpu(0, slowed_by_heat=True)])
     assert lack.summary.startswith("GPU 0 is overheating and is being throttled")

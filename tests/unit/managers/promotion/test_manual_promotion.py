@@ -12,7 +12,7 @@ import pytest
 from managers.deciders.learning.promotion_controller import FETCH_S, PromotionController
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
-from managers.promotion.result import PromotionResult, manual_gate_options, plan_gauntlet
+from managers.promotion.result import PromotionResult, manual_gauntlet_options, plan_gauntlet
 from managers.promotion.tickets import (
     PromotionRequest,
     PromotionTicket,
@@ -26,7 +26,7 @@ from managers.state.machine import StateMachine
 from managers.state.ports import BusyError
 from managers.state.proposer import Proposer
 from managers.state.records.learners import Learner
-from managers.state.records.tasks import GateOptions
+from managers.state.records.tasks import GauntletOptions
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import PromotionSettings
 from ringrift_core.errors import RulesError, StorageError
@@ -46,7 +46,7 @@ class Intake:
     rules = Game.RULES_DIGEST
     broken = ""
 
-    async def require_readable(self, _net, _state) -> None:
+    async def require_readable_by_members(self, _net, _state) -> None:
         pass
 
     async def revalidate(self, sha256: str, _key: ConfigKey) -> None:
@@ -190,7 +190,7 @@ def test_the_games_asked_for_are_the_least_of_the_gauntlet():
 def test_a_net_that_has_passed_already_is_promoted_without_another_gauntlet():
     async def ask(desk: Desk) -> PromotionResult:
         await desk.do(AddNet(game=GAME, sha256=A, size_bytes=1, version=1, parent=None))
-        await desk.do(QueueGauntlet(game=GAME, candidate=A, seed=1, form=GateOptions()))
+        await desk.do(QueueGauntlet(game=GAME, candidate=A, seed=1, form=GauntletOptions()))
         while desk.learner.nets[A].gauntlet is None:
             await desk.consensus.changed(desk.consensus.version, 5.0)
         return await desk.evaluate(A)
@@ -304,7 +304,7 @@ def force(net: str, **more: object) -> tuple[Desk, PromotionResult]:
 def test_a_forced_promotion_plays_nothing_and_keeps_its_reason():
     desk, result = force(B, champions=(A,))
     assert (result.promoted, result.how, result.passed, result.replaces) == (True, "manual", False, A)
-    reign = desk.learner.reign
+    reign = desk.learner.current_reign
     assert reign is not None
     assert (reign.kind, reign.reason) == ("manual", "forced: I know it")
     assert not desk.consensus.state.jobs.active
@@ -357,14 +357,17 @@ def test_a_plan_is_the_gauntlet_that_would_be_queued():
     (job,) = desk.consensus.state.jobs.finished.values()
     world = GauntletState()
     world.force_promote(A, B)
-    plan = plan_gauntlet(world.learner(), desk.settings, 60, desk.consensus.state.search_version)
+    plan = plan_gauntlet(world.learner(), desk.settings, 60, desk.consensus.state.common_search_version)
     assert plan.to_job(C, 1).task.model_copy(update={"seed": 0}) == job.task.model_copy(update={"seed": 0})
 
 
 def test_more_games_than_the_settings_allow_at_most_raise_that_too():
     settings = Settings.model_validate({"evaluation": {"games": 10, "games_max": 20}})
-    assert (manual_gate_options(settings, None).games, manual_gate_options(settings, None).games_max) == (10, 20)
-    assert (manual_gate_options(settings, 60).games, manual_gate_options(settings, 60).games_max) == (60, 60)
+    assert (manual_gauntlet_options(settings, None).games, manual_gauntlet_options(settings, None).games_max) == (
+        10,
+        20,
+    )
+    assert (manual_gauntlet_options(settings, 60).games, manual_gauntlet_options(settings, 60).games_max) == (60, 60)
 
 
 # ---- tickets ----

@@ -16,7 +16,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
-from ringrift_core.registry.net_admission import AdmittedNet, admit_net, admit_verified, to_admitted_net
+from ringrift_core.registry.net_admission import AdmittedNet, admit_net, register_verified_net, to_admitted_net
 from tests.support.builders.cluster_state import KEY, START
 from tests.unit.nn.formats.test_saved_formats import write_overflowing, write_wrapped
 from tests.unit.registry.nets import NOW, saved_net
@@ -215,6 +215,6 @@ def test_a_wrapped_net_is_known_by_the_digest_of_its_conversion_and_is_not_taken
 
 
 def test_a_recheck_finds_the_overflow_of_a_net_that_was_registered_unchecked(folder):
-    net = admit_verified(folder.models, write_overflowing(folder.models / "a.pth"), KEY, NOW, lambda _: True)
+    net = register_verified_net(folder.models, write_overflowing(folder.models / "a.pth"), KEY, NOW, lambda _: True)
     with pytest.raises(StorageError, match="outputs overflow"):
         asyncio.run(NetImporter(folder, lambda: START).revalidate(net.sha256, KEY))

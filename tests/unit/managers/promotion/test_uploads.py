@@ -27,7 +27,7 @@ def test_chunks_may_repeat_but_not_leave_a_gap_or_exceed_the_size(tmp_path):
         assert upload.path.read_bytes() == b"abcdef"
         upload.checksum = "0" * 64
         with pytest.raises(RulesError, match="damaged during the upload"):
-            await store.validate(upload)
+            await store.register_completed(upload)
         assert not upload.path.exists()
 
     asyncio.run(run())
@@ -44,7 +44,7 @@ def test_uploads_are_limited_and_abandoned_ones_are_deleted(tmp_path):
         with pytest.raises(BusyError):
             await store.start_upload("a.pth", 2, 0)
         now += IDLE_S
-        store.touch(uploads[0].id)
+        store.get_and_extend_expiry(uploads[0].id)
         await store.delete_abandoned()
         assert [upload for upload in uploads if upload.path.exists()] == uploads[:1]
         await open_store(tmp_path).delete_abandoned()  # as after a restart

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from managers.promotion.net_importer import NetImporter, version_path
+from managers.promotion.net_importer import NetImporter, model_path_for_digest
 from managers.promotion.warm_start import WarmStarter
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import HaltAll
@@ -66,7 +66,7 @@ def test_the_adapted_champion_is_submitted_once(cluster, tmp_path):
     (request,) = looked(cluster, NodeFolder(tmp_path), HEX, MORE, "square8_2p")
     assert (request.board_type, request.num_players, request.force) == ("hex8", 3, False)
     (version,) = ModelRegistry(tmp_path / "models").versions(ConfigKey.parse(MORE))
-    assert request.model_path == version_path(version.sha256)
+    assert request.model_path == model_path_for_digest(version.sha256)
     assert version.parent == cluster.state.learner(HEX).champion
     assert not list((tmp_path / "models" / "incoming").iterdir())
 

@@ -1,13 +1,13 @@
 """A ledger step by step, for tests of the rules of renting."""
 
-from managers.rental.budget_limits import enforce_limits
-from managers.rental.cluster_view import ClusterView, RentedNode
+from managers.rental.budget_limits import release_over_limits
+from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import (
-    apply_charges,
-    apply_machine_list,
+    accrue_running_costs,
+    reconcile_with_listing,
     record_order_accepted,
-    record_planned_order,
+    record_order_intent,
 )
 from managers.rental.machine_health import update_rental_phases
 from managers.rental.provider import ListedMachine, MachineOffer, MachineStatus
@@ -38,7 +38,7 @@ class LedgerHarness:
     def order(self, token: str, price: float = 0.5, host: str = "h1") -> str:
         """Plan a machine whose order gets no answer yet; returns its name."""
         name = f"rr-0123abcd-{token}"
-        self.ledger = record_planned_order(self.ledger, self.offer(price, host), WISH, name, self.now)
+        self.ledger = record_order_intent(self.ledger, self.offer(price, host), WISH, name, self.now)
         return name
 
     def rent(self, token: str, price: float = 0.5, host: str = "h1") -> str:
@@ -64,20 +64,21 @@ class LedgerHarness:
     def list(self, *machines: str | ListedMachine) -> None:
         """The provider lists these machines."""
         found = [it if isinstance(it, ListedMachine) else self.machine(it) for it in machines]
-        self.ledger = apply_machine_list(self.ledger, "vast", found, self.now, self.settings.lag_seconds)
+        self.ledger = reconcile_with_listing(self.ledger, "vast", found, self.now, self.settings.lag_seconds)
 
     def look(self, work: str = "games", busy: str = "", **games: int) -> None:
         """One look at all machines; `games`: how many each node has played, by token; others are silent."""
         nodes = {
-            f"guest.{it}": RentedNode(True, is_busy=it in busy.split(), games=count) for it, count in games.items()
+            f"guest.{it}": RentedNodeActivity(True, is_busy=it in busy.split(), games=count)
+            for it, count in games.items()
         }
         self.watch(nodes, work)
 
-    def watch(self, nodes: dict[str, RentedNode], work: str = "games") -> None:
+    def watch(self, nodes: dict[str, RentedNodeActivity], work: str = "games") -> None:
         ledger = update_rental_phases(
-            apply_charges(self.ledger, self.now), ClusterView(nodes, work), self.settings, self.now
+            accrue_running_costs(self.ledger, self.now), ClusterView(nodes, work), self.settings, self.now
         )
-        self.ledger = enforce_limits(ledger, self.settings, self.now)
+        self.ledger = release_over_limits(ledger, self.settings, self.now)
 
     def rental(self, name: str) -> Rental:
         return self.ledger.rentals[name]

@@ -24,7 +24,7 @@ def test_what_machines_have_cost_counts_for_good():
     it.later(HOUR)
     it.list("aa")
     it.look(aa=1)
-    it.ledger = it.ledger.without_rentals(it.rental(name))
+    it.ledger = it.ledger.with_rentals_closed(it.rental(name))
     assert it.ledger.spent_dollars > 0.49
 
 
@@ -58,4 +58,4 @@ def test_a_stopped_machine_counts_with_its_full_price():
     it = LedgerHarness()
     it.join("aa")
     it.list(it.machine("aa", MachineStatus.STOPPED, price=0.01))
-    assert it.ledger.running_rate == 0.5
+    assert it.ledger.running_hourly_price == 0.5

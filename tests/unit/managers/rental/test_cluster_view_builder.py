@@ -20,7 +20,7 @@ def growth(fleet: MeteredFleet) -> tuple[int, str]:
     for node in fleet.nodes:
         renting.rent(node.removeprefix("guest."))
     ledger = renting.ledger.model_copy(update={"plan": PLAN.model_copy(update={"max_nodes": 1000})})
-    return AutoScaler(renting.settings).headroom(ledger, view(fleet), renting.now)
+    return AutoScaler(renting.settings).count_rentable_machines(ledger, view(fleet), renting.now)
 
 
 def test_games_that_wait_for_the_next_run_do_not_stop_renting():

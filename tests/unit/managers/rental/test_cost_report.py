@@ -4,20 +4,20 @@ import pytest
 from pydantic import ValidationError
 
 from managers.rental.auto_scaling import MatchedOffer
-from managers.rental.cost_report import BudgetRequest, apply_budget_request, build_cost_report, is_all_destroyed
+from managers.rental.cost_report import BudgetChangeRequest, apply_budget_request, build_cost_report, is_all_destroyed
 from ringrift_core.config.rental_section import MachineRequest
 from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, WISH, LedgerHarness
 
 
 def test_an_order_changes_what_it_names_and_ends_an_earlier_end():
-    ledger = apply_budget_request(LedgerHarness().ledger, BudgetRequest(end_all=True), now=5.0)
+    ledger = apply_budget_request(LedgerHarness().ledger, BudgetChangeRequest(end_all=True), now=5.0)
     assert (ledger.end_all_at, ledger.plan) == (5.0, PLAN)
     wish = MachineRequest(provider="runpod")
-    ledger = apply_budget_request(ledger, BudgetRequest(budget_dollars=50.0, machines=(wish,)), now=6.0)
+    ledger = apply_budget_request(ledger, BudgetChangeRequest(budget_dollars=50.0, machines=(wish,)), now=6.0)
     assert ledger.plan == PLAN.model_copy(update={"budget_dollars": 50.0, "machines": (wish,)})
     assert ledger.end_all_at == 0
     with pytest.raises(ValidationError):
-        apply_budget_request(ledger, BudgetRequest(max_nodes=1_000_000), now=7.0)
+        apply_budget_request(ledger, BudgetChangeRequest(max_nodes=1_000_000), now=7.0)
 
 
 def test_games_and_elo_are_divided_by_the_money_that_their_kind_has_cost():

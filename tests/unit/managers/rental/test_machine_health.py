@@ -3,7 +3,7 @@
 import pytest
 
 from managers.rental.auto_scaling import AutoScaler
-from managers.rental.cluster_view import ClusterView, RentedNode
+from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.ledger import RentalPhase
 from managers.rental.provider import MachineStatus
 from tests.unit.managers.rental.ledger_harness import HOUR, WISH, LedgerHarness
@@ -97,15 +97,15 @@ def test_a_machine_that_plays_without_its_gpu_is_released(gpus, samples, stays):
     it.ledger = it.ledger.with_rentals(it.rental(name).model_copy(update={"gpus": gpus}))
     for minute in range(35):
         it.later(60)
-        it.watch({"guest.aa": RentedNode(True, games=minute, gpu_computes=samples[minute % len(samples)])})
+        it.watch({"guest.aa": RentedNodeActivity(True, games=minute, gpu_computes=samples[minute % len(samples)])})
     assert (it.phase(name) is RentalPhase.JOINED) == (not it.ledger.bad_hosts) == stays
 
 
 def test_a_machine_that_fails_verification_ends_at_once_and_its_host_is_avoided():
     it = LedgerHarness()
     name = it.join("aa")
-    it.watch({"guest.aa": RentedNode(True, is_withdrawn=True)})
+    it.watch({"guest.aa": RentedNodeActivity(True, is_withdrawn=True)})
     assert it.phase(name) is RentalPhase.ENDING
     it.later(10 * HOUR)
     it.list()
-    assert "were faulty" in AutoScaler(it.settings).rejection_reason(it.ledger, WISH, it.offer(), it.now)
+    assert "were faulty" in AutoScaler(it.settings).offer_rejection_reason(it.ledger, WISH, it.offer(), it.now)

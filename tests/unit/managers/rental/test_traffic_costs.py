@@ -6,9 +6,15 @@ from pathlib import Path
 import pytest
 
 from managers.rental.auto_scaling import AutoScaler, MatchedOffer
-from managers.rental.cluster_view import RentedNode
+from managers.rental.cluster_view import RentedNodeActivity
 from managers.rental.ledger import FORMAT, Ledger, RentalPhase
-from managers.rental.traffic_costs import INSTALL_GB, UNMEASURED_GB_PER_HOUR, TrafficMeter, TrafficPrice, TrafficReading
+from managers.rental.traffic_costs import (
+    INSTALL_GB,
+    UNMEASURED_GB_PER_HOUR,
+    TrafficCostMeter,
+    TrafficPrice,
+    TrafficReading,
+)
 from tests.unit.managers.rental.ledger_harness import HOUR, WISH, LedgerHarness
 
 PRICE = TrafficPrice(download=0.01, upload=0.02)
@@ -20,7 +26,7 @@ def reading(at: float, received_gb: int, sent_gb: int) -> TrafficReading:
 
 
 def test_a_measurement_replaces_the_estimate_unless_the_counters_restarted():
-    meter = TrafficMeter.start(PRICE, 0).record(reading(HOUR, 900, 900))
+    meter = TrafficCostMeter.start(PRICE, 0).record(reading(HOUR, 900, 900))
     assert meter.settled_dollars == pytest.approx(FIRST_HOUR)
     meter = meter.record(reading(2 * HOUR, 910, 901))
     assert meter.settled_dollars == pytest.approx(FIRST_HOUR + 0.12)
@@ -36,7 +42,9 @@ def test_absurd_counters_end_their_machine_but_not_the_budget(gigabytes, phase):
     for step in range(8):
         it.later(180)
         traffic = reading(it.now, min(step * gigabytes, 10**9), min(step * gigabytes, 10**9))
-        it.watch({"guest.aa": RentedNode(True, True, traffic=traffic), "guest.bb": RentedNode(True, True)})
+        it.watch(
+            {"guest.aa": RentedNodeActivity(True, True, traffic=traffic), "guest.bb": RentedNodeActivity(True, True)}
+        )
     assert [it.phase(name) for name in names] == [phase, RentalPhase.JOINED]
 
 
@@ -58,5 +66,5 @@ def test_a_ledger_of_version_1_opens_whole_and_its_machines_are_charged_for_past
     assert it.ledger.model_dump(mode="json", exclude_unset=True) == json.loads(stored) | {"form": FORMAT}
     it.later(HOUR)
     it.list(it.machine("aa", traffic_price=PRICE))
-    ended = it.ledger.without_rentals(*it.ledger.rentals.values())
+    ended = it.ledger.with_rentals_closed(*it.ledger.rentals.values())
     assert (ended.spent_dollars, ended.traffic_dollars) == pytest.approx((0.5 + FIRST_HOUR, FIRST_HOUR))

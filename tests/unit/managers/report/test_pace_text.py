@@ -1,14 +1,14 @@
 """What people read about how a configuration learns."""
 
-from managers.deciders.learning.pace import LearningPace
-from managers.report.status_explanations import describe_learning_pace
+from managers.deciders.learning.pace import LearningLoopTuner
+from managers.report.status_explanations import describe_learning_settings
 from tests.support.builders.cluster_state import GAME
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.learning.test_pace import LearningState, busy
 
 
 def said(cluster: LearningState, **sections: object) -> str:
-    return describe_learning_pace(cluster.state, LearningPace(build_settings(**sections)), GAME)
+    return describe_learning_settings(cluster.state, LearningLoopTuner(build_settings(**sections)), GAME)
 
 
 def test_it_says_what_was_chosen_and_why():

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.cluster.heartbeats import NodeReport, RunningJob
+from managers.cluster.heartbeats import NodeReport, ReportedRunningJob
 from managers.cluster.leader_summary import JOBS_MAX
 from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.events.transition_text import describe_transitions
@@ -15,8 +15,8 @@ from managers.report.job_details import JobFilter, list_job_rows
 from managers.report.learning.live_curves import EVERY_S, POINTS_MAX, CurveSampler, build_live_curves
 from managers.report.learning.milestones import EtaEstimator
 from managers.report.status import JobActivity, StatusInputs, build_node_status
-from managers.state.commands import Assign, Complete, Join, Release, Start
-from managers.state.records.tasks import GateOptions, TrainingTask
+from managers.state.commands import Assign, Complete, Join, MarkJobStarted, RequeueJob
+from managers.state.records.tasks import GauntletOptions, TrainingTask
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import (
     GAME,
@@ -57,7 +57,7 @@ def test_the_leader_passes_on_a_training_however_many_jobs_play(tmp_path: Path):
     cluster.do(Join(node="large", session=1, cores=2 * JOBS_MAX))
     training = TrainingTask(game=GAME, seed=1, steps=9, rows_made=0, games_made=0)
     names = [cluster.enqueue(it) for it in (*[selfplay()] * JOBS_MAX, training)]
-    jobs = (RunningJob(job=it, fence=cluster.lease(it, "large"), word=JobProgress(gauge=HALF)) for it in names)
+    jobs = (ReportedRunningJob(job=it, fence=cluster.lease(it, "large"), word=JobProgress(gauge=HALF)) for it in names)
     membership = pipeline_of(cluster, tmp_path).node.membership
     membership._leadership = SimpleNamespace(is_leader=True)
     membership.record_heartbeat("large", NodeReport(session=1, versions=OWN_VERSIONS, jobs=tuple(jobs)), 1.0)
@@ -97,9 +97,9 @@ def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_ane
     job = loop.enqueue_training()
     fence = loop.start_job(job)
     (first,) = describe_transitions(loop.state, loop.results[-1])
-    loop.do(Release(job=job, fence=fence, reason="the node is stopping"))
+    loop.do(RequeueJob(job=job, fence=fence, reason="the node is stopping"))
     loop.do(Join(node=NODE, session=2, cores=2))
-    started = loop.do(Start(job=job, fence=loop.do(Assign(job=job, node=NODE, session=2)).seq))
+    started = loop.do(MarkJobStarted(job=job, fence=loop.do(Assign(job=job, node=NODE, session=2)).seq))
     (second,) = describe_transitions(loop.state, started)
     assert first.text == "training started: 100 steps from random weights"
     assert second.text == "training of 100 steps restarted, from its last checkpoint if it has one"
@@ -140,7 +140,7 @@ def test_curves_have_the_finished_trainings_from_the_state():
     loop = single_node()
     loop.add_champion(digest(1), elo=1400)
     loop.add_champion(digest(2), elo=1400)
-    found = build_live_curves(loop.state, GAME, (), GateOptions())
+    found = build_live_curves(loop.state, GAME, (), GauntletOptions())
     assert [(it.version, it.loss) for it in found.trainings] == [(1, 2.5), (2, 2.5)]
     assert found.heuristic_needed == 0.6
 

@@ -7,13 +7,13 @@ import pytest
 
 from managers.cluster.heartbeats import NodeReport, NodesSnapshot
 from managers.cluster.machine_reports import GPUS_MAX, OWN_VERSIONS, NodeGpus
-from managers.cluster.net_reports import NetReports, PendingNetDownload
-from managers.deciders.decision import build_wait
+from managers.cluster.net_reports import ChampionInstallReports, PendingNetDownload
+from managers.deciders.decision import wait_condition
 from managers.events.transition_text import ActivityLine, describe_transitions
 from managers.jobs.job_progress import JobProgress
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from managers.machine.resource_monitor import ResourceSnapshot
-from managers.promotion.model_installer import file_condition
+from managers.promotion.model_installer import champion_file_condition
 from managers.report.diagnostics.advice import build_advice_rows
 from managers.report.learning.model_rows import list_model_rows
 from managers.report.status import JobActivity, StatusInputs, build_node_status
@@ -28,11 +28,11 @@ from managers.report.status_records import (
 )
 from managers.runtime.health import compute_health
 from managers.runtime.service import ServiceState, ServiceStatus
-from managers.state.commands import Fail, FoundCluster, HaltAll, Join, ReportDataCount, ResumeAll, TakeRole
+from managers.state.commands import Fail, HaltAll, InitClusterId, Join, ReportSelfplayCount, ResumeAll, TakeRole
 from managers.state.ports import JobUsage
 from managers.state.printable_line import LINE_MAX, one_line
 from managers.state.records.jobs import JobTable
-from managers.state.records.learners import DataCount
+from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import LEADER
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
@@ -125,7 +125,7 @@ def test_it_reads_back_as_it_was_written():
     loop.add_champion(digest(1), elo=1400)
     loop.do(HaltAll(by="admin", reason="a test"))
     status = build_node_status(
-        sight(loop, waits=(build_wait(GAME, "training", "why"),), services=(service("A"),), running=True)
+        sight(loop, waits=(wait_condition(GAME, "training", "why"),), services=(service("A"),), running=True)
     )
     assert NodeStatus.model_validate_json(encode_status(status)) == status
     assert json.loads(encode_status(status))["halt"]["reason"] == "a test"
@@ -141,7 +141,9 @@ def test_the_documents_keys_say_who_leads_what_is_where_and_what_waits():
         service("X", ServiceState.FAILED, critical=True, last_error="boom"),
     )
     found = build_node_status(
-        sight(loop, running=True, session=1, services=services, nets=NetReports({"here": {GAME: digest(1)}}))
+        sight(
+            loop, running=True, session=1, services=services, nets=ChampionInstallReports({"here": {GAME: digest(1)}})
+        )
     )
     assert (found.node_id, found.role, found.leader_id, found.epoch) == ("here", "leader", "here", loop.state.seq)
     assert (found.alive_peers, found.alive_peer_count, found.peers) == ((), 0, ())
@@ -168,7 +170,7 @@ def test_the_documents_keys_say_who_leads_what_is_where_and_what_waits():
 def test_a_champion_that_is_not_installed_is_missing():
     loop = single_node()
     loop.add_champion(digest(1), elo=1400)
-    found = build_node_status(sight(loop, nets=NetReports({"here": {GAME: digest(7)}})))
+    found = build_node_status(sight(loop, nets=ChampionInstallReports({"here": {GAME: digest(7)}})))
     assert found.model_distribution[digest(1)].missing == ("here",)
     assert (found.role, found.leader_id) == ("none", None), "it does not run"
 
@@ -179,7 +181,7 @@ def test_of_nodes_without_the_champion_it_is_known_how_far_it_is_there_or_why_it
         loop.do(Join(node=name, session=1, cores=1))
     loop.add_champion(digest(1), elo=1400)
     half, full = PendingNetDownload(share=0.5), PendingNetDownload(share=0.2, problem="the disk is full")
-    nets = NetReports(
+    nets = ChampionInstallReports(
         installed={"here": {GAME: digest(1)}, "e": {GAME: digest(7)}},
         awaited={"b": {digest(1): half}, "c": {digest(1): full}, "d": {digest(1): half}, "e": {digest(7): half}},
         silent={"d": "silent for 60 s"},
@@ -203,7 +205,7 @@ def test_jobs_are_counted_by_where_they_stand_and_by_kind():
 def test_the_cluster_has_an_id_once_it_is_founded():
     loop = single_node()
     assert build_node_status(sight(loop)).cluster_id is None
-    loop.do(FoundCluster(cluster_id="a" * 32))
+    loop.do(InitClusterId(cluster_id="a" * 32))
     assert build_node_status(sight(loop)).cluster_id == "a" * 32
 
 
@@ -243,8 +245,8 @@ def test_it_never_is_larger_than_it_may_be():
     status = build_node_status(
         sight(
             loop,
-            waits=tuple(build_wait(GAME, text, text) for _ in range(1000)),
-            conditions=tuple(file_condition("Damaged", text, GAME) for _ in range(1000)),
+            waits=tuple(wait_condition(GAME, text, text) for _ in range(1000)),
+            conditions=tuple(champion_file_condition("Damaged", text, GAME) for _ in range(1000)),
             services=tuple(service(f"{number}", last_error=text) for number in range(1000)),
             recent=tuple(ActivityLine(at=1, event=text, weight="step", text=text) for _ in range(1000)),
         )
@@ -354,6 +356,6 @@ def test_games_of_a_withdrawn_guest_leave_the_totals():
     loop, guest = single_node(), "guest.00123456"
     loop.count_games(40, 400)
     loop.do(Join(node=guest, origin="invited", session=1, cores=1))
-    loop.do(ReportDataCount(game=GAME, node=guest, count=DataCount(games=7, rows=70)))
+    loop.do(ReportSelfplayCount(game=GAME, node=guest, count=SelfplayCount(games=7, rows=70)))
     (before,), (after,) = (build_node_status(sight(loop, withdrawn=frozenset(it))).games for it in ((), (guest,)))
     assert (before.games, before.rows, after.games, after.rows) == (47, 470, 40, 400)

@@ -9,7 +9,7 @@ from managers.report.text_format import (
     format_eta_range,
     format_since,
     join_names,
-    spell_count,
+    spell_count_with_noun,
 )
 
 NOON = 1_766_232_000.0  # 20 December 2025
@@ -44,7 +44,7 @@ def test_lists_and_counts():
     assert [join_names(["a"]), join_names(["a", "b"]), join_names("abc"), join_names("abcde")] == [
         "a", "a and b", "a, b and c", "a, b, c and 2 more",
     ]  # fmt: skip
-    assert (spell_count(1, "machine"), spell_count(7, "machine"), spell_count(1200, "game")) == (
+    assert (spell_count_with_noun(1, "machine"), spell_count_with_noun(7, "machine"), spell_count_with_noun(1200, "game")) == (
         "one machine", "seven machines", "1,200 games",
     )  # fmt: skip
 

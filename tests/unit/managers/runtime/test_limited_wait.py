@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from managers.runtime import cancellation as patience
-from managers.runtime.cancellation import wait_while_possible
+from managers.runtime.cancellation import await_unless_impossible
 from ringrift_core.errors import StorageError
 
 
@@ -20,7 +20,7 @@ def test_work_gives_what_it_gives_though_it_looked_in_vain():
         await asyncio.sleep(0)
         return 3
 
-    assert asyncio.run(wait_while_possible(work(), lambda: "in vain", 60)) == 3
+    assert asyncio.run(await_unless_impossible(work(), lambda: "in vain", 60)) == 3
 
 
 def test_its_error_is_raised():
@@ -28,7 +28,7 @@ def test_its_error_is_raised():
         raise StorageError("full")
 
     with pytest.raises(StorageError, match="full"):
-        asyncio.run(wait_while_possible(work(), lambda: "", 60))
+        asyncio.run(await_unless_impossible(work(), lambda: "", 60))
 
 
 @pytest.mark.parametrize(("reasons", "limit_s", "said"), [
@@ -46,7 +46,7 @@ def test_it_is_cancelled_when_it_is_in_vain_or_takes_too_long(reasons, limit_s, 
 
     async def run() -> None:
         told = iter(reasons)
-        await wait_while_possible(work(), lambda: next(told, ""), limit_s)
+        await await_unless_impossible(work(), lambda: next(told, ""), limit_s)
 
     with pytest.raises(TimeoutError, match=said):
         asyncio.run(run())
@@ -65,7 +65,7 @@ def test_whoever_is_cancelled_takes_the_work_along():
     async def run() -> None:
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.02):
-                await wait_while_possible(work(), lambda: "", 60)
+                await await_unless_impossible(work(), lambda: "", 60)
 
     asyncio.run(run())
     assert ended

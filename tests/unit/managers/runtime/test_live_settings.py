@@ -4,7 +4,7 @@ import pytest
 
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.scheduling.training_machines import diloco_machines_max
-from managers.rental.demand import DemandLimit, find_demand_limit
+from managers.rental.demand import UsefulMachineLimit, find_demand_limit
 from managers.report.diagnostics.advice import build_advice
 from managers.report.status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
@@ -33,7 +33,7 @@ def build_deciders(settings):
 
 def run_deciders(cluster):
     """One pass of the deciders that queue jobs; returns the reasons of cancellations."""
-    deciders, reasons = follow(cluster).derive(build_deciders), set()
+    deciders, reasons = follow(cluster).derive_cached(build_deciders), set()
     for decider in (deciders.populator, deciders.training, deciders.feedback, deciders.shadow):
         decision = decider.decide(cluster.state, cluster.now)
         reasons |= {body.reason for body in decision.commands if isinstance(body, Cancel)}
@@ -55,11 +55,11 @@ def test_local_settings_apply_only_until_the_state_has_some(cluster):
 def test_derived_objects_are_rebuilt_only_when_settings_change(cluster):
     cluster.configure({})
     live = follow(cluster)
-    deciders = live.derive(build_deciders)
+    deciders = live.derive_cached(build_deciders)
     cluster.count_games(5)
-    assert live.derive(build_deciders) is deciders
+    assert live.derive_cached(build_deciders) is deciders
     cluster.configure({"seed": 2})
-    assert live.derive(build_deciders) is not deciders
+    assert live.derive_cached(build_deciders) is not deciders
 
 
 def test_a_machine_override_applies_only_to_the_nodes_own_jobs(cluster):
@@ -135,6 +135,6 @@ def test_with_all_games_paused_nothing_is_rented_and_queued_work_finishes(cluste
     assert list_jobs(cluster) == {("training", GAME)}
     assert build_deciders(settings).dispatcher.decide(state, cluster.now).commands
     assert diloco_machines_max(state, settings) == 1
-    assert find_demand_limit(state, settings, None) == DemandLimit(0, "all games are paused")
+    assert find_demand_limit(state, settings, None) == UsefulMachineLimit(0, "all games are paused")
     (game,) = build_node_status(StatusInputs(state, settings, cluster.now, settings.games, running=True)).games
     assert (game.paused, game.champion.sha256, game.milestones) == (True, A, ())

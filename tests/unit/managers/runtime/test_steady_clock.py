@@ -77,7 +77,7 @@ def test_it_skips_ahead_only_to_a_time_that_its_machine_and_another_node_agree_o
     machine = Machine(1e9)
     clock = machine.clock()
     machine.wall += machine_s
-    assert (clock.catch_up(1e9 + peer_s), clock()) == (step_s, 1e9 + step_s)
+    assert (clock.catch_up_with_peer(1e9 + peer_s), clock()) == (step_s, 1e9 + step_s)
 
 
 @pytest.mark.skipif(not hasattr(time, "CLOCK_BOOTTIME"), reason="Linux only")

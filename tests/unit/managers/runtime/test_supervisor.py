@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import numpy as np
 import pytest
 
-from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus, sort_by_dependency
+from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus, group_into_start_layers
 from managers.runtime.supervisor import ServiceFailedError, Supervisor
 from ringrift_core.errors import RulesError
 from tests.support.system.virtual_time import run_virtual
@@ -335,7 +335,7 @@ def test_an_observer_that_raises_harms_nobody():
 def test_names_that_do_not_fit_are_refused(depends_on: dict[str, tuple[str, ...]], message: str):
     services = [Service(name, fails, depends_on=needs) for name, needs in depends_on.items()]
     with pytest.raises(RulesError, match=message):
-        sort_by_dependency(services or [Service("A", fails), Service("A", fails)])
+        group_into_start_layers(services or [Service("A", fails), Service("A", fails)])
 
 
 def test_an_unknown_name_is_refused():

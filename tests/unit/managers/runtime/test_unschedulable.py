@@ -11,7 +11,7 @@ from managers.runtime.unschedulable import (
     PREEMPTED,
     PROTOCOL_TOO_OLD,
     RULES_DIFFER,
-    resolve_reason,
+    infer_reason_code,
 )
 
 
@@ -31,5 +31,5 @@ from managers.runtime.unschedulable import (
     ],
 )
 def test_a_reason_is_known_by_its_beginning(unfit: str, kind: str):
-    assert resolve_reason("", unfit) == kind
-    assert resolve_reason(PAUSED, unfit) == PAUSED, "the text counts only if no reason was sent"
+    assert infer_reason_code("", unfit) == kind
+    assert infer_reason_code(PAUSED, unfit) == PAUSED, "the text counts only if no reason was sent"

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from managers.serving import move_workers
-from managers.serving.move_workers import ChampionFile, MoveWorkerPool
+from managers.serving.move_workers import ChampionCheckpoint, MoveWorkerPool
 from managers.state.ports import BusyError
 from ringrift_core.errors import StorageError
 
@@ -30,7 +30,7 @@ for line in read:
         told = sys.argv[3].encode() if content == b"index" else b" ".join(nets)
         write.write(b"%s 200 %d\n%s" % (number, len(told), told)), write.flush()
 """
-OLD, NEW = (ChampionFile("hex8_2p", name, name.encode()) for name in ("old", "new"))
+OLD, NEW = (ChampionCheckpoint("hex8_2p", name, name.encode()) for name in ("old", "new"))
 
 
 def with_worker(use: Callable[[MoveWorkerPool], Awaitable[None]], count: int = 1, *, on_demand: bool = False) -> None:

@@ -7,9 +7,9 @@ from pydantic import BaseModel, TypeAdapter
 
 from managers.cluster.heartbeats import NodeReport
 from managers.deciders.audit.implausible_records import find_implausible_outcomes, find_implausible_records
-from managers.state.bounds import BOUNDS, COUNT_MAX, find_violation
-from managers.state.commands import Command, Join, ReportDataCount
-from managers.state.records.learners import DataCount, Learner
+from managers.state.bounds import BOUNDS, COUNT_MAX, describe_out_of_bounds
+from managers.state.commands import CommandEnvelope, Join, ReportSelfplayCount
+from managers.state.records.learners import Learner, SelfplayCount
 from managers.state.records.tasks import GauntletOutcome
 from p2p.auth.command_rights import RIGHTS
 from p2p.membership.liveness.heartbeat import HeartbeatResponse
@@ -30,19 +30,19 @@ REAL = Join(node="w", session=1_790_000_000_000, cores=4096, gpus=16, memory_byt
             "losses has more than 32 entries",
         ),
         (
-            ReportDataCount(game=GAME, node="w", count=DataCount(rows=1 << 60)),
+            ReportSelfplayCount(game=GAME, node="w", count=SelfplayCount(rows=1 << 60)),
             "count.rows is beyond 10,000,000,000,000",
         ),
     ],
 )
 def test_a_refusal_names_the_field_and_the_bound(record: BaseModel, words: str):
-    assert find_violation(record) == words
+    assert describe_out_of_bounds(record) == words
 
 
 def test_nobody_wins_more_games_than_were_played():
     found = gauntlet_outcome()
     row = found.rows[0].model_copy(update={"wins": found.rows[0].games + 1})
-    assert find_violation(found.model_copy(update={"rows": (row,)})) == "rows.wins is more than games"
+    assert describe_out_of_bounds(found.model_copy(update={"rows": (row,)})) == "rows.wins is more than games"
 
 
 def unbounded(schema: object, name: str = "") -> Iterator[str]:
@@ -67,7 +67,9 @@ def unbounded(schema: object, name: str = "") -> Iterator[str]:
     yield from unbounded([schema.get(key) for key in ("items", "additionalProperties")], f"{name}[]")
 
 
-@pytest.mark.parametrize("form", [*RIGHTS, NodeReport, HeartbeatResponse, Command.model_fields["epoch"].annotation])
+@pytest.mark.parametrize(
+    "form", [*RIGHTS, NodeReport, HeartbeatResponse, CommandEnvelope.model_fields["epoch"].annotation]
+)
 def test_every_number_and_list_that_a_member_writes_has_an_end(form: type):
     known = {name.rpartition(".")[2] for name in BOUNDS} | {"wins"}
     assert {*unbounded(TypeAdapter(form).json_schema(), "epoch")} <= known
@@ -75,20 +77,20 @@ def test_every_number_and_list_that_a_member_writes_has_an_end(form: type):
 
 def told(games: int) -> Learner:
     """Two members, one of which has counted so many games."""
-    counts = {"w": DataCount(games=games, rows=games), "v": DataCount(games=9, rows=500)}
+    counts = {"w": SelfplayCount(games=games, rows=games), "v": SelfplayCount(games=9, rows=500)}
     return Learner(game=GAME, data=counts, trained_games=COUNT_MAX, trained_rows=400)
 
 
 def test_the_sum_of_all_games_leaves_out_what_no_node_has_played():
-    assert told(COUNT_MAX).total_data == DataCount(games=9, rows=500)
-    assert told(100).total_data == DataCount(games=109, rows=600)
-    assert told(COUNT_MAX).untrained_data == DataCount(games=9, rows=100), (
+    assert told(COUNT_MAX).total_data == SelfplayCount(games=9, rows=500)
+    assert told(100).total_data == SelfplayCount(games=109, rows=600)
+    assert told(COUNT_MAX).untrained_data == SelfplayCount(games=9, rows=100), (
         "a training that had counted them is no measure"
     )
 
 
 def test_the_sum_of_the_most_that_members_may_count_is_a_count():
-    most = DataCount(evaluations=int(BOUNDS["evaluations"]))
+    most = SelfplayCount(evaluations=int(BOUNDS["evaluations"]))
     assert Learner(game=GAME, data={str(it): most for it in range(100)}).total_data.evaluations == COUNT_MAX
 
 
@@ -97,7 +99,7 @@ def test_the_member_and_the_field_are_named_for_what_an_older_voter_let_in():
     for node in ("v", "w", "x"):
         cluster.join(node)
     cluster.do(Join(node="u", session=1, cores=COUNT_MAX))
-    cluster.do(ReportDataCount(game=GAME, node="w", count=DataCount(games=COUNT_MAX)))
+    cluster.do(ReportSelfplayCount(game=GAME, node="w", count=SelfplayCount(games=COUNT_MAX)))
     assert find_implausible_records(cluster.state) == {
         "u": "cores is beyond 4,096",
         "w": "games is beyond 100,000,000,000",

@@ -3,7 +3,7 @@
 import pytest
 
 from managers.state import commands as asked
-from managers.state.records.learners import CanaryJobGames
+from managers.state.records.learners import CanaryJobGameCounts
 from managers.state.records.tasks import CanaryBlocks, CanaryOutcome
 from tests.support.builders.cluster_state import (
     GAME,
@@ -60,9 +60,9 @@ def test_the_games_of_a_canary_count_as_played_or_by_each_failed_attempt_as_fail
         cluster.do(asked.Fail(job=job, fence=cluster.lease(job), reason="it does not load", retry_after_s=0))
     cluster.do(asked.Complete(job=job, fence=cluster.lease(job), outcome=canary_outcome()))
     assert cluster.learner().job_games == (
-        CanaryJobGames(at=START + 10, games=8, failed=8, node="n1"),
-        CanaryJobGames(at=START + 20, games=8, failed=8, node="n1"),
-        CanaryJobGames(at=START + 20, games=8, failed=0, node="n1"),
+        CanaryJobGameCounts(at=START + 10, games=8, failed=8, node="n1"),
+        CanaryJobGameCounts(at=START + 20, games=8, failed=8, node="n1"),
+        CanaryJobGameCounts(at=START + 20, games=8, failed=0, node="n1"),
     )
 
 
@@ -110,7 +110,7 @@ def test_the_games_of_a_canary_count_for_the_champion_that_played_them(cluster: 
 def test_only_a_failed_attempt_of_a_canary_is_held_against_its_champion(cluster: StateBuilder):
     cluster.add_champion(A)
     job = cluster.enqueue(canary(A))
-    cluster.do(asked.Release(job=job, fence=cluster.lease(job), reason="the node stops"))
+    cluster.do(asked.RequeueJob(job=job, fence=cluster.lease(job), reason="the node stops"))
     fence = cluster.lease(job)
     cluster.do(asked.ExpireLeases(node="n1", session=1))
     assert "assigned to nobody" in cluster.expect_refusal(asked.Fail(job=job, fence=fence, reason="too late"))

@@ -35,7 +35,7 @@ def office(led: Led, node: str = "n1", session: int = 1) -> Leadership:
 
 
 def take(led: Led, node: str = "n1") -> None:
-    wanted = office(led, node).next_claim(led.cluster.now)
+    wanted = office(led, node).claim_or_renew_command(led.cluster.now)
     assert wanted is not None
     led.cluster.do(wanted)
 
@@ -44,12 +44,12 @@ def test_a_won_election_is_no_office_before_its_taking_has_been_applied(led: Led
     assert not office(led).is_leader
     take(led)
     assert office(led).epoch == led.state.epoch > 0
-    assert office(led).next_claim(led.cluster.now) is None
+    assert office(led).claim_or_renew_command(led.cluster.now) is None
 
 
 def test_nobody_wants_an_office_without_an_election(led: Led):
     led.leader_term = None
-    assert office(led).next_claim(led.cluster.now) is None
+    assert office(led).claim_or_renew_command(led.cluster.now) is None
 
 
 def test_a_lost_election_ends_the_office_at_once(led: Led):
@@ -77,9 +77,9 @@ def test_another_node_or_another_life_does_not_hold_it(led: Led):
 def test_an_office_is_renewed_in_time(led: Led):
     take(led)
     later = led.cluster.now + 0.6 * LEASE_S
-    renewal = office(led).next_claim(later)
+    renewal = office(led).claim_or_renew_command(later)
     assert renewal is not None
     led.cluster.now = later
     epoch = led.state.epoch
     led.cluster.do(renewal)
-    assert (led.state.epoch, office(led).next_claim(later)) == (epoch, None)
+    assert (led.state.epoch, office(led).claim_or_renew_command(later)) == (epoch, None)

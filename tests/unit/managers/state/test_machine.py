@@ -9,15 +9,15 @@ from hypothesis import strategies as st
 from pydantic import BaseModel, ValidationError
 
 from managers.state import commands as asked
-from managers.state.cluster_state import ClusterState, CommandResult, LatestResponse, StateTransition
-from managers.state.commands import Command, decode, encode
+from managers.state.cluster_state import ClientLastResult, ClusterState, CommandResult, StateTransition
+from managers.state.commands import CommandEnvelope, decode, encode
 from managers.state.machine import StateMachine
 from managers.state.records.base import TEXT_MAX
 from managers.state.records.experiments import ExperimentArm
 from managers.state.records.jobs import Job
-from managers.state.records.learners import DataCount, Learner, NetRecord, ReportedCanaryBlocks
+from managers.state.records.learners import Learner, NetRecord, SelfplayCount, TimestampedCanaryResults
 from managers.state.records.tasks import (
-    GateOptions,
+    GauntletOptions,
     SelfplayOpponent,
     SelfplayTask,
     TrainingOutcome,
@@ -48,8 +48,8 @@ from tests.support.builders.cluster_state import (
 from tests.support.builders.run_history import train_with_curve
 
 MACHINE = StateMachine()
-BODY = asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=1))
-COMMAND = encode(Command(client="a", sequence=1, at=5.0, body=BODY))
+BODY = asked.ReportSelfplayCount(game=GAME, node="n1", count=SelfplayCount(games=1))
+COMMAND = encode(CommandEnvelope(client="a", sequence=1, at=5.0, body=BODY))
 # the fields of these that the records of a full state leave as they are, and why
 NEVER_OTHER = {
     # only upgraded clusters have these (reducers/test_membership.py)
@@ -69,7 +69,7 @@ def full() -> ClusterState:
     """A state in which every field of every record is something else than its default somewhere."""
     cluster = StateBuilder()
     a, b, c, d = map(digest, range(4))
-    cluster.do(asked.FoundCluster(cluster_id="a" * 32))
+    cluster.do(asked.InitClusterId(cluster_id="a" * 32))
     _join_fully(cluster)
     cluster.do(asked.TakeRole(role="LEADER", node="n1", session=3, lease_s=30, term=2))
     cluster.do(asked.SetVoters(voters=("n1",)))
@@ -86,13 +86,15 @@ def full() -> ClusterState:
         job = cluster.enqueue(canary(b, search=2))
         cluster.do(asked.Complete(job=job, fence=cluster.lease(job), outcome=canary_outcome(ratings=(rating(b),))))
     cluster.do(
-        asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=5, rows=6, evaluations=7, newest_at=8))
+        asked.ReportSelfplayCount(
+            game=GAME, node="n1", count=SelfplayCount(games=5, rows=6, evaluations=7, newest_at=8)
+        )
     )
     cluster.count_games(5, game=OTHER_GAME)
     job = cluster.enqueue_training(OTHER_GAME)
-    cluster.do(asked.Fail(job=job, fence=cluster.lease(job), reason="", retry_after_s=None, available=DataCount()))
+    cluster.do(asked.Fail(job=job, fence=cluster.lease(job), reason="", retry_after_s=None, available=SelfplayCount()))
     cluster.do(asked.ChangeSettings(expected=0, values={"seed": 2, "games": (GAME,)}, by="me", source="set"))
-    cluster.do(asked.HoldRollbacks(game=GAME, reason="two in a day"))
+    cluster.do(asked.SuspendAutoRollbacks(game=GAME, reason="two in a day"))
     _run_experiment(cluster, a)
     _queue_everything(cluster, a)
     cluster.add_champion(c, GAME_OF_THREE)
@@ -121,19 +123,19 @@ def _join_fully(cluster: StateBuilder) -> None:
     )
     cluster.do(body)
     cluster.do(asked.SetSyncStrategy(game=GAME, sha256="a" * 64, strategy="broadcast"))
-    cluster.do(asked.ReportNetwork(node="n1", session=3, address="10.0.0.1", gpu_model="RTX 4090"))
+    cluster.do(asked.ReportTrustedAddress(node="n1", session=3, address="10.0.0.1", gpu_model="RTX 4090"))
     cluster.invite("guest.00000001")
     cluster.do(asked.Drain(node="guest.00000001"))
     cluster.do(asked.AddViewToken(name="guest.00000002", digest="A" * 43, expires_at=2_000_000))
     cluster.do(asked.SetAdminToken(digest=digest(1), node="n1", session=3))
     cluster.join("guest.10000003")
     cluster.join("guest.10000004")
-    cluster.do(asked.ReportDataCount(game=GAME, node="guest.10000004", count={"games": 1}))
-    cluster.do(asked.Leave(node="guest.10000004"))
+    cluster.do(asked.ReportSelfplayCount(game=GAME, node="guest.10000004", count={"games": 1}))
+    cluster.do(asked.RemoveMember(node="guest.10000004"))
 
 
 def _train_everything(cluster: StateBuilder, net: str) -> None:
-    form = GateOptions(
+    form = GauntletOptions(
         games=30,
         games_max=300,
         random=0.8,
@@ -156,7 +158,7 @@ def _train_everything(cluster: StateBuilder, net: str) -> None:
     )
     job = cluster.enqueue(task)
     fence = cluster.lease(job)
-    cluster.do(asked.ReportTrainingPace(job=job, fence=fence, pace={"size": "nano", "alone_s": 9.5}))
+    cluster.do(asked.ReportSoloTrainingTime(job=job, fence=fence, pace={"size": "nano", "alone_s": 9.5}))
     result = cluster.do(asked.Complete(job=job, fence=fence, outcome=made))
     assert result.job is not None
     outcome = gauntlet_outcome(ratings=(rating(net),))
@@ -169,7 +171,7 @@ def _run_experiment(cluster: StateBuilder, net: str) -> None:
     design = DESIGN.model_copy(update={"players": players, "runs": (training(),) * 2, "needs_gpu": True})
     arms = (ExperimentArm(label="a", settings={"seed": 3}),) * 2
     cluster.do(asked.StartExperiment(plan=PLAN.model_copy(update={"design": design, "arms": arms})))
-    cluster.do(asked.ReportExperimentUsage(experiment=1, busy=1, slots=2))
+    cluster.do(asked.ReportExperimentSlots(experiment=1, busy=1, slots=2))
     job = cluster.enqueue(TrialTask(**dict(design), experiment=1, number=1))
     cluster.complete(job, TrialOutcome(counts=[(3, 0, 0)], diverged=[1]), took_s=5)
     cluster.do(asked.EndExperiment(experiment=1, status="failed", reason="it broke"))
@@ -189,7 +191,7 @@ def _queue_everything(cluster: StateBuilder, net: str) -> None:
     cluster.do(asked.Fail(job=unlucky, fence=cluster.lease(unlucky), reason="it broke", cause="out_of_memory"))
     cluster.do(
         asked.Enqueue(
-            task=training(gate=GateOptions(dry_run=True)), priority=1, cores=2, attempts_max=7, pinned_node="n1"
+            task=training(gate=GauntletOptions(dry_run=True)), priority=1, cores=2, attempts_max=7, pinned_node="n1"
         )
     )
     cluster.do(asked.SetBaseline(game=GAME, sha256=net, baseline={"elo": 1850, "search": 2}))
@@ -197,7 +199,7 @@ def _queue_everything(cluster: StateBuilder, net: str) -> None:
     running = cluster.enqueue(selfplay())
     cluster.lease(running)
     cluster.do(asked.ExpireLeases(node="n1", session=3))
-    cluster.do(asked.Start(job=running, fence=cluster.lease(running)))
+    cluster.do(asked.MarkJobStarted(job=running, fence=cluster.lease(running)))
 
 
 def test_a_state_is_the_same_after_a_dump_and_a_load(full: ClusterState):
@@ -219,9 +221,9 @@ def test_the_round_trip_saw_every_field(full: ClusterState):
     assert {type(it) for it in records_in(full)} >= {
         Job,
         NetRecord,
-        ReportedCanaryBlocks,
+        TimestampedCanaryResults,
         Learner,
-        LatestResponse,
+        ClientLastResult,
         CommandResult,
     }
     assert StateTransition not in {type(it) for it in records_in(full)}
@@ -269,7 +271,7 @@ def test_a_dump_that_holds_the_impossible_is_a_storage_error_that_names_the_plac
 
 
 def test_a_command_is_the_same_after_its_bytes():
-    command = Command(client="a", sequence=1, at=5.25, body=BODY)
+    command = CommandEnvelope(client="a", sequence=1, at=5.25, body=BODY)
     assert decode(encode(command)) == command
 
 
@@ -306,7 +308,7 @@ def test_a_refusal_of_bytes_is_a_text_that_fits():
 
 
 def test_a_long_reason_is_shortened_once():
-    command = Command(client="a", sequence=1, at=5.0, body=asked.HaltAll(by="me", reason="x" * 5000))
+    command = CommandEnvelope(client="a", sequence=1, at=5.0, body=asked.HaltAll(by="me", reason="x" * 5000))
     assert isinstance(command.body, asked.HaltAll)
     assert len(command.body.reason) == TEXT_MAX
     assert command.body.reason.endswith("…")
@@ -343,12 +345,12 @@ def test_what_is_damaged_is_sound_before():
 
 
 def _command(body: asked.CommandPayload) -> bytes:
-    return encode(Command(client="a", sequence=1, at=5.0, body=body))
+    return encode(CommandEnvelope(client="a", sequence=1, at=5.0, body=body))
 
 
 SAMPLES = (
     COMMAND,
-    _command(asked.Enqueue(task=training(gate=GateOptions()), priority=3)),
+    _command(asked.Enqueue(task=training(gate=GauntletOptions()), priority=3)),
     _command(asked.Enqueue(task=selfplay(), priority=3)),
     _command(asked.Complete(job="j", fence=3, outcome=gauntlet_outcome(ratings=(rating(digest(3)),)))),
     _command(asked.Complete(job="j", fence=3, outcome=canary_outcome())),
@@ -390,9 +392,11 @@ def test_logs_and_dumps_from_before_keys_and_cluster_ids_are_read_and_go_on():
     assert state == MACHINE.load(OLD_STATE)
     assert (state.cluster_id, state.members["n1"].public_key) == ("", "")
     bodies: tuple[asked.CommandPayload, ...] = (
-        asked.FoundCluster(cluster_id="a" * 32),
+        asked.InitClusterId(cluster_id="a" * 32),
         asked.Join(node="n1", session=2, cores=2, public_key="A" * 43),
     )
     for sequence, body in enumerate(bodies, 1):
-        state, result = MACHINE.apply(state, encode(Command(client="n1/2", sequence=sequence, at=6.0, body=body)))
+        state, result = MACHINE.apply(
+            state, encode(CommandEnvelope(client="n1/2", sequence=sequence, at=6.0, body=body))
+        )
         assert result.accepted

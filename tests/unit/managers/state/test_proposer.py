@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.commands import Command, HaltAll, ResumeAll, decode
+from managers.state.commands import CommandEnvelope, HaltAll, ResumeAll, decode
 from managers.state.machine import StateMachine
 from managers.state.ports import BusyError
 from managers.state.proposer import PAUSE_FIRST_S, PAUSE_MAX_S, PROPOSE_S, Proposer
@@ -58,7 +58,7 @@ class Disk:
         raise NotImplementedError
 
     @property
-    def commands(self) -> list[Command]:
+    def commands(self) -> list[CommandEnvelope]:
         return [decode(body) for _, body in self.asked]
 
     @property

@@ -10,7 +10,7 @@ import managers.state
 from managers.state.cluster_state import CommandResult
 from managers.state.codec import decode_result
 from managers.state.commands import Cancel, Drain
-from managers.state.reason_text import JOB_CAUSES, REFUSALS, job_reason
+from managers.state.reason_text import JOB_CAUSES, REFUSALS, describe_job_end_reason
 from managers.state.records.jobs import JobEndCause
 from managers.state.refusal import CommandRefusal, RefusalCode
 from tests.support.builders.cluster_state import StateBuilder
@@ -55,7 +55,7 @@ def test_a_cause_is_worded_but_what_a_person_wrote_is_not(schema):
     cluster.join(session=2)
     cluster.do(Cancel(job=cancelled, reason="the node began anew"))
     cluster.state = cluster.machine.load(cluster.machine.dump(cluster.state))
-    assert [(job.cause, job_reason(job)) for job in map(cluster.job, (lost, cancelled))] == [
+    assert [(job.cause, describe_job_end_reason(job)) for job in map(cluster.job, (lost, cancelled))] == [
         (JobEndCause.NODE_RESTARTED, "the node was restarted"),
         (None, "the node began anew"),
     ]

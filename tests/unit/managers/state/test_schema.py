@@ -3,10 +3,10 @@
 import pytest
 
 from managers.state.codec import encode_command
-from managers.state.commands import Command, FinalizeUpgrade, HaltAll, decode, encode
+from managers.state.commands import CommandEnvelope, FinalizeUpgrade, HaltAll, decode, encode
 from managers.state.machine import StateMachine
 from managers.state.records.base import StateRecord
-from managers.state.schema import NotFinalizedError, added_in, require_schema, required_schema
+from managers.state.schema import NotFinalizedError, field_added_in_schema, require_schema, required_schema
 
 MACHINE = StateMachine()
 OLD = MACHINE.initial()
@@ -15,7 +15,7 @@ FINALIZE = FinalizeUpgrade(schema_version=2)
 
 
 class Rack(StateRecord):
-    zone: str = added_in(3, "")
+    zone: str = field_added_in_schema(3, "")
 
 
 class Site(StateRecord):
@@ -23,7 +23,7 @@ class Site(StateRecord):
 
 
 def command(body, **fields):
-    return Command(client=body.kind, sequence=1, at=1.0, body=body, **fields)
+    return CommandEnvelope(client=body.kind, sequence=1, at=1.0, body=body, **fields)
 
 
 @pytest.fixture

@@ -10,11 +10,11 @@ from managers.log.local_consensus import LocalConsensus
 from managers.log.log_files import DiskFolder
 from managers.log.log_recovery import read_log_folder
 from managers.machine.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState, snapshot_format
+from managers.state.cluster_state import ClusterState, snapshot_format_name
 from managers.state.codec import encode_command, encode_state
-from managers.state.commands import Command, FinalizeUpgrade, HaltAll
+from managers.state.commands import CommandEnvelope, FinalizeUpgrade, HaltAll
 from managers.state.machine import StateMachine
-from managers.state.schema_detection import SCHEMA_NEWEST, SchemaTooNewError, read_finalized_schema
+from managers.state.schema_detection import SCHEMA_NEWEST, SchemaTooNewError, read_finalize_target
 from p2p.backup.restore import restore
 from p2p.backup.writer import write_backup
 from p2p.consensus.process.secure_channel import VERSION_BY_SCHEMA, VERSIONS
@@ -24,7 +24,7 @@ from ringrift_core.errors import StorageError
 
 
 def encoded(body):
-    return encode_command(Command(client=body.kind, sequence=1, at=1.0, body=body), StateMachine().initial())
+    return encode_command(CommandEnvelope(client=body.kind, sequence=1, at=1.0, body=body), StateMachine().initial())
 
 
 FINALIZE = encoded(FinalizeUpgrade(schema_version=2))
@@ -44,7 +44,7 @@ def old_release_opens(folder):
 
 
 def test_only_a_finalize_command_names_a_schema():
-    assert [read_finalized_schema(command) for command in (FINALIZE, HALT, FINALIZE[:-1], b"")] == [2, 1, 1, 1]
+    assert [read_finalize_target(command) for command in (FINALIZE, HALT, FINALIZE[:-1], b"")] == [2, 1, 1, 1]
 
 
 @pytest.mark.parametrize("earlier", [[], [HALT]], ids=["new cluster", "upgraded"])
@@ -71,7 +71,7 @@ def test_a_single_node_locks_its_log_before_it_acknowledges_a_finalization(tmp_p
 def test_a_voter_locks_its_log_for_a_snapshot_or_an_uncommitted_finalization(tmp_path, base, command, schema):
     store = RaftStore(DiskFolder(tmp_path))
     store.open()
-    store.bootstrap_group(1, encode_state(ClusterState(form=snapshot_format(base))), ["a"])
+    store.bootstrap_group(1, encode_state(ClusterState(form=snapshot_format_name(base))), ["a"])
     store.add(encode_payloads([bytes(TAG_BYTES) + command]), 4, 1)
     store.sync()
     assert (store.required_schema, old_release_opens(tmp_path)) == (schema, schema == 1)
@@ -84,7 +84,7 @@ def test_a_voter_locks_its_log_for_a_snapshot_or_an_uncommitted_finalization(tmp
 
 @pytest.mark.parametrize("schema", [1, 2])
 def test_a_restored_cluster_has_the_schema_of_its_backup(tmp_path, schema):
-    state, restored = ClusterState(form=snapshot_format(schema), cluster_id="c" * 32), NodeFolder(tmp_path / "new")
+    state, restored = ClusterState(form=snapshot_format_name(schema), cluster_id="c" * 32), NodeFolder(tmp_path / "new")
     (tmp_path / "old").mkdir()
     write_backup(NodeFolder(tmp_path / "old"), state, tmp_path / "backup", 1.0)
     restore(tmp_path / "backup", restored)
@@ -93,7 +93,7 @@ def test_a_restored_cluster_has_the_schema_of_its_backup(tmp_path, schema):
 
 
 def test_a_snapshot_of_a_later_schema_is_refused_with_advice():
-    snapshot = f'{{"form":"{snapshot_format(SCHEMA_NEWEST + 1)}","zones":[]}}'.encode()
+    snapshot = f'{{"form":"{snapshot_format_name(SCHEMA_NEWEST + 1)}","zones":[]}}'.encode()
     with pytest.raises(SchemaTooNewError, match="upgrade RingRift on this machine"):
         StateMachine().load(snapshot)
 

@@ -47,7 +47,7 @@ def test_the_step_in_the_ratings_is_neither_undone_nor_counted_as_learning(clust
     cluster.complete(queue_canary(cluster).id, canary_outcome().model_copy(update={"ratings": ratings({A: 1510})}))
     learner = cluster.learner()
     assert (learner.rating(A).elo, search_adjusted_elo(learner)) == (1700, 1500)
-    assert not learner.is_elo_comparable(learner.reign.search)
+    assert not learner.is_elo_comparable(learner.current_reign.search)
     cluster.promote(B)
-    assert (cluster.learner().reign.elo, search_adjusted_elo(cluster.learner())) == (1740, 1540)
+    assert (cluster.learner().current_reign.elo, search_adjusted_elo(cluster.learner())) == (1740, 1540)
     assert queue_canary(cluster).task.search == 2

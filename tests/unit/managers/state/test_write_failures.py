@@ -10,7 +10,7 @@ import pytest
 from managers.log import local_consensus
 from managers.log.durable_log import DurableLog, RecoveredLog
 from managers.log.local_consensus import LocalConsensus
-from managers.state.commands import Command, HaltAll, ResumeAll, encode
+from managers.state.commands import CommandEnvelope, HaltAll, ResumeAll, encode
 from managers.state.machine import StateMachine
 from ringrift_core.errors import StorageError
 
@@ -27,7 +27,7 @@ class FakeLog:
     def recover(self) -> RecoveredLog:
         return RecoveredLog(0, None, (), ())
 
-    def require_schema(self, schema: int) -> None:
+    def bump_required_schema(self, schema: int) -> None:
         assert schema == 1
 
     def append(self, bodies: Sequence[bytes]) -> int:
@@ -45,7 +45,7 @@ class FakeLog:
 
 def command(sequence: int, *, halt: bool) -> bytes:
     body = HaltAll(by="a", reason="b") if halt else ResumeAll(by="a")
-    return encode(Command(client="a", sequence=sequence, at=1, body=body))
+    return encode(CommandEnvelope(client="a", sequence=sequence, at=1, body=body))
 
 
 def test_a_full_disk_is_trouble_until_a_write_goes_well():

@@ -16,7 +16,7 @@ from ringrift_core.nn.autotune.inference import (
     get_tuned_settings,
     make_evaluator,
 )
-from ringrift_core.nn.autotune.speed_measurement import CPU_PRECISIONS, RunSettings
+from ringrift_core.nn.autotune.speed_measurement import CPU_PRECISIONS, TunedSettings
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from tests.unit.nn.positions import random_net
@@ -30,9 +30,9 @@ def measured(tuning_folder: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The nets that were measured; the measurement itself is a fake."""
     asked: list[str] = []
 
-    def fake(net: object, device: torch.device) -> RunSettings:
+    def fake(net: object, device: torch.device) -> TunedSettings:
         asked.append(str(net.key))  # type: ignore[attr-defined]
-        return RunSettings("fp32", 64, 100.0 * len(asked))
+        return TunedSettings("fp32", 64, 100.0 * len(asked))
 
     monkeypatch.setattr(inference, "benchmark_inference", fake)
     return asked
@@ -40,7 +40,7 @@ def measured(tuning_folder: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 def test_it_is_measured_once_for_each_game_and_size(measured):
     net, other = random_net("hex8_2p"), random_net("hex8_3p")
-    assert get_tuned_settings(net, CPU) == get_tuned_settings(net, CPU) == RunSettings("fp32", 64, 100.0)
+    assert get_tuned_settings(net, CPU) == get_tuned_settings(net, CPU) == TunedSettings("fp32", 64, 100.0)
     assert get_tuned_settings(other, CPU).positions_per_s == 200
     assert get_tuned_settings(net, CPU).positions_per_s == 100
     assert measured == ["hex8_2p", "hex8_3p"]
@@ -55,7 +55,7 @@ def test_the_measurement_finds_a_choice_that_runs(tuning_folder, monkeypatch):
 
 
 def test_a_net_that_int8_would_change_too_much_runs_in_fp32(monkeypatch):
-    monkeypatch.setattr(inference, "get_tuned_settings", lambda *_: RunSettings("int8", 64, 100.0))
+    monkeypatch.setattr(inference, "get_tuned_settings", lambda *_: TunedSettings("int8", 64, 100.0))
     key = ConfigKey.parse("hex8_2p")
     net = load_checkpoint(expert_net_path(key, EXPERT_V1), key).net
     assert make_evaluator(net, CPU).dtype == torch.int8

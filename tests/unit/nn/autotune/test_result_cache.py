@@ -12,7 +12,7 @@ import torch
 
 from ringrift_core.nn.autotune import result_cache
 from ringrift_core.nn.autotune.result_cache import VALID_S, VALID_S_MAX, load_or_measure, load_or_pin_settings
-from ringrift_core.nn.autotune.speed_measurement import RunSettings
+from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 
 CPU = torch.device("cpu")
 START = 1_800_000_000.0
@@ -24,11 +24,11 @@ class Machine:
     def __init__(self) -> None:
         self.now, self.measured, self.fastest = START, 0, "fp32"
 
-    def measure(self) -> RunSettings:
+    def measure(self) -> TunedSettings:
         self.measured += 1
-        return RunSettings(self.fastest, 64, 100.0 * self.measured, 2)
+        return TunedSettings(self.fastest, 64, 100.0 * self.measured, 2)
 
-    def choose(self, question: str = "net on cpu") -> RunSettings:
+    def choose(self, question: str = "net on cpu") -> TunedSettings:
         return load_or_measure(question, CPU, self.measure, lambda: self.now)
 
 
@@ -38,7 +38,7 @@ def machine(tuning_folder: Path) -> Machine:
 
 
 def test_a_question_is_measured_once(machine):
-    assert machine.choose() == machine.choose() == RunSettings("fp32", 64, 100.0, 2)
+    assert machine.choose() == machine.choose() == TunedSettings("fp32", 64, 100.0, 2)
     assert machine.choose("net on another cpu").positions_per_s == 200
     assert machine.choose().positions_per_s == 100
     assert machine.measured == 2
@@ -97,13 +97,13 @@ def test_a_cache_that_cannot_be_written_costs_a_measurement_only(machine, tuning
 
 
 def test_jobs_that_start_together_measure_once(machine):
-    def slow() -> RunSettings:
+    def slow() -> TunedSettings:
         sleep(0.3)
         return machine.measure()
 
     with ThreadPoolExecutor(6) as jobs:  # a lock belongs to an open file, so threads exclude each other, too
         found = [jobs.submit(load_or_measure, "net on cpu", CPU, slow) for _ in range(6)]
-        assert {it.result() for it in found} == {RunSettings("fp32", 64, 100.0, 2)}
+        assert {it.result() for it in found} == {TunedSettings("fp32", 64, 100.0, 2)}
     assert machine.measured == 1
 
 
@@ -112,7 +112,7 @@ def test_while_another_process_measures_an_old_choice_is_used_and_the_wait_is_bo
     machine.now += VALID_S
     begun, go = Event(), Event()
 
-    def measure() -> RunSettings:
+    def measure() -> TunedSettings:
         begun.set()
         assert go.wait(60)
         return machine.measure()
@@ -122,7 +122,7 @@ def test_while_another_process_measures_an_old_choice_is_used_and_the_wait_is_bo
         try:
             assert begun.wait(60)
             assert machine.choose().positions_per_s == 100
-            plain = RunSettings("fp32", 1, 0.0)
+            plain = TunedSettings("fp32", 1, 0.0)
             assert load_or_measure("a third net", CPU, machine.measure, meanwhile=plain) == plain
             monkeypatch.setattr(result_cache, "WAIT_S", 0.2)
             assert machine.choose("another net").positions_per_s == 200
@@ -172,10 +172,10 @@ class TestKept:
 
     def test_a_run_of_an_older_version_keeps_its_choice(self, path):
         path.write_text(json.dumps({"question": "net on cpu", "choice": ["bf16", 64, 1.0, 2]}))
-        assert load_or_pin_settings(path, "net on cpu", Machine().measure) == RunSettings("bf16", 64, 1.0, 2)
+        assert load_or_pin_settings(path, "net on cpu", Machine().measure) == TunedSettings("bf16", 64, 1.0, 2)
 
     def assert_measured_once(self, path: Path) -> None:
         machine = Machine()
         found = [load_or_pin_settings(path, "net on cpu", machine.measure) for _ in range(2)]
-        assert found == 2 * [RunSettings("fp32", 64, 100.0, 2)]
+        assert found == 2 * [TunedSettings("fp32", 64, 100.0, 2)]
         assert machine.measured == 1

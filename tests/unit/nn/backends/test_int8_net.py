@@ -13,7 +13,7 @@ import torch
 import torch.nn.functional as F  # noqa: N812
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules.jit_cache import target_cpu
+from ringrift_core.game.rules.jit_cache import target_cpu_signature
 from ringrift_core.nn.autotune.precision_check import policy_distance
 from ringrift_core.nn.backends.cpu_net import CpuNet
 from ringrift_core.nn.backends.kernel_weights import quantize_weights
@@ -101,7 +101,7 @@ def test_a_position_has_the_same_result_alone_as_among_others():
 
 @pytest.mark.parametrize("features", ["", "+avx2", "+avx512f", "+avx512f,+avx512bw", "+avx512f,+avx512bw,+avx512vnni"])
 def test_the_sums_are_exact_with_all_instructions(features):
-    if platform.machine() != "x86_64" or not set(features.split(",")) <= {"", *target_cpu()[2].split(",")}:
+    if platform.machine() != "x86_64" or not set(features.split(",")) <= {"", *target_cpu_signature()[2].split(",")}:
         pytest.skip(f"this processor is not an x86-64 with {features or 'SSE2'}")
     environment = {**os.environ, "NUMBA_CPU_NAME": "x86-64", "NUMBA_CPU_FEATURES": features}
     done = subprocess.run([sys.executable, "-c", TILE], env=environment, capture_output=True, text=True, check=False)

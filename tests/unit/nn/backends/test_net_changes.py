@@ -11,8 +11,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.net_reloader import load_next_net
 from ringrift_core.nn.autotune import inference, torch_compile
-from ringrift_core.nn.autotune.inference import make_evaluator, random_positions, replace_net
-from ringrift_core.nn.autotune.speed_measurement import RunSettings
+from ringrift_core.nn.autotune.inference import load_net_into_evaluator, make_evaluator, random_positions
+from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.backends import compiled_trunk, gpu_net
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
@@ -37,7 +37,7 @@ def gpu(monkeypatch, tmp_path):
 
 def set_fastest(monkeypatch, precision):
     monkeypatch.setattr(
-        inference, "get_tuned_settings", lambda *_: RunSettings(precision, compiled_trunk.COMPILED_BATCH_MIN, 1.0)
+        inference, "get_tuned_settings", lambda *_: TunedSettings(precision, compiled_trunk.COMPILED_BATCH_MIN, 1.0)
     )
 
 
@@ -60,13 +60,13 @@ def test_new_weights_keep_the_stream_and_the_compiled_trunk_until_it_is_released
     torch.compiler.reset()
     counters.clear()
     evaluator = make_evaluator(upgrade_net_version(expert(), 2), GPU)
-    evaluator.compile()
+    evaluator.enable_compilation()
     evaluator.evaluate(random_positions(evaluator.net, 40))
     created, net = len(gpu.devices), random_net("hex8_2p")
-    replace_net(evaluator, net)
+    load_net_into_evaluator(evaluator, net)
     assert_same(evaluator, make_evaluator(net, GPU), 40)
     assert (len(gpu.devices) - created, len(gpu.streams), counters["stats"]["unique_graphs"]) == (1, 1, 1)
-    evaluator.release_memory()
+    evaluator.release_gpu_memory()
     assert gpu.nets_at_release == [0]
 
 
@@ -108,7 +108,7 @@ def test_the_error_limit_applies_to_each_net(monkeypatch, caplog, device, fastes
     set_fastest(monkeypatch, fastest)
     evaluator = make_evaluator(expert(), device)
     for net, precision in ((make_net(), fallback), (expert(), fastest), (expert(0.5), fastest)):
-        replace_net(evaluator, net)
+        load_net_into_evaluator(evaluator, net)
         assert evaluator.precision == precision
         assert_same(evaluator, make_evaluator(net, device))
     assert f"falling back to {fallback}" in caplog.text

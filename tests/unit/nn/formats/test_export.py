@@ -22,7 +22,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.nn.tactics.kernels.fields import TACTICAL_FIELDS
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.players.player import to_positions
+from ringrift_core.players.player import to_evaluator_input
 from tests.tidy import ROOT
 
 PAGE = (ROOT / "docs/formats/exported-net.md").read_text()
@@ -62,7 +62,7 @@ def test_the_program_on_the_page_feeds_what_our_encoder_does(tmp_path: Path, mon
     monkeypatch.chdir(tmp_path)
     names: dict = {}
     exec(re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)[0], names)
-    ours = PositionEncoder(Board.of("hex8"), 1).encode(to_positions(GameBatch.start(KEY, 1), np.arange(1)))
+    ours = PositionEncoder(Board.of("hex8"), 1).encode(to_evaluator_input(GameBatch.start(KEY, 1), np.arange(1)))
     assert (names["cells"].tolist(), names["values"].tolist()) == (ours["cells"].tolist(), ours["globals"].tolist())
     Game.start(KEY).play(capsys.readouterr().out.rpartition(" ")[0])
 

@@ -7,7 +7,7 @@ import posixpath
 import re
 import tomllib
 
-from p2p.api.dashboard_api import FOLDER, dashboard_handlers, load_dashboard_files
+from p2p.api.dashboard_api import FOLDER, dashboard_file_handlers, load_dashboard_files
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 from tests.tidy import ROOT
 
@@ -35,7 +35,7 @@ def test_browsers_get_the_page_once_with_its_policy():
         for missing in ("/dashboard/nothing.js", "/dashboard/vendor/preact.LICENSE", "/dashboard/page.js.map"):
             assert (await client.get(missing)).status == 404
 
-    run_with_client(build_server_parts(FakeFacade(), dashboard_handlers()), use)
+    run_with_client(build_server_parts(FakeFacade(), dashboard_file_handlers()), use)
 
 
 def test_the_page_loads_at_once_what_its_first_view_needs_and_stays_small():

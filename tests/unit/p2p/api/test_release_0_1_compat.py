@@ -7,7 +7,7 @@ import urllib.request
 import aiohttp
 import pytest
 
-from p2p.api.release_0_1_compat import drop_unknown_fields
+from p2p.api.release_0_1_compat import keep_release_0_1_fields
 from p2p.client.node_http import NodeHttp
 from p2p.transport.client.local_node import request_json
 from p2p.transport.unix_socket import read_socket_record
@@ -57,4 +57,4 @@ def test_later_fields_are_removed_at_every_depth_but_not_from_payloads():
         events = [{"payload": {"any": 1}, **later}]
         return {"halt": None, "daemons": {"A": {"state": "running", **later}}, "recent_events": events, **later}
 
-    assert drop_unknown_fields(status(added=1), "Status") == status()
+    assert keep_release_0_1_fields(status(added=1), "Status") == status()

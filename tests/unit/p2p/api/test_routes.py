@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from p2p.api.routes import ROUTES, allowed_methods, find_route, is_allowed
+from p2p.api.routes import ROUTES, allowed_methods, find_route, is_route_allowed
 from p2p.auth.principals import Principal
 
 A, V, W, O, N = Principal.ADMIN, Principal.VOTER, Principal.WORKER, Principal.OBSERVER, Principal.ANYBODY  # noqa: E741
@@ -94,14 +94,14 @@ PATHS = (
 def test_the_whole_table():
     assert len(PATHS) == len(ROUTES)
     for (method, path), principals in PATHS.items():
-        assert {it for it in Principal if is_allowed(method, path, it)} == principals, (method, path)
+        assert {it for it in Principal if is_route_allowed(method, path, it)} == principals, (method, path)
 
 
 def test_every_other_method_of_every_path_is_for_nobody():
     methods = {"GET", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "TRACE", "CONNECT", "get", ""}
     for method, (_, path) in product(methods, PATHS):
         if (method, path) not in {*PATHS, ("DELETE", "/play/players")}:  # which is an id there
-            assert not any(is_allowed(method, path, it) for it in Principal), (method, path)
+            assert not any(is_route_allowed(method, path, it) for it in Principal), (method, path)
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_every_other_method_of_every_path_is_for_nobody():
     ],
 )  # fmt: skip
 def test_what_is_not_in_the_table_nobody_may(path: str):
-    assert not any(is_allowed(method, path, it) for method in ("GET", "POST", "DELETE") for it in Principal)
+    assert not any(is_route_allowed(method, path, it) for method in ("GET", "POST", "DELETE") for it in Principal)
     assert allowed_methods(path) == []
 
 

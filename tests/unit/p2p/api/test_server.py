@@ -15,16 +15,16 @@ from pathlib import Path
 
 import pytest
 
-from p2p.api.server import open_listeners
+from p2p.api.server import serve_on_listeners
 from p2p.transport import unix_socket
 from p2p.transport.client.local_node import NodeNotRunningError, request_json
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.tls.contexts import create_server_context
 from p2p.transport.unix_socket import (
     RECORD,
+    candidate_socket_folders,
     ensure_private_folder,
     find_running_pid,
-    list_socket_folders,
     make_socket_path,
     read_socket_record,
     remove_socket_record,
@@ -90,19 +90,19 @@ def test_a_name_that_is_too_long_for_a_socket_gives_way_to_the_next(tmp_path: Pa
     long = tmp_path / ("x" * 100)
     long.mkdir()
     short = Path(f"/tmp/ringrift-test-{os.getpid()}")
-    monkeypatch.setattr(unix_socket, "list_socket_folders", lambda: iter([long / "ringrift", short]))
+    monkeypatch.setattr(unix_socket, "candidate_socket_folders", lambda: iter([long / "ringrift", short]))
     try:
         assert make_socket_path(tmp_path).parent == short
     finally:
         short.rmdir()
-    monkeypatch.setattr(unix_socket, "list_socket_folders", lambda: iter([long / "ringrift"]))
+    monkeypatch.setattr(unix_socket, "candidate_socket_folders", lambda: iter([long / "ringrift"]))
     with pytest.raises(StorageError, match=r"too long.*set XDG_RUNTIME_DIR"):
         make_socket_path(tmp_path)
 
 
 def test_without_a_runtime_folder_there_is_one_below_the_temporary_one(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.delenv("XDG_RUNTIME_DIR", raising=False)
-    assert [path.name for path in list_socket_folders()][-1] == f"ringrift-{os.getuid()}"
+    assert [path.name for path in candidate_socket_folders()][-1] == f"ringrift-{os.getuid()}"
 
 
 def test_a_record_says_who_listens_until_it_is_removed(tmp_path: Path):
@@ -119,7 +119,7 @@ def test_a_copy_of_a_folder_does_not_lead_to_the_loop_of_the_original(runtime: P
     data.mkdir()
 
     async def run() -> None:
-        async with open_listeners(build_server_parts(door), node(data), lambda _text: None):
+        async with serve_on_listeners(build_server_parts(door), node(data), lambda _text: None):
             shutil.copytree(data, copied)
             assert find_running_pid(copied) is None
             with pytest.raises(NodeNotRunningError):
@@ -142,7 +142,7 @@ def test_a_loop_is_found_by_its_folder_and_only_while_it_runs(runtime: Path, tmp
     async def run() -> None:
         with pytest.raises(NodeNotRunningError):
             await request_json(tmp_path, "GET", "/health")
-        async with open_listeners(build_server_parts(door), node(tmp_path), notes.append) as found:
+        async with serve_on_listeners(build_server_parts(door), node(tmp_path), notes.append) as found:
             assert found.socket.is_socket()
             assert (found.addresses, found.port) == ((), None)
             assert (await request_json(tmp_path, "GET", "/health"))["status"] == "ok"
@@ -169,7 +169,7 @@ def test_what_a_killed_loop_has_left_is_no_loop_and_in_nobodys_way(runtime: Path
         write_socket_record(tmp_path, path)
         with pytest.raises(NodeNotRunningError):
             await request_json(tmp_path, "GET", "/health")
-        async with open_listeners(build_server_parts(FakeFacade()), node(tmp_path), lambda _text: None):
+        async with serve_on_listeners(build_server_parts(FakeFacade()), node(tmp_path), lambda _text: None):
             assert (await request_json(tmp_path, "GET", "/health"))["status"] == "ok"
 
     asyncio.run(run())
@@ -205,7 +205,7 @@ def test_a_port_that_is_taken_is_said_and_nothing_else(runtime: Path, tmp_path: 
             taken.bind(("127.0.0.1", 0))
             taken.listen()
             port = taken.getsockname()[1]
-            async with open_listeners(
+            async with serve_on_listeners(
                 build_server_parts(FakeFacade()), node(tmp_path, metrics_port=port), notes.append
             ):
                 assert (await request_json(tmp_path, "GET", "/health"))["status"] == "ok"
@@ -225,7 +225,7 @@ def test_with_port_0_a_free_port_is_taken_where_there_must_be_one(runtime: Path,
     notes: list[str] = []
 
     async def run() -> None:
-        async with open_listeners(
+        async with serve_on_listeners(
             build_server_parts(FakeFacade()), node(tmp_path), notes.append, must_listen=True
         ) as found:
             assert found.port is not None
@@ -245,11 +245,11 @@ def test_a_port_that_is_taken_is_an_error_only_where_it_must_be_there(runtime: P
             taken.listen()
             port = taken.getsockname()[1]
             with pytest.raises(StorageError, match=rf"127.0.0.1:{port} cannot be used .*already in use.*--port"):
-                async with open_listeners(
+                async with serve_on_listeners(
                     build_server_parts(FakeFacade()), node(tmp_path, port=port), notes.append, must_listen=True
                 ):
                     pass
-            async with open_listeners(
+            async with serve_on_listeners(
                 build_server_parts(FakeFacade()), node(tmp_path, port=port), notes.append
             ) as found:
                 assert found.addresses == ()
@@ -264,7 +264,7 @@ def test_a_further_port_answers_what_it_is_for(runtime: Path, tmp_path: Path):
         with socket.socket() as probe:
             probe.bind(("127.0.0.1", 0))
             port = probe.getsockname()[1]
-        async with open_listeners(
+        async with serve_on_listeners(
             build_server_parts(FakeFacade()), node(tmp_path, health_port=port), lambda _text: None
         ) as found:
             assert found.addresses == (f"127.0.0.1:{port}",)
@@ -286,7 +286,7 @@ def test_with_a_certificate_every_port_speaks_tls_and_nothing_else(runtime: Path
         made = build_server_parts(FakeFacade())
         secure = replace(made, security=replace(made.security, tls=create_server_context(cert, key)))
         notes: list[str] = []
-        async with open_listeners(secure, node(tmp_path), notes.append, must_listen=True) as found:
+        async with serve_on_listeners(secure, node(tmp_path), notes.append, must_listen=True) as found:
             assert found.port is not None
             assert notes[0].startswith("https://127.0.0.1:")
             assert await asyncio.to_thread(status, found.port) == 200

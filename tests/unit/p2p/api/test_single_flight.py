@@ -22,7 +22,7 @@ def test_who_asks_the_same_within_a_moment_gets_the_same_answer():
                 return number
 
             await asyncio.sleep(at)
-            return await shared.get(question, make)
+            return await shared.get_or_compute(question, make)
 
         answers = await asyncio.gather(ask("a", 0), ask("a", 1.5), ask("a", 2.9), ask("b", 2.9), ask("a", 3.1))
         assert answers == [1, 1, 1, 2, 3]
@@ -39,7 +39,7 @@ def test_a_client_that_goes_takes_no_answer_from_the_others():
             await asyncio.sleep(1.0)
             return 7
 
-        first, second = (asyncio.create_task(shared.get("a", make)) for _ in range(2))
+        first, second = (asyncio.create_task(shared.get_or_compute("a", make)) for _ in range(2))
         await asyncio.sleep(0.5)
         first.cancel()
         assert await second == 7
@@ -58,10 +58,10 @@ def test_an_error_is_shared_and_forgotten():
         shared = SingleFlightCache[int](1.0)
         for _ in range(2):
             with pytest.raises(ValueError, match="no"):
-                await shared.get("a", make)
+                await shared.get_or_compute("a", make)
         await asyncio.sleep(1.1)
         with pytest.raises(ValueError, match="no"):
-            await shared.get("a", make)
+            await shared.get_or_compute("a", make)
 
     run_virtual(main())
     assert len(made) == 2

@@ -3,7 +3,7 @@
 import asyncio
 import json
 
-from managers.state.commands import Leave
+from managers.state.commands import RemoveMember
 from p2p.api.routes import ROUTES
 from p2p.auth.cluster_tokens import VIEW_TOKEN_PREFIX, ClusterTokenVerifier, is_valid_view_token, make_view_token
 from p2p.auth.principals import Principal
@@ -57,7 +57,7 @@ def test_it_reads_changes_nothing_and_ends_with_its_open_connections():
             reader, writer = await asyncio.open_connection("127.0.0.1", node.port)
             writer.write(f"GET /status HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n".encode())
             assert (await reader.readline()).startswith(b"HTTP/1.1 200")
-            cluster.do(Leave(node=record.name))
+            cluster.do(RemoveMember(node=record.name))
             assert (await node.request("GET", "/status", FAR | bearer_header(token))).code == "wrong_token"
             assert (await node.request("GET", "/status", FAR | session)).code == "session_over"
             async with asyncio.timeout(60):

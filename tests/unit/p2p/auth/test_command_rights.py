@@ -6,7 +6,7 @@ from managers.state.commands import (
     Assign,
     Cancel,
     ChangeSettings,
-    Command,
+    CommandEnvelope,
     CommandPayload,
     Complete,
     Drain,
@@ -14,23 +14,23 @@ from managers.state.commands import (
     HaltAll,
     Invite,
     Join,
-    Leave,
+    MarkJobStarted,
     QualifyCandidate,
-    Release,
-    ReportDataCount,
+    RemoveMember,
+    ReportSelfplayCount,
+    RequeueJob,
     SetVoters,
-    Start,
     TakeRole,
     YieldRole,
 )
-from managers.state.records.learners import DataCount
+from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import LEADER, RENTER
 from p2p.auth.command_rights import RIGHTS, authorize_command
 from p2p.auth.refusal import Refusal
 from tests.support.builders.cluster_state import GAME, StateBuilder, selfplay, selfplay_outcome
 
 NOW = 1000.0
-COUNT = DataCount(games=1, rows=1, evaluations=1)
+COUNT = SelfplayCount(games=1, rows=1, evaluations=1)
 
 
 def joined() -> StateBuilder:
@@ -48,7 +48,7 @@ def refused(
     at: float = NOW,
     epoch: int | None = None,
 ) -> str:
-    command = Command(client=client, sequence=1, at=at, epoch=epoch, body=body)
+    command = CommandEnvelope(client=client, sequence=1, at=at, epoch=epoch, body=body)
     state = (cluster or joined()).state
     found = authorize_command(command, "w", state, clock=NOW, wall=NOW + 5)
     return "" if found is None else found.code
@@ -67,8 +67,8 @@ def working() -> tuple[StateBuilder, str, str]:
     ("own", "others"),
     [
         (Join(node="w", session=1, cores=1), Join(node="o", session=1, cores=1)),
-        (Leave(node="w"), Leave(node="o")),
-        (ReportDataCount(game=GAME, node="w", count=COUNT), ReportDataCount(game=GAME, node="o", count=COUNT)),
+        (RemoveMember(node="w"), RemoveMember(node="o")),
+        (ReportSelfplayCount(game=GAME, node="w", count=COUNT), ReportSelfplayCount(game=GAME, node="o", count=COUNT)),
         (YieldRole(role=LEADER, node="w", session=1), YieldRole(role=LEADER, node="o", session=1)),
     ],
 )
@@ -82,10 +82,10 @@ def test_a_node_speaks_about_the_jobs_that_it_was_given():
 
     def bodies(job: str) -> list[CommandPayload]:
         return [
-            Start(job=job, fence=1),
+            MarkJobStarted(job=job, fence=1),
             Complete(job=job, fence=1, outcome=selfplay_outcome()),
             Fail(job=job, fence=1, reason="r"),
-            Release(job=job, fence=1, reason="r"),
+            RequeueJob(job=job, fence=1, reason="r"),
             QualifyCandidate(job=job, fence=1, games=1, wins=1),
         ]
 
@@ -115,7 +115,7 @@ INVITATION = Invite(node=GUEST, origin="rented", public_key="", expires_at=2000)
 
 def test_the_node_that_rents_invites_drains_and_removes_guests():
     cluster = joined()
-    orders = (INVITATION, Drain(node=GUEST), Leave(node=GUEST))
+    orders = (INVITATION, Drain(node=GUEST), RemoveMember(node=GUEST))
     assert {refused(body, cluster) for body in orders} == {"not_allowed"}
     role = TakeRole(role=RENTER, node="w", session=1, lease_s=60.0)
     assert refused(role, cluster) == ""
@@ -123,7 +123,7 @@ def test_the_node_that_rents_invites_drains_and_removes_guests():
     assert {refused(body, cluster) for body in orders} == {""}
     started = Join(node=GUEST, session=1_790_000_000_000, cores=0, spot=True)
     voter = Join(node=GUEST, session=2000, cores=0, spot=True, raft_address="h:1")
-    others = (Drain(node="o"), Leave(node="o"), Join(node="o", session=2000, cores=0), started, voter)
+    others = (Drain(node="o"), RemoveMember(node="o"), Join(node="o", session=2000, cores=0), started, voter)
     assert {refused(body, cluster) for body in others} == {"not_allowed"}
     cluster.now += 61
     cluster.do(HaltAll(by="a", reason="time passes"))
@@ -135,14 +135,14 @@ def test_the_node_that_rents_invites_drains_and_removes_guests():
 )
 def test_nobody_takes_the_role_for_another_or_by_a_term_and_no_guest_rents(client: str, changes: dict[str, object]):
     role = TakeRole(role=RENTER, node="w", session=1, lease_s=60.0).model_copy(update=changes)
-    command = Command(client=client, sequence=1, at=NOW, body=role)
+    command = CommandEnvelope(client=client, sequence=1, at=NOW, body=role)
     found = authorize_command(command, client.partition("/")[0], joined().state, clock=NOW, wall=NOW)
     assert found is not None
     assert found.code == "not_allowed"
 
 
 def test_a_node_speaks_under_its_own_name_and_in_no_epoch():
-    body = Leave(node="w")
+    body = RemoveMember(node="w")
     assert refused(body, client="o/1/X") == "not_allowed"
     assert refused(body, client="w") == "not_allowed"
     assert refused(body, client="ww/1/X") == "not_allowed"
@@ -151,10 +151,10 @@ def test_a_node_speaks_under_its_own_name_and_in_no_epoch():
 
 def test_a_command_far_from_the_voters_clock_is_refused_with_the_machines_time():
     for at in (NOW - 60.5, NOW + 60.5):
-        assert refused(Leave(node="w"), at=at) == "clock_off"
-    assert refused(Leave(node="w"), at=NOW + 59.5) == ""
+        assert refused(RemoveMember(node="w"), at=at) == "clock_off"
+    assert refused(RemoveMember(node="w"), at=NOW + 59.5) == ""
     found = authorize_command(
-        Command(client="w/1/X", sequence=1, at=1e10, body=Leave(node="w")),
+        CommandEnvelope(client="w/1/X", sequence=1, at=1e10, body=RemoveMember(node="w")),
         "w",
         joined().state,
         clock=NOW,
@@ -166,7 +166,7 @@ def test_a_command_far_from_the_voters_clock_is_refused_with_the_machines_time()
 
 def test_a_command_whose_answer_was_lost_may_be_asked_again_whatever_has_happened_since():
     cluster, mine, _ = working()
-    body = Release(job=mine, fence=cluster.job(mine).fence, reason="r")
+    body = RequeueJob(job=mine, fence=cluster.job(mine).fence, reason="r")
     cluster.submit(body, client="w/1/X")
     assert refused(body, cluster) == ""
     assert refused(body, cluster, client="w/1/Y") == "not_allowed"
@@ -174,8 +174,8 @@ def test_a_command_whose_answer_was_lost_may_be_asked_again_whatever_has_happene
 
 def test_the_games_of_a_guest_are_counted_by_others():
     guest = "guest.0123abcd"
-    body = ReportDataCount(game=GAME, node=guest, count=COUNT)
-    command = Command(client=f"{guest}/1/X", sequence=1, at=NOW, body=body)
+    body = ReportSelfplayCount(game=GAME, node=guest, count=COUNT)
+    command = CommandEnvelope(client=f"{guest}/1/X", sequence=1, at=NOW, body=body)
     found = authorize_command(command, guest, joined().state, clock=NOW, wall=NOW)
     assert found is not None
     assert found.code == "not_allowed"
@@ -195,8 +195,8 @@ def test_an_audited_guest_counts_its_own_games_at_a_plausible_rate(whose, rows, 
     guest, cluster = "guest.1000000a", StateBuilder()
     cluster.join(guest)
     now = cluster.advance(60)
-    body = ReportDataCount(
-        game=GAME, node=guest[:-1] + whose, count=DataCount(games=1, rows=rows, newest_at=now + ahead_s)
+    body = ReportSelfplayCount(
+        game=GAME, node=guest[:-1] + whose, count=SelfplayCount(games=1, rows=rows, newest_at=now + ahead_s)
     )
     refusal = authorize_command(
         cluster.command(body, f"{guest}/1/X", 1), guest, cluster.state, clock=now, wall=now, may_count=True
@@ -208,7 +208,7 @@ def test_what_no_real_node_writes_is_refused_as_for_good():
     """Another status would make the node ask again for ever."""
     body = Join(node="w", session=1, cores=1 << 60)
     found = authorize_command(
-        Command(client="w/1/X", sequence=1, at=NOW, body=body), "w", joined().state, clock=NOW, wall=NOW
+        CommandEnvelope(client="w/1/X", sequence=1, at=NOW, body=body), "w", joined().state, clock=NOW, wall=NOW
     )
     assert found == Refusal("out_of_bounds", 403, "body.cores is beyond 4,096, which is implausible")
 
@@ -230,6 +230,6 @@ def test_only_a_trusted_member_changes_settings_and_only_to_valid_ones(node, cha
     cluster.join(node)
     cluster.do(ChangeSettings(expected=0, values={"selfplay.previous_share": 0.6}, by="a", source="seed"))
     body = ChangeSettings(**{"expected": 1, "values": {"seed": 2}, "by": node, "source": "restart", **changes})
-    command = Command(client=f"{node}/1/X", sequence=1, at=NOW, body=body)
+    command = CommandEnvelope(client=f"{node}/1/X", sequence=1, at=NOW, body=body)
     refusal = authorize_command(command, node, cluster.state, clock=NOW, wall=NOW)
     assert (refusal and refusal.code) == code

@@ -8,7 +8,7 @@ import pytest
 from p2p.auth.envelope import (
     HEADER_CHARS_MAX,
     MemberIdentity,
-    NonceLimits,
+    NonceCacheLimits,
     Recipient,
     RequestVerifier,
     SignatureEnvelope,
@@ -35,7 +35,7 @@ class Keys:
         return MemberIdentity(KEYS[node_id].public, Principal.WORKER) if node_id in KEYS else None
 
 
-def verifier(since: float = NOW - 1000, room: NonceLimits | None = None) -> RequestVerifier:
+def verifier(since: float = NOW - 1000, room: NonceCacheLimits | None = None) -> RequestVerifier:
     return RequestVerifier("cluster", "here", Keys(), since=since, limits=room)
 
 
@@ -154,7 +154,7 @@ def test_what_was_sealed_before_this_process_began_is_not_taken():
 
 
 def test_a_full_memory_refuses_and_forgets_no_live_call():
-    one = verifier(room=NonceLimits(each=3))
+    one = verifier(room=NonceCacheLimits(each=3))
     headers = [sealed(number) for number in range(4)]
     assert [check(one, header) for header in headers] == ["taken"] * 3 + ["too_many_calls"]
     found = one.check(CALL, headers[3], now=NOW, epoch=EPOCH)
@@ -166,7 +166,7 @@ def test_a_full_memory_refuses_and_forgets_no_live_call():
 
 
 def test_too_many_senders_are_refused_until_one_is_quiet():
-    one = verifier(room=NonceLimits(senders=2))
+    one = verifier(room=NonceCacheLimits(senders=2))
     assert [check(one, sealed(1, name)) for name in "abc"] == ["taken", "taken", "too_many_senders"]
     assert check(one, sealed(2, "a", NOW + 100), NOW + 100) == "taken"
     assert check(one, sealed(3, "c", NOW + 121), NOW + 121) == "taken"  # in the place of b
@@ -177,7 +177,7 @@ def test_too_many_senders_are_refused_until_one_is_quiet():
 
 
 def test_beyond_their_own_room_senders_share_what_there_is():
-    one = verifier(room=NonceLimits(senders=3, each=5, own=1, shared=2))
+    one = verifier(room=NonceCacheLimits(senders=3, each=5, own=1, shared=2))
     assert one.limits.nonces_max == 5
     assert [check(one, sealed(number)) for number in range(4)] == ["taken"] * 3 + ["too_many_calls"]
     assert [check(one, sealed(number, "b")) for number in range(2)] == ["taken", "too_many_calls"]  # its own is left
@@ -190,7 +190,7 @@ def test_beyond_their_own_room_senders_share_what_there_is():
 
 
 def test_a_thousand_workers_of_one_leader_are_remembered_within_the_memory_that_is_reckoned_with():
-    seen, room = _ReplayCache(NOW - 1000, NonceLimits()), NonceLimits()
+    seen, room = _ReplayCache(NOW - 1000, NonceCacheLimits()), NonceCacheLimits()
     tracemalloc.start()
     try:
         for number in range(CALLS):

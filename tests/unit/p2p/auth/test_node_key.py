@@ -9,9 +9,9 @@ import pytest
 from p2p.auth.node_key import (
     NodeKey,
     decode_base64url,
-    decode_key,
+    decode_key_file,
     encode_base64url,
-    encode_key,
+    encode_key_file,
     load_or_create_key,
     verify_signature,
 )
@@ -78,9 +78,9 @@ def damaged(content: bytes) -> list[bytes]:
 
 
 def test_a_damaged_key_is_said_and_kept(tmp_path: Path):
-    for content in damaged(encode_key(PRIVATE)):
+    for content in damaged(encode_key_file(PRIVATE)):
         with pytest.raises(ValueError, match=r"."):
-            decode_key(content)
+            decode_key_file(content)
     load_or_create_key(tmp_path)
     path = key_file(tmp_path)
     path.write_bytes(b"nonsense")
@@ -128,7 +128,7 @@ def test_a_key_that_another_process_has_made_meanwhile_is_taken(tmp_path: Path, 
     load_or_create_key(tmp_path)
     made = key_file(tmp_path).read_bytes()
     monkeypatch.setattr(Path, "exists", lambda _path: False)
-    assert load_or_create_key(tmp_path).public == decode_key(made).public
+    assert load_or_create_key(tmp_path).public == decode_key_file(made).public
     assert key_file(tmp_path).read_bytes() == made
     assert [it.name for it in key_file(tmp_path).parent.iterdir()] == ["node.key"]
 

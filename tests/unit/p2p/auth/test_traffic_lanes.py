@@ -9,11 +9,18 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from managers.state.commands import FoundCluster, Join
+from managers.state.commands import InitClusterId, Join
 from managers.state.ports import BusyError
 from managers.state.records.members import CLOCK_SESSION_MIN
 from p2p.api.routes import ROUTES
-from p2p.auth.envelope import NonceLimits, Recipient, RequestVerifier, SignedRequestParts, VerifiedSender, sign_request
+from p2p.auth.envelope import (
+    NonceCacheLimits,
+    Recipient,
+    RequestVerifier,
+    SignedRequestParts,
+    VerifiedSender,
+    sign_request,
+)
 from p2p.auth.member_keys import MemberKeys
 from p2p.auth.traffic_lanes import CONTROL_ROUTES, Lane
 from p2p.node.cluster_link import FAILURES
@@ -47,7 +54,7 @@ def test_a_node_sends_commands_while_its_file_calls_hang_and_after_they_have_fai
         app.router.add_post("/cluster/{route}", handle)
         async with TestServer(app) as server, unstarted_node(Settings(node=NodeSettings(data_dir=tmp_path))) as node:
             owner = Join(node="owner", session=1, cores=1, addresses=(f"127.0.0.1:{server.port}",))
-            for body in (FoundCluster(cluster_id=CLUSTER), owner):
+            for body in (InitClusterId(cluster_id=CLUSTER), owner):
                 await node.local.proposer("test").propose(body)
             files, control = node.exchange.calls, node.link.calls
             offers = asyncio.gather(*(post(files, "shards", 3 * WAIT_S) for _ in range(CONNECTIONS_PER_NODE_MAX)))
@@ -71,7 +78,9 @@ def test_a_node_sends_commands_while_its_file_calls_hang_and_after_they_have_fai
 def test_file_calls_do_not_use_up_the_allowance_for_control_calls(target: str):
     mesh = InProcessMesh()
     mesh.join("a", "b")
-    verifier = RequestVerifier(CLUSTER, "a", MemberKeys(lambda: mesh.state, "a"), since=0.0, limits=NonceLimits(each=3))
+    verifier = RequestVerifier(
+        CLUSTER, "a", MemberKeys(lambda: mesh.state, "a"), since=0.0, limits=NonceCacheLimits(each=3)
+    )
 
     def is_accepted(path: str) -> bool:
         call = SignedRequestParts.of("GET", path, b"")
@@ -93,9 +102,9 @@ def test_file_connections_do_not_displace_an_idle_control_connection():
     control, first, second = ConnectionSlot("x"), ConnectionSlot("x"), ConnectionSlot("x")
     for place in (control, first, second):
         places.acquire(place)
-    assert places.assign_to_member("a", control, Lane.CONTROL) is None
-    assert places.assign_to_member("a", first, Lane.FILE) is None
-    assert places.assign_to_member("a", second, Lane.FILE) is first
+    assert places.move_to_member_slots("a", control, Lane.CONTROL) is None
+    assert places.move_to_member_slots("a", first, Lane.FILE) is None
+    assert places.move_to_member_slots("a", second, Lane.FILE) is first
 
 
 def test_a_relay_that_is_full_of_file_streams_still_relays_control_traffic():

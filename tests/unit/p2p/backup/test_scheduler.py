@@ -37,7 +37,7 @@ class Node:
         self.conditions = ConditionRegistry(lambda: self.now)
         duties = DutyRegistry(self.conditions, lambda: self.now)
         self.sync = BackupScheduler(root, self.target, 1, role, lambda: self.now, duties)
-        self.conditions.add_source(lambda: self.sync.list_conditions("a"))
+        self.conditions.add_source(lambda: self.sync.missing_drive_conditions("a"))
 
     def poll(self, script: str = WRITER, beat=lambda: None) -> set[str]:
         self.monkeypatch.setattr(scheduler, "COMMAND", ("sh", "-c", script, "child"))

@@ -10,7 +10,7 @@ import pytest
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import FoundCluster
+from managers.state.commands import InitClusterId
 from p2p.backup import writer
 from p2p.backup.restore import build_new_cluster_state, restore
 from p2p.backup.verify import read_verified_contents, verify_backup
@@ -38,7 +38,7 @@ class Source:
         self.stems = [write_fake_shard(self.shards, b"shard %d" % hour, hour=-hour).stem for hour in range(3)]
         self.folder.net(NET).parent.mkdir(parents=True)
         self.folder.net(NET).write_bytes(b"net")
-        self.cluster.do(FoundCluster(cluster_id=OLD_ID))
+        self.cluster.do(InitClusterId(cluster_id=OLD_ID))
         self.cluster.count_games(games=6)
         self.cluster.add_champion(NET)
 

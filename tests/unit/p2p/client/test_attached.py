@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 
 import p2p.client
-from p2p.api.server import open_listeners
+from p2p.api.server import serve_on_listeners
 from p2p.client import NodeUnreachable, RollbackManager, attach, detach
-from p2p.client.attached import attached
+from p2p.client.attached import get_in_process_node
 from p2p.client.daemons import get_daemon_manager
 from p2p.client.health import get_health_check_orchestrator
 from p2p.client.node_http import node_http
-from p2p.node.running import running_node
+from p2p.node.running import run_embedded_node
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
@@ -31,7 +31,7 @@ def inside(test: Callable[[FakeFacade], Awaitable[None]], folder: Path) -> None:
 
     async def main() -> None:
         settings = NodeSettings(data_dir=folder, port=0, metrics_port=0, health_port=0)
-        async with open_listeners(build_server_parts(door), settings, lambda _: None):
+        async with serve_on_listeners(build_server_parts(door), settings, lambda _: None):
             attach(node)
             try:
                 await test(door)
@@ -51,7 +51,7 @@ def test_a_node_that_has_ended_is_not_spoken_to():
     assert p2p.client.get_event_bus() is first.router
     client = node_http()
     detach(first)
-    assert attached() is None
+    assert get_in_process_node() is None
     with pytest.raises(NodeUnreachable, match="has stopped"):
         client.request("GET", "/status")
 
@@ -81,7 +81,7 @@ def test_reads_that_need_no_request_work_on_the_thread_of_the_node(tmp_path: Pat
 
     async def main() -> None:
         node = NodeSettings(data_dir=tmp_path, port=0, metrics_port=0, health_port=0, disable_local_tasks=True)
-        async with running_node(Settings(node=node)):
+        async with run_embedded_node(Settings(node=node)):
             assert read() == ((False, "hex8_2p has no champion"), None, 0, True)
 
     asyncio.run(main())

@@ -19,7 +19,7 @@ def test_every_name_is_there_once_and_has_something_to_say():
     assert len({row.documented_name for row in rows}) == len(rows)
     assert all(row.replacement for row in rows)
     assert all(bool(row.target) == row.available for row in IMPORTS)
-    assert len({row.name for row in IMPORTS}) == len(IMPORTS)
+    assert len({row.short_name for row in IMPORTS}) == len(IMPORTS)
     assert not set(EXPORTS) & set(MEANWHILE)
     assert set(p2p.client.__all__) == set(EXPORTS) - ARRIVING
 
@@ -62,5 +62,5 @@ def test_importing_the_client_loads_nothing_else():
 
 
 def test_every_class_that_is_listed_as_available_is_exported_or_is_a_loop():
-    classes = {row.name for row in CLASSES if row.available and re.fullmatch("([A-Z][a-z]+)+", row.name)}
+    classes = {row.short_name for row in CLASSES if row.available and re.fullmatch("([A-Z][a-z]+)+", row.short_name)}
     assert classes <= {*EXPORTS, *LOOPS}

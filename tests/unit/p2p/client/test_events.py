@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import p2p.client
-from managers.events.catalog import make_event
+from managers.events.catalog import make_event_by_name
 from managers.events.event import DataEventType, Event
-from p2p.client.event_stream import EventFollower, Message, parse_sse_messages
+from p2p.client.event_stream import EventFollower, SseMessage, parse_sse_messages
 from p2p.client.events import RemoteRouter
 from p2p.client.node_http import NodeHttp
 from p2p.transport.client.errors import NodeUnreachable
@@ -87,7 +87,7 @@ def test_an_event_is_published_whether_awaited_or_not():
             assert event.source == "client"
             for _ in range(3):
                 ours.publish("training.started", {"config": "hex8_2p"})
-            await ours.publish(make_event("TRAINING_FAILED", {"config": "hex8_2p", "reason": "x"}, "me", 1.0))
+            await ours.publish(make_event_by_name("TRAINING_FAILED", {"config": "hex8_2p", "reason": "x"}, "me", 1.0))
 
         asyncio.run(awaited())
         bodies = [it.body for it in node.of("POST /events")]
@@ -103,7 +103,7 @@ def test_what_is_wrong_with_an_event_is_said_before_it_is_sent():
         for call in (
             lambda: router(node).publish("NO_SUCH_EVENT", {}),
             lambda: router(node).publish("TRAINING_STARTED", {"config": "chess_2p"}),
-            lambda: router(node).publish(make_event("LOOP_RESUMED", {"by": "me"}, "me", 1.0), {"a": 1}),
+            lambda: router(node).publish(make_event_by_name("LOOP_RESUMED", {"by": "me"}, "me", 1.0), {"a": 1}),
         ):
             with pytest.raises(RulesError):
                 call()
@@ -237,8 +237,8 @@ def test_helpers_publish_what_they_are_named_after(monkeypatch: pytest.MonkeyPat
 def test_the_lines_of_a_stream_are_messages():
     lines = b": beat\n\nid: 5\nevent: gap\n\ndata: a\ndata:b\r\nid:6\n\nretry: 5\nid: 7\ndata: cut off"
     assert list(parse_sse_messages(lines.splitlines(keepends=True))) == [
-        Message("", "5", "gap"),
-        Message("a\nb", "6"),
+        SseMessage("", "5", "gap"),
+        SseMessage("a\nb", "6"),
     ]
 
 
@@ -261,4 +261,4 @@ def test_no_bytes_break_the_reader(lines: list[bytes]):
 def test_what_is_written_is_read(told: list[tuple[str, int]]):
     lines = [line for data, cursor in told for line in (f"id: {cursor}\n", f"data: {data}\n", "\n")]
     found = list(parse_sse_messages(line.encode() for line in lines))
-    assert found == [Message(data, str(cursor)) for data, cursor in told]
+    assert found == [SseMessage(data, str(cursor)) for data, cursor in told]

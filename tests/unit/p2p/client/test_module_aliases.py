@@ -31,7 +31,7 @@ def test_every_import_in_the_table_is_the_object_of_the_client():
     for row in IMPORTS:
         namespace = {}
         exec(f"from {row.documented_name.rpartition('.')[0]} import *", namespace)
-        assert not row.available or namespace[row.name] is getattr(p2p.client, row.name)
+        assert not row.available or namespace[row.short_name] is getattr(p2p.client, row.short_name)
 
 
 @pytest.mark.filterwarnings("ignore:app.* is deprecated")

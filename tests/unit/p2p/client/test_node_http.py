@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p.client.node_http import NodeHttp, NodeResponse, is_loopback_host, node_http, quote_path_segment
+from p2p.client.node_http import LenientResponseBase, NodeHttp, is_loopback_host, node_http, quote_path_segment
 from p2p.transport.client.errors import NodeRefusal, NodeUnreachable
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import RingriftError, RulesError
@@ -15,7 +15,7 @@ from tests.support.system.certificates import write_certificate
 VARIABLES = ("RINGRIFT_P2P_URL", "P2P_ORCHESTRATOR_URL", "RINGRIFT_COORDINATOR_URL", "RINGRIFT_ADMIN_TOKEN")
 
 
-class Hello(NodeResponse):
+class Hello(LenientResponseBase):
     text: str
 
 
@@ -86,7 +86,7 @@ def test_a_token_over_plain_http_to_another_machine_is_warned_about(
 @pytest.mark.parametrize("token", ["two words", "secret\nsecret", "secret\r", "schlüssel"])
 def test_a_token_that_no_header_can_carry_is_refused_unsaid(token: str):
     with pytest.raises(ConfigError, match="RINGRIFT_ADMIN_TOKEN is not a valid token") as refused:
-        NodeHttp("http://127.0.0.1:1", token).get("/health", NodeResponse)
+        NodeHttp("http://127.0.0.1:1", token).get("/health", LenientResponseBase)
     assert token.split(maxsplit=1)[0] not in str(refused.value)
 
 
@@ -99,7 +99,7 @@ def test_what_is_this_machine():
 
 def test_no_node_names_the_url_and_what_to_do():
     with pytest.raises(NodeUnreachable, match=r"no node is responding at http://127\.0\.0\.1:1 .*RINGRIFT_P2P_URL"):
-        NodeHttp("http://127.0.0.1:1").get("/health", NodeResponse)
+        NodeHttp("http://127.0.0.1:1").get("/health", LenientResponseBase)
 
 
 @pytest.mark.parametrize(
@@ -115,46 +115,46 @@ def test_no_node_names_the_url_and_what_to_do():
 def test_a_refusal_has_the_words_of_the_node(status: int, error: type[RingriftError], words: str):
     fault = {"error": {"code": "bad", "message": "it is wrong", "details": ["a: no", "b: no"]}}
     with RecordedNode({"POST /x": (status, fault)}) as node, pytest.raises(error, match=words):
-        NodeHttp(node.url).post("/x", NodeResponse, {"a": 1})
+        NodeHttp(node.url).post("/x", LenientResponseBase, {"a": 1})
 
 
 def test_a_field_that_the_node_does_not_know_points_to_its_version():
     fault = {"error": {"code": "bad", "message": "it is wrong", "details": ["look: Extra inputs are not permitted"]}}
     with RecordedNode({"POST /x": (400, fault)}) as node, pytest.raises(RulesError, match=r"look: .*older version"):
-        NodeHttp(node.url).post("/x", NodeResponse, {"look": True})
+        NodeHttp(node.url).post("/x", LenientResponseBase, {"look": True})
 
 
 def test_details_may_have_names_and_a_refusal_need_not_be_json():
     fault = {"error": {"code": "bad_clock", "message": "no", "details": {"server_time": 5}}}
     with RecordedNode({"GET /x": (401, fault), "GET /y": (502, "gone")}) as node:
         with pytest.raises(NodeRefusal, match="no; server_time: 5") as refused:
-            NodeHttp(node.url).get("/x", NodeResponse)
+            NodeHttp(node.url).get("/x", LenientResponseBase)
         assert (refused.value.status, refused.value.code) == (401, "bad_clock")
         with pytest.raises(NodeRefusal, match="RINGRIFT_ADMIN_TOKEN is not the node's token"):
-            NodeHttp(node.url, "wrong").get("/x", NodeResponse)
+            NodeHttp(node.url, "wrong").get("/x", LenientResponseBase)
 
 
 def test_a_refusal_does_not_steer_the_terminal():
     fault = {"error": {"code": "bad", "message": "\x1b[31mno\nway"}}
     with RecordedNode({"GET /x": (409, fault)}) as node, pytest.raises(NodeRefusal, match=r"\?\[31mno way"):
-        NodeHttp(node.url).get("/x", NodeResponse)
+        NodeHttp(node.url).get("/x", LenientResponseBase)
 
 
 @pytest.mark.parametrize("given", [(502, "gone"), (404, b"<html>"), (302, {}), (200, b"<html>"), (200, b"[]")])
 def test_what_is_no_node_is_said_to_be_none(given: object):
     with RecordedNode({"GET /x": given}) as node, pytest.raises(NodeUnreachable, match="is not a RingRift node"):
-        NodeHttp(node.url).get("/x", NodeResponse)
+        NodeHttp(node.url).get("/x", LenientResponseBase)
 
 
 def test_https_where_there_is_none_and_none_where_there_is_are_named(tmp_path: Path):
     with RecordedNode() as node, pytest.raises(NodeUnreachable, match="it does not use TLS"):
-        NodeHttp(node.url.replace("http:", "https:")).get("/health", NodeResponse)
+        NodeHttp(node.url.replace("http:", "https:")).get("/health", LenientResponseBase)
     certificate, key = write_certificate(tmp_path)
     with RecordedNode(tls=(certificate, key)) as node:
         with pytest.raises(NodeUnreachable, match=r"not trusted: self.?signed certificate; set SSL_CERT_FILE"):
-            NodeHttp(node.url).get("/health", NodeResponse)
+            NodeHttp(node.url).get("/health", LenientResponseBase)
         with pytest.raises(NodeUnreachable, match="it may expect https"):
-            NodeHttp(node.url.replace("https:", "http:")).get("/health", NodeResponse)
+            NodeHttp(node.url.replace("https:", "http:")).get("/health", LenientResponseBase)
 
 
 def test_a_status_that_is_fine_is_an_answer():

@@ -6,7 +6,7 @@ from typing import Self
 
 import pytest
 
-from managers.log.replica import Replica
+from managers.log.replica import ConsensusBase
 from p2p.consensus import engine_switch as switch_module
 from p2p.consensus.engine_switch import ConsensusSwitch
 from ringrift_core.errors import StorageError
@@ -30,7 +30,7 @@ class History:
         return tuple(content.split(b"\n"))
 
 
-class Fake(Replica[tuple[bytes, ...], int]):
+class Fake(ConsensusBase[tuple[bytes, ...], int]):
     """An engine that applies at once."""
 
     def __init__(self, version: int = 0, state: tuple[bytes, ...] = (), refusal: Exception | None = None) -> None:

@@ -14,7 +14,7 @@ from p2p.consensus import raft_consensus
 from p2p.consensus.process import pending_requests
 from p2p.consensus.process.pending_requests import TAG_BYTES
 from p2p.consensus.process.pipe_messages import (
-    ControlHeartbeat,
+    ControlHeartbeatReply,
     InitialSnapshotChunk,
     InstallSnapshotChunk,
     ProposePayload,
@@ -428,10 +428,10 @@ def test_trouble_says_why_nothing_can_be_written(children, monkeypatch):
 def test_signs_of_life_are_answered_with_whether_this_node_may_lead(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         child.tell(RaftProcessHeartbeat(("b",)))
-        assert await child.asked(ControlHeartbeat) == ControlHeartbeat(may_lead=True)
+        assert await child.asked(ControlHeartbeatReply) == ControlHeartbeatReply(may_lead=True)
         served.may_lead = False
         child.tell(RaftProcessHeartbeat(("b",)))
-        assert await child.asked(ControlHeartbeat, 2) == ControlHeartbeat(may_lead=False)
+        assert await child.asked(ControlHeartbeatReply, 2) == ControlHeartbeatReply(may_lead=False)
 
     run(what, children)
 
@@ -440,7 +440,7 @@ def test_standings_are_told_and_the_end_of_a_raft_process_too(children):
     heard: list[VoterStatus | None] = []
 
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
-        served.on_voter_status(heard.append)
+        served.add_status_listener(heard.append)
         child.tell(HEADLESS, None)
         await children.next(2)
         await settled()

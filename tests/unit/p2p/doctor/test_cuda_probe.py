@@ -6,7 +6,7 @@ import torch
 from managers.runtime.condition import Severity
 from p2p.doctor.__main__ import probe_torch
 from p2p.doctor.facts import GpuFacts, LibraryFacts
-from p2p.doctor.machine_checks import check_gpus
+from p2p.doctor.machine_checks import check_torch_can_use_gpus
 
 
 def check(monkeypatch, version, architectures, capability):
@@ -18,7 +18,7 @@ def check(monkeypatch, version, architectures, capability):
     monkeypatch.setattr(torch.cuda, "get_device_name", ("RTX 4090", "Other").__getitem__)
     monkeypatch.setattr(torch.cuda, "get_device_capability", ((8, 9), capability).__getitem__)
     learner = LibraryFacts(python=(3, 12, 0), ringrift="1", **probe_torch())
-    return check_gpus(GpuFacts(driver=True, devices=("RTX 4090", "Other")), learner)
+    return check_torch_can_use_gpus(GpuFacts(driver=True, devices=("RTX 4090", "Other")), learner)
 
 
 @pytest.mark.parametrize(

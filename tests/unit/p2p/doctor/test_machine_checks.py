@@ -7,26 +7,26 @@ import pytest
 from managers.runtime.condition import Severity
 from p2p.doctor.facts import (
     ClockFacts,
-    CoreFacts,
+    CpuCoreFacts,
     DiskFacts,
-    FileLimitFacts,
     GpuFacts,
     LibraryFacts,
     MemoryFacts,
+    OpenFileLimitFacts,
     RunningNodeFacts,
 )
 from p2p.doctor.machine_checks import (
     check_clock,
     check_cores,
     check_disk,
-    check_gpu_use,
-    check_gpus,
-    check_kernels,
     check_memory,
+    check_numba_kernels,
     check_open_file_limit,
     check_python,
     check_torch,
+    check_torch_can_use_gpus,
     parse_major_minor,
+    report_cluster_gpu_use,
 )
 
 OK, WARN, FAIL = Severity.INFO, Severity.WARNING, Severity.CRITICAL
@@ -79,7 +79,7 @@ def test_the_disk_has_room_and_is_quick(change: dict[str, object], level: Severi
 
 @pytest.mark.parametrize(("chosen", "level"), [(None, OK), (2, OK), (8, OK), (9, WARN)])
 def test_no_more_cores_are_chosen_than_there_are(chosen: int | None, level: Severity):
-    assert check_cores(CoreFacts(usable=8, chosen=chosen)).severity is level
+    assert check_cores(CpuCoreFacts(usable=8, chosen=chosen)).severity is level
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,7 @@ def test_memory_of_a_container_is_said_to_be_one():
 
 @pytest.mark.parametrize(("soft", "level"), [(1024, OK), (1023, WARN), (255, FAIL)])
 def test_a_process_may_have_enough_files_open(soft: int, level: Severity):
-    assert check_open_file_limit(FileLimitFacts(soft=soft, hard=4096)).severity is level
+    assert check_open_file_limit(OpenFileLimitFacts(soft=soft, hard=4096)).severity is level
 
 
 @pytest.mark.parametrize(
@@ -136,7 +136,9 @@ def test_torch_can_be_loaded_and_is_new_enough(torch: str | None, level: Severit
 
 
 def test_the_cause_goes_before_what_the_driver_says():
-    found = check_gpus(GpuFacts(driver=True, trouble="exit 18", cause="the driver was upgraded; restart"), LEARNER)
+    found = check_torch_can_use_gpus(
+        GpuFacts(driver=True, trouble="exit 18", cause="the driver was upgraded; restart"), LEARNER
+    )
     assert (found.severity, found.message) == (WARN, "the driver was upgraded; restart")
 
 
@@ -155,16 +157,16 @@ def test_versions_are_compared_as_numbers():
     ],
 )
 def test_kernels_are_compiled_and_kept(change: dict[str, object], level: Severity):
-    assert check_kernels(changed(LEARNER, change)).severity is level
+    assert check_numba_kernels(changed(LEARNER, change)).severity is level
 
 
 def test_a_running_node_tells_what_its_gpus_do_and_which_idle():
-    assert check_gpu_use(None) == []
+    assert report_cluster_gpu_use(None) == []
     facts = RunningNodeFacts(
         gpus={"g": ("GPU 0 H100: 37 % busy", "GPU 1 H100: load unknown")},
         gpu_conditions=("GPU 1 of g idles while x waits; do this",),
     )
-    shown, warned = check_gpu_use(facts)
+    shown, warned = report_cluster_gpu_use(facts)
     assert (shown.subject, shown.severity, shown.message) == (
         "gpus of g",
         OK,
@@ -184,4 +186,4 @@ def test_a_running_node_tells_what_its_gpus_do_and_which_idle():
     ],
 )
 def test_torch_can_use_the_gpus_that_there_are(gpus: dict[str, object], cuda: bool, level: Severity):
-    assert check_gpus(GpuFacts.model_validate(gpus), changed(LEARNER, {"cuda": cuda})).severity is level
+    assert check_torch_can_use_gpus(GpuFacts.model_validate(gpus), changed(LEARNER, {"cuda": cuda})).severity is level

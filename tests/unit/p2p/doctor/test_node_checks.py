@@ -6,7 +6,7 @@ from managers.runtime.condition import Condition, Severity
 from p2p.doctor.check_result import fail, warn
 from p2p.doctor.facts import (
     DataFolderFacts,
-    ListeningFacts,
+    ListenHostAndTlsFacts,
     PeerFacts,
     PortFacts,
     RunningNodeFacts,
@@ -14,7 +14,7 @@ from p2p.doctor.facts import (
     TokenFacts,
 )
 from p2p.doctor.node_checks import (
-    check_models,
+    check_model_files,
     check_peers,
     check_port,
     check_running_node,
@@ -25,8 +25,8 @@ from p2p.doctor.node_checks import (
 )
 
 OK, WARN, FAIL = Severity.INFO, Severity.WARNING, Severity.CRITICAL
-HERE = ListeningFacts(host="127.0.0.1")
-EVERYWHERE = ListeningFacts(host="0.0.0.0")
+HERE = ListenHostAndTlsFacts(host="127.0.0.1")
+EVERYWHERE = ListenHostAndTlsFacts(host="0.0.0.0")
 
 
 def judged(found: Condition, level: Severity, words: str = "") -> None:
@@ -72,25 +72,27 @@ ADMIN = TokenFacts(name="admin", source="admin.token", chars=32)
     [
         (TokenFacts(name="admin"), HERE, OK, "only this machine"),
         (TokenFacts(name="admin"), EVERYWHERE, FAIL, "--admin-token-file"),
-        (TokenFacts(name="admin"), ListeningFacts(host="0.0.0.0", now=True), OK, "the running node has one"),
+        (TokenFacts(name="admin"), ListenHostAndTlsFacts(host="0.0.0.0", now=True), OK, "the running node has one"),
         (TokenFacts(name="cluster"), EVERYWHERE, OK, "no other node can join"),
         (ADMIN, HERE, OK, "set"),
         (ADMIN, EVERYWHERE, WARN, "plain HTTP"),
-        (ADMIN, ListeningFacts(host="0.0.0.0", tls=True), OK, "set"),
+        (ADMIN, ListenHostAndTlsFacts(host="0.0.0.0", tls=True), OK, "set"),
         (ADMIN.model_copy(update={"chars": 15}), HERE, FAIL, "at least 16"),
         (ADMIN.model_copy(update={"readable_by_others": True}), HERE, FAIL, "chmod 600"),
         (ADMIN.model_copy(update={"trouble": "this file does not exist"}), HERE, FAIL, "create one"),
     ],
 )
 def test_a_token_is_there_where_it_must_be_and_nobody_else_has_it(
-    facts: TokenFacts, listening: ListeningFacts, level: Severity, words: str
+    facts: TokenFacts, listening: ListenHostAndTlsFacts, level: Severity, words: str
 ):
     judged(check_token(facts, listening), level, words)
 
 
 def test_certificate_and_key_fit():
     judged(check_tls(HERE), OK)
-    judged(check_tls(ListeningFacts(host="0.0.0.0", tls=True, tls_trouble="they do not fit")), FAIL, "do not fit")
+    judged(
+        check_tls(ListenHostAndTlsFacts(host="0.0.0.0", tls=True, tls_trouble="they do not fit")), FAIL, "do not fit"
+    )
 
 
 @pytest.mark.parametrize(
@@ -143,7 +145,7 @@ SMALL = warn("models", ".tmp-1: an unfinished file", "repair() removes it")
     ],
 )
 def test_nets_are_what_they_are_called(facts: dict[str, object], level: Severity, words: str):
-    judged(check_models(DataFolderFacts.model_validate(facts)), level, words)
+    judged(check_model_files(DataFolderFacts.model_validate(facts)), level, words)
 
 
 @pytest.mark.parametrize(

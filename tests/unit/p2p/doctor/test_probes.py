@@ -20,21 +20,21 @@ from managers.machine.node_folder import NodeFolder
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.report.status import build_node_status
 from managers.runtime.condition import Severity
-from managers.state.commands import Command, Join, encode
+from managers.state.commands import CommandEnvelope, Join, encode
 from p2p.consensus.nonvoter.state_copy import write_state_copy
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.doctor.__main__ import probe_data_folder, probe_libraries
 from p2p.doctor.diagnose import run_checks
 from p2p.doctor.facts import (
     ClockFacts,
-    CoreFacts,
+    CpuCoreFacts,
     DataFolderFacts,
     DoctorFacts,
-    FileLimitFacts,
     GpuFacts,
     LibraryFacts,
-    ListeningFacts,
+    ListenHostAndTlsFacts,
     MemoryFacts,
+    OpenFileLimitFacts,
     PeerFacts,
     PortFacts,
     SettingsFacts,
@@ -43,23 +43,23 @@ from p2p.doctor.machine_probe import (
     _probe_in_subprocess,
     is_clock_synchronised,
     probe_disk,
-    probe_file_limit,
     probe_folder,
     probe_gpus,
     probe_memory,
+    probe_open_file_limit,
 )
 from p2p.doctor.node_checks import check_state_log
 from p2p.doctor.node_probe import (
+    adopt_running_node_settings,
     extract_gpu_facts,
     is_folder_locked,
     probe_host_and_tls,
     probe_ports,
     probe_running_node,
     probe_tokens,
-    with_running_settings,
 )
 from p2p.doctor.peer_probe import probe_peer_health, probe_peers
-from p2p.node.data_folder import open_stopped_state
+from p2p.node.data_folder import open_stopped_node_state
 from p2p.transport.client.http_client import HttpClient
 from p2p.transport.tls.contexts import create_client_context
 from ringrift_core.config.node_section import NodeSettings
@@ -124,7 +124,7 @@ def test_a_container_with_less_memory_counts(tmp_path: Path):
 
 
 def test_limits_and_clock_can_be_asked():
-    assert 0 < probe_file_limit().soft <= probe_file_limit().hard
+    assert 0 < probe_open_file_limit().soft <= probe_open_file_limit().hard
     assert is_clock_synchronised() in {True, False, None}
 
 
@@ -138,7 +138,7 @@ def test_the_driver_is_asked_where_there_is_one(tmp_path: Path):
 
 def test_a_gpu_that_the_node_had_before_is_missed(tmp_path: Path):
     NodeFolder(tmp_path).known_gpus.parent.mkdir()
-    GpuInventory(NodeFolder(tmp_path).known_gpus, None).find_missing([Gpu(0, "H100", "GPU-aaaaaaaa-1")], 1.0)
+    GpuInventory(NodeFolder(tmp_path).known_gpus, None).update_and_find_missing([Gpu(0, "H100", "GPU-aaaaaaaa-1")], 1.0)
     before = NodeFolder(tmp_path).known_gpus.read_bytes()
     found = probe_gpus(tmp_path, "no-such-command", GpuProbe(lambda: 0.0, nvml=FakeNvml()))
     assert found.cause.startswith("a GPU of this machine disappeared: H100 (GPU-aaaaaaaa); check dmesg")
@@ -159,7 +159,7 @@ def test_a_process_that_dies_costs_its_facts_only():
 
 def test_a_folder_of_a_node_is_read_and_not_changed(tmp_path: Path):
     async def use() -> None:
-        async with open_stopped_state(settings(tmp_path)):
+        async with open_stopped_node_state(settings(tmp_path)):
             assert is_folder_locked(NodeFolder(tmp_path).log)
 
     assert not is_folder_locked(NodeFolder(tmp_path).log)
@@ -188,7 +188,7 @@ def test_a_member_that_has_written_what_is_not_true_is_named(tmp_path: Path, kin
     else:
         log = DurableLog(DiskFolder(paths.log))
         log.recover()
-        log.append([encode(Command(client="w/1/X", sequence=1, at=1.0, body=join))])
+        log.append([encode(CommandEnvelope(client="w/1/X", sequence=1, at=1.0, body=join))])
         log.close()
     found = probe_data_folder(tmp_path, held=False)
     assert found.untrue == {"w": "cores is beyond 4,096"}
@@ -280,7 +280,7 @@ def test_a_token_file_is_looked_at(tmp_path: Path):
 
 
 def test_without_a_certificate_it_is_plain_http(tmp_path: Path):
-    assert probe_host_and_tls(settings(tmp_path)) == ListeningFacts(host="127.0.0.1")
+    assert probe_host_and_tls(settings(tmp_path)) == ListenHostAndTlsFacts(host="127.0.0.1")
 
 
 def test_a_certificate_that_cannot_be_used_is_said(tmp_path: Path):
@@ -336,9 +336,9 @@ def test_a_node_that_works_is_judged_by_the_settings_that_it_works_with(
 
     monkeypatch.setattr("p2p.doctor.node_probe.fetch_blocking", fetch)
     said = settings(tmp_path)
-    found = with_running_settings(said, tmp_path, os.getpid()).node
+    found = adopt_running_node_settings(said, tmp_path, os.getpid()).node
     assert (found.port, found.host, found.admin_token_file) == (4711, "0.0.0.0", Path.cwd() / "admin.token")
-    assert [with_running_settings(said, tmp_path, os.getpid()) for _ in range(2)] == [said, said]
+    assert [adopt_running_node_settings(said, tmp_path, os.getpid()) for _ in range(2)] == [said, said]
 
 
 def test_a_clock_that_is_ahead_is_measured(monkeypatch: pytest.MonkeyPatch):
@@ -358,12 +358,12 @@ def test_every_check_is_in_the_report(tmp_path: Path):
         settings=SettingsFacts(),
         clock=ClockFacts(),
         disk=probe_disk(tmp_path, 0.0),
-        cores=CoreFacts(usable=2),
+        cores=CpuCoreFacts(usable=2),
         memory=MemoryFacts(total_bytes=2, free_bytes=2),
-        files=FileLimitFacts(soft=4096, hard=4096),
+        files=OpenFileLimitFacts(soft=4096, hard=4096),
         learner=LibraryFacts(python=(3, 12, 0), ringrift="0.1.0"),
         gpus=GpuFacts(),
-        listening=ListeningFacts(host="127.0.0.1"),
+        listening=ListenHostAndTlsFacts(host="127.0.0.1"),
         folder=DataFolderFacts(used=False),
         ports=(PortFacts(setting="node.port", host="127.0.0.1", port=8770, state="free"),),
         tokens=probe_tokens(settings(tmp_path), {}),

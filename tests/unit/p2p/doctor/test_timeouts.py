@@ -2,7 +2,7 @@
 
 from managers.runtime.condition import Severity
 from p2p.doctor import diagnose, machine_checks, machine_probe, node_checks, node_probe, peer_probe
-from p2p.doctor.facts import FileLimitFacts, GpuFacts, RunningNodeFacts, SettingsFacts
+from p2p.doctor.facts import GpuFacts, OpenFileLimitFacts, RunningNodeFacts, SettingsFacts
 from p2p.transport.client.http_client import HttpClient
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
@@ -18,10 +18,10 @@ def test_a_slow_import_is_not_a_missing_package(tmp_path, monkeypatch):
     results = [
         machine_checks.check_python(learner),
         machine_checks.check_torch(learner),
-        machine_checks.check_kernels(learner),
-        machine_checks.check_gpus(GpuFacts(driver=True, devices=("a GPU",)), learner),
+        machine_checks.check_numba_kernels(learner),
+        machine_checks.check_torch_can_use_gpus(GpuFacts(driver=True, devices=("a GPU",)), learner),
         node_checks.check_state_log(folder),
-        node_checks.check_models(folder),
+        node_checks.check_model_files(folder),
     ]
     assert {(result.severity, result.message, result.remedy) for result in results} == {
         (Severity.WARNING, "could not be checked: the test process timed out after 0.1 s", machine_checks.RETRY)
@@ -29,14 +29,14 @@ def test_a_slow_import_is_not_a_missing_package(tmp_path, monkeypatch):
 
 
 def test_a_peer_whose_cluster_could_not_be_checked_is_not_ok(monkeypatch):
-    send = HttpClient.send
+    send = HttpClient.send_streaming
 
     async def send_only_health(http, method, address, target, **options):
         if target != "/health":
             raise TimeoutError
         return await send(http, method, address, target, **options)
 
-    monkeypatch.setattr(HttpClient, "send", send_only_health)
+    monkeypatch.setattr(HttpClient, "send_streaming", send_only_health)
     with RecordedNode({"GET /health": {"status": Severity.INFO}}) as node:
         (peer,) = peer_probe.probe_peers([node.url.removeprefix("http://")], float)
     result = node_checks.check_peer(peer.model_copy(update={"ahead_s": 0.0}))
@@ -45,7 +45,7 @@ def test_a_peer_whose_cluster_could_not_be_checked_is_not_ok(monkeypatch):
 
 def test_a_sufficient_file_limit_does_not_read_like_a_warning():
     assert (
-        machine_checks.check_open_file_limit(FileLimitFacts(soft=20000, hard=20000)).message
+        machine_checks.check_open_file_limit(OpenFileLimitFacts(soft=20000, hard=20000)).message
         == "up to 20000 per process"
     )
 

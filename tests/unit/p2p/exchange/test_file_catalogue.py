@@ -51,7 +51,7 @@ def test_shards_matches_and_gauntlets_are_held_the_newest_first(holder: FileHold
     fetched = write_fake_shard(holder.folder.fetched_shards(GAME), b"of another node", hour=3)
     match = put_record(holder.folder.results(GAME), b"{}")
     gauntlet = put_record(holder.folder.gauntlets(GAME), b"{} ")
-    contents = holder.catalogue.read_contents()
+    contents = holder.catalogue.scan_if_stale()
     shards = contents.filter_refs("shard", GAME)
     assert [(ref.sha256, ref.own) for ref in shards] == [
         (fetched.blob.sha256, False), (new.blob.sha256, True), (old.blob.sha256, True),
@@ -65,7 +65,7 @@ def test_shards_matches_and_gauntlets_are_held_the_newest_first(holder: FileHold
 
 def test_the_manifest_of_a_shard_is_a_blob_of_its_own(holder: FileHolder):
     manifest = write_fake_shard(holder.folder.shards(GAME), b"games")
-    contents = holder.catalogue.read_contents()
+    contents = holder.catalogue.scan_if_stale()
     (ref,) = contents.refs
     assert ref.manifest == hashlib.sha256(manifest.to_json()).hexdigest()
     assert holder.catalogue.find_path(ref.manifest).read_bytes() == manifest.to_json()
@@ -83,7 +83,7 @@ def test_what_is_not_what_its_name_says_is_not_held(holder: FileHolder):
     put_record(holder.folder.results(GAME), b"{}")
     (holder.folder.results(GAME) / f"{'1' * 16}.json").write_bytes(b"{} under another name")
     (holder.folder.results(GAME) / "notes.json").write_bytes(b"{}")
-    assert [ref.kind for ref in holder.catalogue.read_contents().refs] in (["shard", "match"], ["match", "shard"])
+    assert [ref.kind for ref in holder.catalogue.scan_if_stale().refs] in (["shard", "match"], ["match", "shard"])
 
 
 def test_files_outside_of_the_rooms_are_never_held(holder: FileHolder):
@@ -93,21 +93,21 @@ def test_files_outside_of_the_rooms_are_never_held(holder: FileHolder):
         path.write_bytes(b"x")
     sha256 = hashlib.sha256(b"x").hexdigest()
     (models / "versions" / f"{sha256}.pth").write_bytes(b"x")  # not in the index: nobody knows its game
-    assert holder.catalogue.read_contents().refs == ()
-    assert holder.catalogue.read_contents().paths == {}
+    assert holder.catalogue.scan_if_stale().refs == ()
+    assert holder.catalogue.scan_if_stale().paths == {}
 
 
 def test_what_comes_and_goes_is_noticed(holder: FileHolder):
     looked = []
     for number in range(3):
         write_fake_shard(holder.folder.shards(GAME), bytes([number]))
-        looked.append(len(holder.catalogue.read_contents().refs))
+        looked.append(len(holder.catalogue.scan_if_stale().refs))
     for _ in range(3):  # the folder rests
-        assert len(holder.catalogue.read_contents().refs) == 3
+        assert len(holder.catalogue.scan_if_stale().refs) == 3
     last = write_fake_shard(holder.folder.shards(GAME), b"last")
-    looked.append(len(holder.catalogue.read_contents().refs))
+    looked.append(len(holder.catalogue.scan_if_stale().refs))
     (holder.folder.shards(GAME) / f"{last.stem}.json").unlink()
-    looked.append(len(holder.catalogue.read_contents().refs))
+    looked.append(len(holder.catalogue.scan_if_stale().refs))
     assert looked == [1, 2, 3, 4, 3]
 
 
@@ -115,18 +115,18 @@ def test_a_look_is_at_most_one_a_second(tmp_path: Path):
     now = [0.0]
     holder = FileHolder(tmp_path)
     catalogue = build_catalogue(holder.folder, lambda: now[0])
-    assert catalogue.read_contents().refs == ()
+    assert catalogue.scan_if_stale().refs == ()
     write_fake_shard(holder.folder.shards(GAME), b"games")
-    assert catalogue.read_contents().refs == ()
+    assert catalogue.scan_if_stale().refs == ()
     now[0] = 1.0
-    assert len(catalogue.read_contents().refs) == 1
+    assert len(catalogue.scan_if_stale().refs) == 1
 
 
 def test_a_file_is_served_by_its_digest_right_after_a_scan(tmp_path: Path):
     """Other nodes learn of a new net or match from the state, and may request it at once."""
     folder = FileHolder(tmp_path).folder
     catalogue = build_catalogue(folder, lambda: 0.0)
-    assert catalogue.read_contents().refs == ()
+    assert catalogue.scan_if_stale().refs == ()
     sha256 = put_record(folder.results(GAME), b"{}")
     assert catalogue.read_chunk_digests(sha256) == (2, (sha256,))
 
@@ -135,7 +135,7 @@ def test_a_request_for_a_missing_file_starts_no_scan(tmp_path: Path):
     """Many nodes may ask the leader for a net that it has not fetched yet."""
     folder = FileHolder(tmp_path).folder
     catalogue = build_catalogue(folder, lambda: 0.0)
-    catalogue.read_contents()
+    catalogue.scan_if_stale()
     put_record(folder.results(GAME), b"{}")
     assert catalogue.find_path("0" * 64) is None
     assert catalogue.last_scan.refs == ()
@@ -152,7 +152,7 @@ def test_a_damaged_file_has_no_chunks(holder: FileHolder):
 def test_an_own_shard_comes_before_a_fetched_copy_of_it(holder: FileHolder):
     write_fake_shard(holder.folder.fetched_shards(GAME), b"games")
     write_fake_shard(holder.folder.shards(GAME), b"games")
-    (ref,) = build_catalogue(holder.folder, advancing_clock()).read_contents().refs
+    (ref,) = build_catalogue(holder.folder, advancing_clock()).scan_if_stale().refs
     assert ref.own
 
 
@@ -164,7 +164,7 @@ def test_those_who_wait_for_a_long_first_scan_leave_the_threads_to_others(holder
     async def run() -> None:
         handler = holder.handlers()["GET /manifest"]
         asked = [make_mocked_request("GET", "/manifest") for _ in range(100)]
-        waiting = [asyncio.ensure_future(it) for it in (*map(handler, asked), holder.catalogue.contents())]
+        waiting = [asyncio.ensure_future(it) for it in (*map(handler, asked), holder.catalogue.current_snapshot())]
         await asyncio.sleep(0.05)
         assert await asyncio.wait_for(asyncio.to_thread(lambda: "free"), 10.0) == "free"
         go_on.set()

@@ -10,7 +10,7 @@ from pydantic import ValidationError
 
 from managers.files.file_ref import FileRef
 from p2p.exchange import peer_manifests
-from p2p.exchange.messages import PAGE_MAX, ChunkList, ManifestPage, compute_root_digest, paginate_refs
+from p2p.exchange.messages import PAGE_MAX, ChunkDigestList, ManifestPage, compute_root_digest, paginate_refs
 from p2p.exchange.peer_manifests import MISMATCHES_MAX, ManifestLimits, PeerManifest, PeerManifestCache
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef
 
@@ -30,7 +30,7 @@ def page(refs: list[FileRef], shown: list[FileRef]) -> ManifestPage:
 
 
 def test_pages_together_are_the_list_each_once_whatever_comes_between():
-    refs = sorted((ref(number, at=number // 3) for number in range(1000)), key=lambda it: it.sort_key)
+    refs = sorted((ref(number, at=number // 3) for number in range(1000)), key=lambda it: it.newest_first_key)
     seen: list[FileRef] = []
     cursor = None
     while True:
@@ -38,7 +38,7 @@ def test_pages_together_are_the_list_each_once_whatever_comes_between():
         seen += found
         if cursor is None:
             break
-        refs = sorted([*refs, ref(5000 + len(seen), at=9999)], key=lambda it: it.sort_key)  # newer than all
+        refs = sorted([*refs, ref(5000 + len(seen), at=9999)], key=lambda it: it.newest_first_key)  # newer than all
     assert [it.sha256 for it in seen] == [it.sha256 for it in refs if int(it.sha256, 16) < 1000]
 
 
@@ -106,12 +106,12 @@ def test_a_page_has_a_size_and_a_later_version_may_say_more():
 @pytest.mark.parametrize(("size", "count", "sound"), [(1, 1, True), (CHUNK_BYTES, 1, True), (CHUNK_BYTES + 1, 1, False),
                                                      (CHUNK_BYTES + 1, 2, True), (1, 2, False)])  # fmt: skip
 def test_a_list_of_chunks_fits_its_size(size: int, count: int, sound: bool):
-    assert ChunkList(size_bytes=size, chunks=("a" * 64,) * count).is_consistent is sound
+    assert ChunkDigestList(size_bytes=size, chunks=("a" * 64,) * count).chunk_count_fits_size is sound
 
 
 def test_the_digest_of_a_list_is_that_of_the_reference():
     blob = BlobRef.from_bytes(b"some bytes")
-    assert ChunkList(size_bytes=10, chunks=(blob.sha256,)).digest == blob.chunks
+    assert ChunkDigestList(size_bytes=10, chunks=(blob.sha256,)).digest == blob.chunks
 
 
 def test_a_list_that_does_not_fit_its_root_is_not_taken_for_whole():

@@ -7,7 +7,7 @@ import pytest
 
 from managers.state.records.tasks import (
     CanaryTask,
-    GateOptions,
+    GauntletOptions,
     GauntletTask,
     SelfplayOpponent,
     SelfplayTask,
@@ -15,7 +15,7 @@ from managers.state.records.tasks import (
     TrainingTask,
     required_nets,
 )
-from p2p.exchange.messages import ChunkList
+from p2p.exchange.messages import ChunkDigestList
 from p2p.exchange.replication.sync_progress import SyncPassTracker
 from p2p.exchange.transfer.bandwidth import BandwidthLimiter
 from p2p.exchange.transfer.incoming_files import PartialFile
@@ -41,7 +41,7 @@ def test_a_look_that_is_asked_for_begins_after_the_asking():
     async def run() -> tuple[bool, bool, int]:
         looks = SyncPassTracker()
         looks.start_pass()  # one that runs already
-        asked = asyncio.ensure_future(looks.request_pass(5.0))
+        asked = asyncio.ensure_future(looks.trigger_and_await_pass(5.0))
         await asyncio.sleep(0)
         looks.finish_pass(1)
         await asyncio.sleep(0)
@@ -51,10 +51,10 @@ def test_a_look_that_is_asked_for_begins_after_the_asking():
         return early, await asked, looks.fetched
 
     assert asyncio.run(run()) == (False, True, 3)
-    assert not asyncio.run(SyncPassTracker().request_pass(0.01))
+    assert not asyncio.run(SyncPassTracker().trigger_and_await_pass(0.01))
 
 
-FORM = GateOptions()
+FORM = GauntletOptions()
 SELFPLAY = SelfplayTask(
     game=GAME,
     model=A,
@@ -82,7 +82,7 @@ def test_every_net_of_a_task_is_named_once(task: Task, named: list[str]):
 
 def test_a_file_with_another_digest_is_removed(tmp_path: Path):
     blob = BlobRef.from_bytes(b"right")
-    part = PartialFile(tmp_path, "0" * 64, ChunkList(size_bytes=5, chunks=(blob.sha256,)))
+    part = PartialFile(tmp_path, "0" * 64, ChunkDigestList(size_bytes=5, chunks=(blob.sha256,)))
     assert part.create_or_resume() == frozenset()
     assert not part.write_chunk(0, b"wrong")
     assert part.write_chunk(0, b"right")

@@ -7,7 +7,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2p.local_cluster.plan import NodePlan, SharedOptions, build_node_arguments, parse_set_options, plan_nodes
+from p2p.local_cluster.plan import (
+    NodeLaunchPlan,
+    SharedNodeOptions,
+    build_node_arguments,
+    parse_setting_overrides,
+    plan_nodes,
+)
 from ringrift_core.config.environment import PORT_MAX, ConfigError
 from ringrift_core.config.loading import load_settings, parse_override
 from ringrift_core.config.node_section import NodeSettings
@@ -15,11 +21,11 @@ from ringrift_core.config.node_section import NodeSettings
 NODE = NodeSettings(data_dir=Path("/data/c"))
 
 
-def plans(nodes: int, cores: int = 2, *, many_hosts: bool = True, port: int = 8770) -> tuple[NodePlan, ...]:
+def plans(nodes: int, cores: int = 2, *, many_hosts: bool = True, port: int = 8770) -> tuple[NodeLaunchPlan, ...]:
     return plan_nodes(NODE.model_copy(update={"port": port}), nodes, cores, many_hosts=many_hosts)
 
 
-def told(plan: NodePlan, given_: SharedOptions) -> dict[str, object]:
+def told(plan: NodeLaunchPlan, given_: SharedNodeOptions) -> dict[str, object]:
     """The settings that the arguments of a node stand for, by path."""
     words = build_node_arguments(plan, given_)
     pairs = list(zip(words[::2], words[1::2], strict=True))
@@ -37,9 +43,10 @@ def test_all_cores_are_given_and_no_node_has_two_more_than_another(nodes: int, c
 
 def test_a_first_run_may_use_the_cores_of_the_nodes_that_rest():
     first, *_ = plans(3, 4)
-    assert told(first, SharedOptions())["training.bootstrap_threads"] == 4
+    assert told(first, SharedNodeOptions())["training.bootstrap_threads"] == 4
     assert (
-        told(first, SharedOptions(assignments={"training.bootstrap_threads": "1"}))["training.bootstrap_threads"] == 1
+        told(first, SharedNodeOptions(assignments={"training.bootstrap_threads": "1"}))["training.bootstrap_threads"]
+        == 1
     )
 
 
@@ -73,7 +80,7 @@ def test_ports_that_do_not_fit_are_refused():
 
 def test_a_node_without_cores_starts_no_jobs_even_where_somebody_has_said_how_many():
     first, *_, last = plans(3, cores=2)
-    given_ = SharedOptions(assignments={"node.cores": "2", "training.steps": "9"})
+    given_ = SharedNodeOptions(assignments={"node.cores": "2", "training.steps": "9"})
     assert (told(first, given_)["node.cores"], told(first, given_)["training.steps"]) == (1, 9)
     assert told(last, given_)["node.disable_local_tasks"] is True
     assert "node.cores" not in told(last, given_)
@@ -81,7 +88,7 @@ def test_a_node_without_cores_starts_no_jobs_even_where_somebody_has_said_how_ma
 
 def test_what_a_node_is_told_are_settings_and_no_secrets(tmp_path: Path):
     plan = replace(plans(2)[1], token_file=tmp_path / 'a "b": #c' / "cluster.token")
-    given_ = SharedOptions(profile="demo", games=("hex8_2p", "square8_2p"), assignments={"jobs.stop_seconds": "1"})
+    given_ = SharedNodeOptions(profile="demo", games=("hex8_2p", "square8_2p"), assignments={"jobs.stop_seconds": "1"})
     found = told(plan, given_)
     assert found["node.cluster_token_file"] == str(plan.token_file)
     assert (found["--node-id"], found["--profile"], found["--game"]) == ("node-2", "demo", "hex8_2p,square8_2p")
@@ -92,8 +99,11 @@ def test_what_a_node_is_told_are_settings_and_no_secrets(tmp_path: Path):
 
 
 def test_what_the_plan_makes_cannot_be_said_for_all_nodes_alike():
-    assert parse_set_options(["training.steps=5", "games=[hex8_2p]"]) == {"training.steps": "5", "games": "[hex8_2p]"}
+    assert parse_setting_overrides(["training.steps=5", "games=[hex8_2p]"]) == {
+        "training.steps": "5",
+        "games": "[hex8_2p]",
+    }
     with pytest.raises(ConfigError, match="use --port"):
-        parse_set_options(["node.port=1"])
+        parse_setting_overrides(["node.port=1"])
     with pytest.raises(ConfigError, match="remove it"):
-        parse_set_options([" node.node_id = a"])
+        parse_setting_overrides([" node.node_id = a"])

@@ -3,7 +3,7 @@
 import asyncio
 from types import SimpleNamespace
 
-from managers.state.commands import FoundCluster, Join, Leave
+from managers.state.commands import InitClusterId, Join, RemoveMember
 from p2p.auth.cluster_tokens import ClusterTokenVerifier
 from p2p.auth.credentials import Credentials, SecretToken
 from p2p.auth.principals import Principal
@@ -19,7 +19,7 @@ class Cluster(StateBuilder):
 
     def __init__(self, *nodes: str) -> None:
         super().__init__()
-        self.do(FoundCluster(cluster_id="c" * 32))
+        self.do(InitClusterId(cluster_id="c" * 32))
         for node in nodes:
             self.do(Join(node=node, session=1, cores=1))
         self.leader = nodes[0]
@@ -34,7 +34,7 @@ class Cluster(StateBuilder):
             return self.submit(body, client=node)
 
         local = StubNode(self, node, write=write, is_leader=self.leader == node)
-        await AdminTokenSync(local, SimpleNamespace(is_voter=True), self.tokens(node, own)).sync_token()
+        await AdminTokenSync(local, SimpleNamespace(is_voter=True), self.tokens(node, own)).sync_token_digest()
 
     async def obeys(self, node: str, own: str | None, *shown: str | None) -> list[bool]:
         """Whether a leader takes orders with these tokens."""
@@ -92,7 +92,7 @@ def test_the_token_changes_with_the_node_that_has_set_it():
         cluster.leader = "c"
         await cluster.check("c", OTHER)
         assert await cluster.obeys("c", OTHER, OTHER) == [False]
-        cluster.do(Leave(node="b"))
+        cluster.do(RemoveMember(node="b"))
         await cluster.check("c", OTHER)
         assert await cluster.obeys("c", OTHER, OTHER) == [True], "nobody is left who could change it"
 

@@ -11,10 +11,10 @@ import pytest
 from managers.deciders.voter_policy import choose_voters
 from managers.files.file_ref import FileRef
 from managers.state.cluster_state import CommandResult
-from managers.state.commands import CommandPayload, Complete, ReportDataCount, SetVoters, TakeRole
-from managers.state.records.learners import DataCount
+from managers.state.commands import CommandPayload, Complete, ReportSelfplayCount, SetVoters, TakeRole
+from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import LEADER
-from p2p.membership.member_admin import MemberAdmin, MemberResponse
+from p2p.membership.member_admin import MemberActionProgress, MemberAdmin
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from p2p.transport.server.error_responses import RequestError
 from tests.support.builders.cluster_state import GAME, StateBuilder, training, training_outcome
@@ -33,7 +33,7 @@ class Leader:
         self.cluster.do(TakeRole(role=LEADER, node=nodes[0], session=1, lease_s=60))
         if voters:
             self.cluster.do(SetVoters(voters=tuple(voters)))
-        self.voting = set(voters)
+        self.current_voters = set(voters)
         self.silent_nodes: dict[str, str] = {}
         self.files: dict[str, tuple[FileRef, ...] | None] = {}
         self.told: list[tuple[str, object]] = []
@@ -60,7 +60,7 @@ class Leader:
         if self.refusal:
             raise CallRefusedError(node, 404, self.refusal, "no", {})
         self.told.append((node, json.loads(body)))
-        return MemberResponse(node=node, done=True, text="so be it").model_dump_json().encode()
+        return MemberActionProgress(node=node, done=True, text="so be it").model_dump_json().encode()
 
     def policy(self) -> None:
         """One pass of what chooses the voters, and of what changes their group."""
@@ -69,7 +69,7 @@ class Leader:
         )
         if voters != self.cluster.state.voters:
             self.cluster.do(SetVoters(voters=voters))
-        self.voting = set(self.cluster.state.voters)
+        self.current_voters = set(self.cluster.state.voters)
 
 
 def do(work: Coroutine[None, None, T]) -> T:
@@ -131,9 +131,9 @@ def test_a_voter_gives_up_its_vote_before_it_is_removed(nodes: str, left: str):
 
 def test_a_node_that_still_votes_is_not_forgotten():
     leader = Leader("abcd", "acd")
-    leader.voting = {*"abcd"}
+    leader.current_voters = {*"abcd"}
     assert do(leader.orders.remove("b")).waits == ("b is handing over its vote",)
-    leader.voting = {*"acd"}
+    leader.current_voters = {*"acd"}
     assert do(leader.orders.remove("b")).done
 
 
@@ -207,7 +207,7 @@ def test_a_node_that_cannot_be_told_is_paused_at_its_own_machine():
 def test_a_guest_is_removed_with_its_games_also_after_it_has_left():
     leader, guest = Leader("abc"), "guest.00000001"
     leader.cluster.join(guest)
-    leader.cluster.do(ReportDataCount(game=GAME, node=guest, count=DataCount(games=5, rows=50)))
+    leader.cluster.do(ReportSelfplayCount(game=GAME, node=guest, count=SelfplayCount(games=5, rows=50)))
     assert do(leader.orders.remove(guest, with_results=True)).done
     assert guest not in leader.cluster.state.members
     assert do(leader.orders.remove(guest, with_results=True)).done

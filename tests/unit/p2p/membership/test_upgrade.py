@@ -8,10 +8,10 @@ from aiohttp import web
 from aiohttp.test_utils import make_mocked_request
 
 from managers.cluster.last_contact import ContactTracker
-from managers.cluster.schema_support import SchemaSupport
+from managers.cluster.schema_support import PeerSchemaTracker
 from managers.state.commands import FinalizeUpgrade, Join
 from p2p.api import auth_middleware
-from p2p.auth.schema_fence import SCHEMA_HEADER, SCHEMA_TOO_OLD, SchemaFence, parse_schema_header
+from p2p.auth.schema_fence import SCHEMA_HEADER, SCHEMA_TOO_OLD, OutdatedNodeFence, parse_schema_header
 from p2p.membership import upgrade
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from p2p.transport.server.error_responses import RequestError
@@ -36,11 +36,11 @@ def build_upgrade(state, responses):
         name="a",
         state=state,
         silent_nodes={},
-        membership=SimpleNamespace(schemas=SchemaSupport()),
+        membership=SimpleNamespace(schemas=PeerSchemaTracker()),
         settings=SimpleNamespace(jobs=SimpleNamespace(lease_seconds=30)),
         consensus=SimpleNamespace(write_problem="no majority"),
     )
-    return upgrade.ClusterUpgrade(local, SimpleNamespace(request=ask))
+    return upgrade.SchemaUpgrade(local, SimpleNamespace(request=ask))
 
 
 def test_finalizing_names_old_and_offline_members():
@@ -55,7 +55,7 @@ def test_finalizing_names_old_and_offline_members():
     with pytest.raises(RequestError, match=r"Too old: old\..*version unknown: off\."):
         asyncio.run(service.finalize(ignore_offline=False))
     service.record_node_schema("old", 2)
-    assert not asyncio.run(service.require_ready(ignore_offline=True)).can_finalize
+    assert not asyncio.run(service.require_members_ready(ignore_offline=True)).can_finalize
 
 
 def test_a_node_stops_when_a_voter_says_that_it_is_too_old(monkeypatch):
@@ -67,7 +67,7 @@ def test_a_node_stops_when_a_voter_says_that_it_is_too_old(monkeypatch):
 
 
 def test_support_holds_for_one_session_and_a_limited_time():
-    cluster, support = build_cluster("a", "b"), SchemaSupport()
+    cluster, support = build_cluster("a", "b"), PeerSchemaTracker()
     support.record(cluster.state, "b", 2, at=10.0)
     assert support.can_finalize(cluster.state, "a", since=0.0)
     assert not support.can_finalize(cluster.state, "a", since=20.0)
@@ -76,8 +76,10 @@ def test_support_holds_for_one_session_and_a_limited_time():
 
 
 def test_an_outdated_member_is_silent_even_if_it_gossips():
-    cluster, support, silence = build_cluster("b"), SchemaSupport(), ContactTracker()
-    gossip = SimpleNamespace(is_cut_off=False, observations=lambda: {"b": SimpleNamespace(is_alive=True, session=1)})
+    cluster, support, silence = build_cluster("b"), PeerSchemaTracker(), ContactTracker()
+    gossip = SimpleNamespace(
+        is_cut_off=False, member_observations=lambda: {"b": SimpleNamespace(is_alive=True, session=1)}
+    )
     support.record(cluster.state, "b", 1, at=0.0)
     assert support.outdated_nodes(cluster.state, 0.0) == []
     cluster.do(FinalizeUpgrade(schema_version=2))
@@ -96,8 +98,8 @@ def test_a_long_poll_of_an_old_node_does_not_deliver_the_finalization():
     async def run():
         request = make_mocked_request("GET", "/cluster/watch")
         request[auth_middleware.SENDER] = "b"
-        await auth_middleware._handle_with_schema_check(
-            SchemaFence(lambda: cluster.state.schema_version), request, watch
+        await auth_middleware._handle_unless_too_old(
+            OutdatedNodeFence(lambda: cluster.state.schema_version), request, watch
         )
 
     with pytest.raises(auth_middleware.RequestRefusedError, match="upgrade RingRift on b"):

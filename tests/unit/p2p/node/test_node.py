@@ -15,7 +15,7 @@ from managers.report.status_records import NodeStatus
 from managers.state.commands import Promote
 from managers.state.reducers.lifetime_counts import count_promotions
 from p2p.node.node_server import log_outcome
-from p2p.node.running import running_node
+from p2p.node.running import run_embedded_node
 from p2p.node.shutdown_signals import ShutdownState, preemption_signals
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
@@ -28,7 +28,7 @@ class FakeDisplay:
 
     def show_outcome(self, outcome: ActivityLine) -> None: ...
 
-    def show(self, status: NodeStatus) -> None: ...
+    def show_status(self, status: NodeStatus) -> None: ...
 
     def show_message(self, text: str) -> None:
         self.said.append(text)
@@ -100,7 +100,7 @@ def test_a_node_beside_other_code_is_asked_through_its_socket_and_opens_no_port(
     settings = Settings(node=NodeSettings(data_dir=tmp_path, node_id="here", cores=1, disable_local_tasks=True))
 
     async def run() -> None:
-        async with running_node(settings) as node:
+        async with run_embedded_node(settings) as node:
             assert p2p.client.get_router() is node.router
             status = await asyncio.to_thread(p2p.client.status)
             assert (status["node_id"], status["self"]["addresses"]) == ("here", [])
@@ -119,7 +119,7 @@ def test_a_status_is_new_for_whoever_asks_though_nobody_has_asked_for_a_while(tm
         return asked - p2p.client.status()["at"]
 
     async def run() -> None:
-        async with running_node(settings):
+        async with run_embedded_node(settings):
             await asyncio.sleep(2.0)
             ages = [await asyncio.to_thread(age_s) for _ in range(3)]  # a busy machine may give the latest at first
             assert min(ages) <= 1.0

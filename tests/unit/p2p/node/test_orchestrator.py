@@ -13,11 +13,11 @@ from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.supervisor import ServiceFailedError
 from p2p.auth.node_key import NodeKey
 from p2p.consensus.nonvoter.replica import NonVoterConsensus, NonVoterTiming
-from p2p.membership.join.bootstrap import BootstrapResult, BootstrapRole, NodeContact
+from p2p.membership.join.bootstrap import BootstrapResult, FoundOrJoin, NodeContact
 from p2p.node import cluster_link
-from p2p.node.data_folder import ConsensusMode, NodeContext
+from p2p.node.data_folder import ConsensusMode, NodeStartupContext
 from p2p.node.joining import connect_to_cluster
-from p2p.node.orchestrator import open_node, unwrap_ringrift_error
+from p2p.node.orchestrator import run_node_without_http, unwrap_ringrift_error
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError
@@ -27,7 +27,7 @@ def test_a_refusal_in_the_block_comes_out_as_it_is(tmp_path: Path):
     settings = Settings(node=NodeSettings(data_dir=tmp_path, node_id="node", cores=1))
 
     async def ask() -> None:
-        async with open_node(settings, duty=REQUESTED_PROMOTIONS):
+        async with run_node_without_http(settings, duty=REQUESTED_PROMOTIONS):
             raise RulesError("unknown version 7 of hex8_2p")
 
     with pytest.raises(RulesError, match="unknown version 7"):
@@ -54,11 +54,11 @@ def test_a_follower_that_finds_no_voter_goes_back_to_where_nodes_wait_and_says_w
         heard.append(str(given[-1]))
         if len(heard) == 3:
             raise StorageError("enough")
-        return BootstrapResult(BootstrapRole.FOLLOWER, "c" * 32, (NodeContact(node="v", address="127.0.0.1:9"),))
+        return BootstrapResult(FoundOrJoin.FOLLOWER, "c" * 32, (NodeContact(node="v", address="127.0.0.1:9"),))
 
     async def begin() -> None:
         async with StateManager(NodeFolder(tmp_path).node_state, time.monotonic) as kept:
-            basics = NodeContext(settings, NodeFolder(tmp_path), kept, NodeKey(bytes(32)))
+            basics = NodeStartupContext(settings, NodeFolder(tmp_path), kept, NodeKey(bytes(32)))
             async with connect_to_cluster(basics, ConsensusMode.FOLLOWER, "", arrive):
                 raise AssertionError("there is no voter")
 

@@ -8,11 +8,19 @@ import pytest
 
 from managers.local_node import LocalObservations
 from managers.machine.node_folder import NodeFolder
-from managers.state.commands import ChangeSettings, FinalizeUpgrade, FoundCluster, Join, Leave, SetVoters, TakeRole
+from managers.state.commands import (
+    ChangeSettings,
+    FinalizeUpgrade,
+    InitClusterId,
+    Join,
+    RemoveMember,
+    SetVoters,
+    TakeRole,
+)
 from p2p.backup.restore import build_new_cluster_state
 from p2p.node.settings_conflicts import SettingsConflictMonitor
 from p2p.node.settings_sync import SettingsSync
-from ringrift_core.config.cluster_patch import explicit_values
+from ringrift_core.config.cluster_patch import explicitly_set_values
 from ringrift_core.config.loading import load_settings
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import StateBuilder
@@ -40,7 +48,7 @@ class Nodes(StateBuilder):
 
     def start(self, name, explicit, **more):
         _, sync = self.create(name, explicit, **more)
-        asyncio.run(sync.reconcile())
+        asyncio.run(sync.push_local_settings())
         return sync
 
     def set(self, values):
@@ -82,7 +90,7 @@ def test_a_start_applies_only_what_has_changed_on_its_node(cluster, steps, expec
 
 def test_any_node_may_remove_the_flag_of_a_node_that_has_left(cluster):
     cluster.start("b", {"seed": 2})
-    cluster.do(Leave(node="a"))
+    cluster.do(RemoveMember(node="a"))
     cluster.start("b", {})
     assert cluster.values == {}
 
@@ -99,7 +107,7 @@ def test_a_node_waits_for_a_state_that_has_its_session(cluster):
 
 def test_a_node_from_another_cluster_is_a_joiner(cluster):
     cluster.start("b", {})
-    cluster.do(FoundCluster(cluster_id="1" * 32))
+    cluster.do(InitClusterId(cluster_id="1" * 32))
     assert cluster.start("b", {"seed": 7}).ignored == {"seed": 7}
 
 
@@ -124,7 +132,7 @@ def test_a_change_that_loses_a_race_is_proposed_again(cluster):
 
     sync = cluster.start("a", {"seed": 3}, write=overtaken)
     assert cluster.values == {"seed": 2, STEPS: 9}
-    asyncio.run(sync.reconcile())
+    asyncio.run(sync.push_local_settings())
     assert cluster.values == {"seed": 3, STEPS: 9}
 
 
@@ -148,7 +156,7 @@ def test_a_failing_write_is_a_condition_until_it_succeeds(cluster):
 
     sync = cluster.start("a", {"seed": 3}, write=write)
     assert [condition.detail for condition in sync.conditions()] == ["the disk is full"]
-    asyncio.run(sync.reconcile())
+    asyncio.run(sync.push_local_settings())
     assert not list(sync.conditions())
 
 
@@ -181,7 +189,7 @@ def test_the_leader_seeds_an_upgraded_cluster_at_finalization(tmp_path):
     assert cluster.state.settings is None
     cluster.do(FinalizeUpgrade(schema_version=2))
     for sync in (follower, leader, follower):
-        asyncio.run(sync.reconcile())
+        asyncio.run(sync.push_local_settings())
     assert (cluster.values, follower.ignored) == ({"seed": 2}, {"seed": 7})
 
 
@@ -197,7 +205,7 @@ def test_before_finalization_explicit_values_and_the_defaults_of_voters_conflict
 
     for name, own in loaded.items():
         local, sync = cluster.create(
-            name, explicit_values(own.settings), settings=own.settings, status=LocalObservations()
+            name, explicitly_set_values(own.settings), settings=own.settings, status=LocalObservations()
         )
         checks[name] = (
             local,

@@ -34,7 +34,7 @@ def test_systemd_hears_that_the_node_is_ready_works_and_stops(waiting: socket.so
             assert heard(waiting) == "READY=1"
             screen.show_message("waits for\nits cluster")
             assert heard(waiting) == "STATUS=waits for its cluster"
-            screen.show(build_node_status(StatusInputs(single_node().state, Settings(), 1.0, (GAME,))))
+            screen.show_status(build_node_status(StatusInputs(single_node().state, Settings(), 1.0, (GAME,))))
             assert heard(waiting).startswith("STATUS=")
             await asyncio.sleep(0.29)
             assert [heard(waiting) for _ in range(3)] == ["WATCHDOG=1"] * 3, "three times in each watchdog period"

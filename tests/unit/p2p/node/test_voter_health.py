@@ -9,7 +9,7 @@ import pytest
 
 from managers.cluster.heartbeats import HeartbeatTable, NodeReport
 from managers.cluster.machine_reports import OWN_VERSIONS
-from p2p.consensus.diverged_nodes import REASONS, DivergedNodes
+from p2p.consensus.diverged_nodes import REASONS, RecentDivergences
 from p2p.consensus.raft.effects import DivergenceKind
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.node.voter_health import SET_CLOCK, VoterHealthMonitor, is_own_clock_wrong
@@ -30,7 +30,9 @@ class Node:
         self.responses: dict[str, Exception] = {}
         self.engine = FakeRaft(connected)
         self.sightings = HeartbeatTable()
-        observed = SimpleNamespace(observations=lambda: dict.fromkeys(self.gossiped, SimpleNamespace(is_alive=True)))
+        observed = SimpleNamespace(
+            member_observations=lambda: dict.fromkeys(self.gossiped, SimpleNamespace(is_alive=True))
+        )
         self.others = SimpleNamespace(sightings=self.sightings, problems={}, gossip=observed)
         self.heartbeat = SimpleNamespace(answer=None, trouble="")
         consensus = SimpleNamespace(engine=self.engine, state=state_of("abc"))
@@ -52,10 +54,10 @@ class Node:
     def judged(self, *heard: str, leads: bool = True) -> bool:
         """Whether it should lead a lease later, when these have sent heartbeats."""
         self.is_leader = leads
-        self.checks.update_may_lead()
+        self.checks.update_leader_eligibility()
         self.now += LEASE_S
         self.record_heartbeat(*heard)
-        self.checks.update_may_lead()
+        self.checks.update_leader_eligibility()
         return self.engine.may_lead
 
     def looked(self) -> Mapping[str, str]:
@@ -69,7 +71,7 @@ class FakeRaft(RaftConsensus[Any, Any]):
     def __init__(self, connected: str) -> None:
         self.reached = tuple(connected)
         self.may_lead = True
-        self.outdated = DivergedNodes()
+        self.outdated = RecentDivergences()
 
     @property
     def connected_peers(self) -> tuple[str, ...]:
@@ -88,9 +90,9 @@ def test_a_leader_whom_no_voter_calls_hands_over_until_the_next_one_hears_it():
 
 def test_a_new_leader_has_a_lease_to_be_called():
     node = Node()
-    node.checks.update_may_lead()
+    node.checks.update_leader_eligibility()
     node.now += LEASE_S - 1
-    node.checks.update_may_lead()
+    node.checks.update_leader_eligibility()
     assert node.engine.may_lead
 
 
@@ -120,13 +122,13 @@ def test_a_clock_is_wrong_when_most_others_agree_on_another_time(ahead_s: list[f
 
 def test_a_leader_with_another_time_than_most_hands_over_and_says_so():
     node = Node()
-    node.checks.update_may_lead()
+    node.checks.update_leader_eligibility()
     node.record_heartbeat("b", "c", ahead_s=300.0)
     assert node.looked().keys() == {"b", "c"}, "those are the seconds to the clock of the leader before"
     node.now += LEASE_S
     node.record_heartbeat("b", "c", ahead_s=300.0)
     assert node.looked() == {"a": SET_CLOCK}
-    node.checks.update_may_lead()
+    node.checks.update_leader_eligibility()
     assert not node.engine.may_lead
 
 
@@ -154,7 +156,7 @@ def test_a_voter_that_came_back_with_an_old_copy_is_named_by_the_leader_and_by_i
             node.engine.outdated.record(name, DivergenceKind.FORGOT)
         for leads, named in ((True, {"a", "b"}), (False, {"a"})):
             node.is_leader = leads
-            node.checks.update_may_lead()
+            node.checks.update_leader_eligibility()
             await node.checks.update_node_problems()
             assert node.others.problems.keys() == named
 

@@ -127,7 +127,7 @@ def looked(
         kept.append("follows")
 
     link: Any = Made()
-    link.consensus, link.moved_addresses = seat, dict
+    link.consensus, link.changed_addresses = seat, dict
     link.basics = SimpleNamespace(store=SimpleNamespace(save_state=follows))
     status = SimpleNamespace(better_leader=better)
     local: Any = SimpleNamespace(name=node, folder=NodeFolder(folder), is_leader=leads, status=status)

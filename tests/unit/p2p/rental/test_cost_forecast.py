@@ -6,7 +6,7 @@ import pytest
 
 from managers.rental.cost_report import CostReport, build_cost_report
 from p2p.cli.views.rental_costs import format_forecast
-from p2p.rental.cost_forecast import fetch_forecast
+from p2p.rental.cost_forecast import forecast_at_live_prices
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from tests.unit.managers.rental.ledger_harness import WISH, LedgerHarness
 
@@ -30,12 +30,14 @@ def test_the_forecast_names_its_assumptions_and_what_limits_the_plan(changes, ex
     settings = RentalSettings(
         **{"machines": (REQUEST,), "max_nodes": 100, "max_dollars_per_hour": 50, "budget_dollars": 450, **changes}
     )
-    assert expected in "\n".join(format_forecast(asyncio.run(fetch_forecast(settings, 1, {}, CostReport(dollars=50)))))
+    assert expected in "\n".join(
+        format_forecast(asyncio.run(forecast_at_live_prices(settings, 1, {}, CostReport(dollars=50))))
+    )
 
 
 def test_machines_that_are_already_rented_are_part_of_the_forecast():
     renting = LedgerHarness()
     renting.join("aa")
     costs = build_cost_report(renting.ledger, "", (), renting.now, nothing_left=False)
-    forecast = asyncio.run(fetch_forecast(RentalSettings(machines=(WISH,), max_nodes=2), 1, {}, costs))
+    forecast = asyncio.run(forecast_at_live_prices(RentalSettings(machines=(WISH,), max_nodes=2), 1, {}, costs))
     assert forecast.dollars_per_hour == 0.5 + WISH.max_dollars_per_hour

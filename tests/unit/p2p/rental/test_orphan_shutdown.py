@@ -28,7 +28,7 @@ class Machine:
         node = SimpleNamespace(state=cluster.state, membership=SimpleNamespace(gossip=self), consensus=self)
         self.guard = OrphanWatchdog(VAST, node, self.hand_over, lambda: self.now, self.end)
 
-    def observations(self):
+    def member_observations(self):
         return {node: GossipObservation(1, is_alive=node in self.heard) for node in (OWNERS, RENTED)}
 
     async def hand_over(self, _: asyncio.Event) -> None:
@@ -44,7 +44,7 @@ class Machine:
         self.heard = {*heard}
         for _ in range(int(60 * minutes / POLL_S)):
             self.now += POLL_S
-            asyncio.run(self.guard.check())
+            asyncio.run(self.guard.shut_down_if_orphaned())
         return self.done
 
 

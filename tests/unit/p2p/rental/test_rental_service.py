@@ -5,15 +5,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.rental.cost_report import BudgetRequest
+from managers.rental.cost_report import BudgetChangeRequest
 from managers.rental.ledger import Ledger
 from managers.state.commands import Join, SetVoters
 from managers.state.exclusive_role import LEASE_S
 from managers.state.records.members import RENTER
 from p2p.auth.credentials import SecretToken
-from p2p.rental.cluster_adapter import LiveClusterAdapter, is_reachable
+from p2p.rental.cluster_adapter import LiveClusterAdapter, is_reachable_from_provider
 from p2p.rental.ledger_file import LedgerFile
-from p2p.rental.offline_commands import store_plan
+from p2p.rental.offline_commands import save_plan_for_next_start
 from p2p.rental.rental_service import RentalService
 from p2p.rental.source_package import SourcePackage
 from p2p.transport.client.signed_calls import CallError
@@ -59,15 +59,15 @@ def test_one_node_rents_and_the_next_one_goes_on_with_a_copy_of_its_ledger(tmp_p
     async def run():
         nodes = Nodes(tmp_path, "ab")
         a, b = await nodes.start("a"), await nodes.start("b")
-        await a.maintain_role()
+        await a.maintain_renter_role()
         assert a.renter is None  # there is nothing to rent
-        await a.set_budget(BudgetRequest(budget_dollars=7.0))
+        await a.set_budget(BudgetChangeRequest(budget_dollars=7.0))
         assert a.renter.ledger.trusted_from == nodes.cluster.now
-        await b.maintain_role()
-        assert (b.remote_renter, b.renter, b.ledger.plan.budget_dollars) == ("a", None, 7.0)
+        await b.maintain_renter_role()
+        assert (b.other_renting_node, b.renter, b.ledger.plan.budget_dollars) == ("a", None, 7.0)
         await nodes.stop("a")
         nodes.cluster.now += LEASE_S + 1
-        await b.set_budget(BudgetRequest())
+        await b.set_budget(BudgetChangeRequest())
         assert nodes.cluster.state.roles[RENTER].node == "b"
         assert b.renter.ledger.plan.budget_dollars == 7.0
         assert b.renter.ledger.trusted_from == nodes.cluster.now + 300  # its copy may lack the latest machines
@@ -80,16 +80,16 @@ def test_a_node_that_returns_does_not_trust_its_old_ledger(tmp_path):
     async def run():
         nodes = Nodes(tmp_path, "ab")
         a = await nodes.start("a")
-        await a.set_budget(BudgetRequest(budget_dollars=7.0))
+        await a.set_budget(BudgetChangeRequest(budget_dollars=7.0))
         await nodes.stop("a")
         nodes.cluster.now += LEASE_S + 1
         b = await nodes.start("b")
-        await b.set_budget(BudgetRequest(budget_dollars=8.0))
+        await b.set_budget(BudgetChangeRequest(budget_dollars=8.0))
         assert b.renter.ledger.trusted_from == nodes.cluster.now + 300  # it has never seen that of a
         await nodes.stop("b")
         nodes.cluster.now += LEASE_S + 1
         a = await nodes.start("a")
-        await a.set_budget(BudgetRequest())
+        await a.set_budget(BudgetChangeRequest())
         assert a.renter.ledger.trusted_from == nodes.cluster.now + 300
         await nodes.stop("a")
 
@@ -100,9 +100,9 @@ def test_a_node_that_slept_past_its_lease_continues_without_waiting_for_lists(tm
     async def run():
         nodes = Nodes(tmp_path, "a")
         a = await nodes.start("a")
-        await a.set_budget(BudgetRequest(machines=(MachineRequest(provider="vast"),)))
+        await a.set_budget(BudgetChangeRequest(machines=(MachineRequest(provider="vast"),)))
         nodes.cluster.now += 3 * LEASE_S
-        await a.maintain_role()
+        await a.maintain_renter_role()
         assert a.ledger.trusted_from < nodes.cluster.now == nodes.cluster.state.roles[RENTER].until - LEASE_S
         await nodes.stop("a")
 
@@ -114,11 +114,11 @@ def test_a_damaged_ledger_ends_everything(tmp_path):
         (tmp_path / "a.json").write_text("{")
         nodes = Nodes(tmp_path, "a")
         a = await nodes.start("a")
-        await a.maintain_role()
+        await a.maintain_renter_role()
         assert a.renter.ledger.end_all_at
         assert a.renter.ledger.plan.budget_dollars == 0
         assert [condition.reason for condition in a.conditions()] == ["LedgerUnreadable"]
-        await a.set_budget(BudgetRequest(budget_dollars=7.0))
+        await a.set_budget(BudgetChangeRequest(budget_dollars=7.0))
         assert not list(a.conditions())
         await nodes.stop("a")
 
@@ -129,12 +129,12 @@ def test_a_new_plan_ends_an_earlier_end(tmp_path):
     async def run():
         nodes = Nodes(tmp_path, "a")
         a = await nodes.start("a")
-        await a.set_budget(BudgetRequest(end_all=True))
+        await a.set_budget(BudgetChangeRequest(end_all=True))
         await nodes.stop("a")
         a = await nodes.start("a", session=2)
         assert a.ledger.end_all_at
         await nodes.stop("a")
-        await store_plan(LedgerFile(tmp_path / "a.json"), RentalPlan(budget_dollars=9.0))
+        await save_plan_for_next_start(LedgerFile(tmp_path / "a.json"), RentalPlan(budget_dollars=9.0))
         a = await nodes.start("a", session=3)
         assert (a.ledger.end_all_at, a.ledger.plan.budget_dollars) == (0, 9.0)
         await nodes.stop("a")
@@ -146,7 +146,7 @@ def test_the_ledger_is_on_the_disk_when_an_order_is_answered(tmp_path):
     async def run():
         nodes = Nodes(tmp_path, "a")
         a = await nodes.start("a")
-        await a.set_budget(BudgetRequest(budget_dollars=7.0))
+        await a.set_budget(BudgetChangeRequest(budget_dollars=7.0))
         assert Ledger.model_validate_json((tmp_path / "a.json").read_bytes()) == a.ledger
         await nodes.stop("a")
 
@@ -169,8 +169,8 @@ def test_the_ledger_is_on_the_disk_when_an_order_is_answered(tmp_path):
     ],
 )
 def test_rented_machines_get_only_addresses_that_they_may_reach(address: str, reached: bool):
-    assert is_reachable(address, [RentalSettings().vast_url]) == reached
-    assert is_reachable(address, [RENTAL.vast_url]) == (reached or address.startswith("127."))
+    assert is_reachable_from_provider(address, [RentalSettings().vast_url]) == reached
+    assert is_reachable_from_provider(address, [RENTAL.vast_url]) == (reached or address.startswith("127."))
 
 
 @pytest.mark.parametrize(
@@ -195,7 +195,7 @@ def test_nothing_is_rented_that_could_not_join(voter: str, own: str, settings: d
 
 def test_a_disk_that_the_provider_would_refuse_is_refused_here_and_an_old_plan_stays_readable():
     small = (MachineRequest(provider="runpod", disk_gb=8),)
-    for form in (RentalSettings, BudgetRequest):
+    for form in (RentalSettings, BudgetChangeRequest):
         with pytest.raises(ValueError, match="set disk_gb to 10 or more"):
             form(machines=small)
     assert RentalPlan(machines=small).machines == small

@@ -3,18 +3,18 @@
 import asyncio
 from types import SimpleNamespace
 
-from managers.audit.member_reliability import MemberReliability
+from managers.audit.member_reliability import UnreliableMemberTracker
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.runtime.live_settings import LiveSettings
 from managers.state.records.members import RENTER
-from p2p.rental.rented_guest_check import confirm_rented_guests
+from p2p.rental.rented_guest_check import demote_guests_not_in_ledger
 from ringrift_core.config.schema import Settings
 from tests.support.nodes.lone_node import StubNode
 from tests.unit.managers.state.reducers.test_membership import FINALIZE, INVITED_BY_0_2, RENTED, SESSION, start_cluster
 
 
 def test_a_guest_that_is_not_in_the_ledger_is_barred_and_after_finalization_invited():
-    cluster, reliance = start_cluster(1), MemberReliability(LiveSettings(Settings()))
+    cluster, reliance = start_cluster(1), UnreliableMemberTracker(LiveSettings(Settings()))
     cluster.join(RENTED, session=SESSION)
     cluster.join(INVITED_BY_0_2, session=SESSION)
     rental = Rental(name="rr-1000000a", provider="vast", offered=0.1, phase=RentalPhase.STARTING, since=0, planned_at=0)
@@ -22,7 +22,7 @@ def test_a_guest_that_is_not_in_the_ledger_is_barred_and_after_finalization_invi
 
     def confirm(name="owner", **changes):
         node = StubNode(cluster, name, settings=Settings(), membership=SimpleNamespace(reliability=reliance))
-        asyncio.run(confirm_rented_guests(node, ledger.model_copy(update=changes), ["vast"]))
+        asyncio.run(demote_guests_not_in_ledger(node, ledger.model_copy(update=changes), ["vast"]))
         return set(filter(cluster.state.is_rented, cluster.state.members))
 
     confirm()

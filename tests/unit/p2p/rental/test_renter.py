@@ -7,13 +7,13 @@ from unittest.mock import patch
 
 import pytest
 
-from managers.rental.cluster_view import ClusterView, RentedNode
+from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.ledger import Ledger, RentalPhase, machine_node_name
-from managers.rental.provider import MachineOrder, ProviderError
+from managers.rental.provider import MachineLaunchSpec, ProviderError
 from managers.rental.traffic_costs import EXPECTED_GB_PER_HOUR, GB, INSTALL_GB, READING_S, TrafficPrice
 from managers.runtime.every import every
 from p2p.rental.cost_forecast import build_forecast
-from p2p.rental.offline_commands import OfflineCluster
+from p2p.rental.offline_commands import OfflineClusterStub
 from p2p.rental.rental_service import STEP_S
 from p2p.rental.renter import POLL_S, Renter, fetch_offers
 from p2p.rental.traffic_poller import TrafficPoller
@@ -27,7 +27,7 @@ from tests.support.system.virtual_time import run_virtual
 CENT = TrafficPrice(download=0.01, upload=0.01)
 
 
-class Fleet(OfflineCluster):
+class Fleet(OfflineClusterStub):
     """A cluster whose nodes play and use traffic as soon as their machines run."""
 
     def __init__(self, machines: int, budget: float) -> None:
@@ -43,7 +43,7 @@ class Fleet(OfflineCluster):
         self._numbers, self._running = count(), {}
         ledger = Ledger(cluster="0123abcd", node="a", plan=self.settings.plan)
         self.renter = Renter(
-            self.settings, {"vast": self.account}, self, lambda _, name, token: MachineOrder(name, "image", token),
+            self.settings, {"vast": self.account}, self, lambda _, name, token: MachineLaunchSpec(name, "image", token),
             lambda _: asyncio.sleep(0.01), self.now, ledger,
         )  # fmt: skip
 
@@ -52,10 +52,12 @@ class Fleet(OfflineCluster):
 
     def view(self) -> ClusterView:
         games, readings = int(self.now()), self._poller.readings
-        nodes = {node: RentedNode(self.responds, games=games, traffic=readings.get(node)) for node in self._running}
+        nodes = {
+            node: RentedNodeActivity(self.responds, games=games, traffic=readings.get(node)) for node in self._running
+        }
         return ClusterView(nodes, "selfplay")
 
-    async def invite(self, for_s):
+    async def create_join_token(self, for_s):
         return f"guest.{next(self._numbers):08x}", "token"
 
     async def drain(self, node):
@@ -196,7 +198,7 @@ def test_a_fault_that_keeps_a_budget_unspent_is_reported_if_it_lasts(fault, budg
             "address": patch.object(fleet, "view", return_value=ClusterView({}, "selfplay", join_problem=fault)),
             "offers": patch.object(fleet.account, "search_offers", side_effect=ProviderError(fault)),
             "disk": patch.object(fleet.renter, "_save", side_effect=StorageError(fault)),
-            "invitation": patch.object(fleet, "invite", side_effect=StorageError(fault)),
+            "invitation": patch.object(fleet, "create_join_token", side_effect=StorageError(fault)),
         }[fault]:
             for _ in range(2):
                 await fleet.renter.scale_up()

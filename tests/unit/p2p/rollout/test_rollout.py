@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from p2p.rollout.release import Release
+from p2p.rollout.release import ReleaseArchive
 from p2p.rollout.rollout import roll_out
 from ringrift_core.errors import RingriftError
 
@@ -33,7 +33,7 @@ class Recorder:
     async def query_leader(self) -> str:
         return self.is_leader
 
-    async def start(self, coordinator: str) -> None:
+    async def start_release(self, coordinator: str) -> None:
         self.told.append(coordinator)
         self._do("start")
 
@@ -84,6 +84,6 @@ def test_the_first_of_new_machines_founds_a_cluster_which_the_others_join():
 
 def test_a_release_leaves_out_the_tokens_of_compose(tmp_path):
     (tmp_path / "deploy/compose").mkdir(parents=True)
-    release = Release.from_checkout(tmp_path)
+    release = ReleaseArchive.from_checkout(tmp_path)
     (tmp_path / "deploy/compose/.env").write_text("RINGRIFT_ADMIN_TOKEN=secret")
-    assert Release.from_checkout(tmp_path) == release
+    assert ReleaseArchive.from_checkout(tmp_path) == release

@@ -15,14 +15,14 @@ from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import Condition, ConditionRegistry
 from managers.runtime.duty import DutyRegistry
-from managers.serving.move_workers import ChampionFile
-from managers.serving.play_process import PlayResponse
+from managers.serving.move_workers import ChampionCheckpoint
+from managers.serving.play_process import WorkerHttpResponse
 from p2p.api.public import node_champions
 from p2p.auth.credentials import Credentials, SecretToken
 from p2p.node.settings_sync import LastStartSettings
 from p2p.serve import champion_cache, champion_sources
 from p2p.serve.champion_cache import ChampionCache
-from p2p.serve.champion_sources import ChampionUpstream, FolderSource, NodeSource
+from p2p.serve.champion_sources import ChampionUpstream, FolderChampionSource, NodeChampionSource
 from p2p.serve.champion_updater import DEADLINE_S, ChampionUpdater
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
@@ -40,10 +40,10 @@ MOVE = {"game": GAME, "sims": 2}
 class FakeWorkers:
     """Loads every net but b"bad"."""
 
-    async def load_champion(self, file: ChampionFile) -> PlayResponse:
+    async def load_champion(self, file: ChampionCheckpoint) -> WorkerHttpResponse:
         if file.content == b"bad":
-            return PlayResponse(503, b'{"message": "its outputs are not finite", "code": ""}')
-        return PlayResponse(200, json.dumps({"name": "champion", "sha256": file.sha256}).encode())
+            return WorkerHttpResponse(503, b'{"message": "its outputs are not finite", "code": ""}')
+        return WorkerHttpResponse(200, json.dumps({"name": "champion", "sha256": file.sha256}).encode())
 
 
 class Server:
@@ -58,7 +58,7 @@ class Server:
 
     async def poll(self, game: str = GAME) -> bytes | None:
         await self.updater.refresh()
-        champion = await self.champions.load_champion(game)
+        champion = await self.champions.get_loaded_champion(game)
         return champion and champion.file.content
 
     def pass_deadline(self) -> tuple[Condition, ...]:
@@ -110,12 +110,14 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             champions = ChampionCache(tmp_path / "copies", node.server.moves)
             urls = [URL(f"http://127.0.0.1:{free_ports(1)[0]}"), URL(node.url)]
             follower = ChampionUpdater(
-                [NodeSource(url, None) for url in urls], champions, DutyRegistry(ConditionRegistry(float), float)
+                [NodeChampionSource(url, None) for url in urls],
+                champions,
+                DutyRegistry(ConditionRegistry(float), float),
             )
 
             async def playing() -> tuple[str | None, str | None]:
                 await follower.refresh()
-                copied = champions.describe_champion(GAME)
+                copied = champions.get_champion_info(GAME)
                 return (await node.request("POST", "/move", MOVE))["player"]["sha256"], copied and copied.sha256
 
             assert await playing() == (None, None)
@@ -130,13 +132,13 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             assert "has not received its champion's net yet" in follower.problem
             files.add_blob(second, nets[second])
             assert (await playing(), follower.problem) == ((second, second), "")
-            monkeypatch.setattr(node_champions, "promotion_elo", lambda *_: 1234.0)
+            monkeypatch.setattr(node_champions, "elo_at_promotion", lambda *_: 1234.0)
             await follower.refresh()
-            assert champions.describe_champion(GAME).elo == 1234
+            assert champions.get_champion_info(GAME).elo == 1234
             await node.request("GET", f"/champions/{first}", status=404)
             assert champions.cluster_id == "c1"
             monkeypatch.setattr(LocalConsensus, "write_problem", "no majority")
-            fresh = Server(NodeSource(urls[1], None), tmp_path / "fresh")
+            fresh = Server(NodeChampionSource(urls[1], None), tmp_path / "fresh")
             assert await fresh.poll() == nets[second]
             assert "cut off from its cluster" in fresh.updater.problem
 
@@ -163,7 +165,7 @@ def test_what_a_node_sends_is_checked(tmp_path: Path, rules: str, sha256: str, p
         app = web.Application()
         app.add_routes([web.get("/players", players), web.get("/champions/{sha256}", net)])
         async with TestServer(app) as server:
-            follower = Server(NodeSource(server.make_url(""), None), tmp_path).updater
+            follower = Server(NodeChampionSource(server.make_url(""), None), tmp_path).updater
             await follower.refresh()
             return follower.problem
 
@@ -192,7 +194,9 @@ def test_the_last_good_champion_survives_a_fault_and_a_restart(
         node = Node()
         async with node.server:
             token = Credentials(cluster=SecretToken("a-token-of-a-test", "a test"))
-            running, restarted = (Server(NodeSource(node.server.make_url(""), token), tmp_path) for _ in range(2))
+            running, restarted = (
+                Server(NodeChampionSource(node.server.make_url(""), token), tmp_path) for _ in range(2)
+            )
             assert await running.poll() == b"good"
             node.become(**fault)
             if "hangs" in fault:
@@ -220,7 +224,7 @@ def test_a_restored_cluster_is_followed_and_another_one_after_the_copies_are_del
     async def run() -> None:
         node = Node()
         async with node.server:
-            server, restarted = (Server(NodeSource(node.server.make_url(""), None), tmp_path) for _ in range(2))
+            server, restarted = (Server(NodeChampionSource(node.server.make_url(""), None), tmp_path) for _ in range(2))
             for cluster, net in (("a", b"good"), ("restored", b"good"), ("restored", b"better")):
                 node.become(cluster, net)
                 assert (await server.poll(), server.updater.problem) == (net, "")
@@ -244,7 +248,7 @@ def write_data_folder(root: Path, cluster: str, **nets: bytes) -> None:
 
 def test_a_folder_that_is_deleted_or_taken_over_by_another_cluster_is_reported(tmp_path: Path):
     root = tmp_path / "data"
-    server = Server(FolderSource(root), tmp_path / "cache")
+    server = Server(FolderChampionSource(root), tmp_path / "cache")
     for change, cause in (
         (lambda: write_data_folder(root, "a", hex8_2p=b"good"), ""),
         (lambda: shutil.rmtree(root), "the folder does not exist"),
@@ -262,7 +266,7 @@ def test_a_failing_cache_is_reported_and_repaired(tmp_path: Path, monkeypatch: p
     monkeypatch.setattr(champion_cache, "SAVE_RETRY_S", 0.0)
     cache, copy = tmp_path / "cache", tmp_path / f"cache/canonical_{GAME}.pth"
     write_data_folder(tmp_path, "a", hex8_2p=b"good")
-    server, restarted = (Server(FolderSource(tmp_path), cache) for _ in range(2))
+    server, restarted = (Server(FolderChampionSource(tmp_path), cache) for _ in range(2))
     cache.touch()
     assert (asyncio.run(server.poll()), server.conditions.refresh()[0].reason) == (b"good", "Unwritable")
     for remove in (cache.unlink, copy.unlink):

@@ -60,8 +60,8 @@ def test_frames_arrive_both_ways_until_one_is_repeated_changed_or_added():
             put = pipe.frames.put_nowait
             pipe.frames.put_nowait = lambda frame, taken=taken, put=put: (taken.append(frame), put(frame))
             for content in (b"1", b"", b"3"):
-                mine.send(content)
-                theirs.send(content)
+                mine.queue_frame(content)
+                theirs.queue_frame(content)
             while len(got) < 3 or len(answers) < 3:  # noqa: ASYNC110 - nobody announces it
                 await asyncio.sleep(0)
             assert got == answers == [b"1", b"", b"3"]

@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from p2p.transport.peer_address import ConnectionKind, identify_peer, rate_limit_key
-from p2p.transport.server.browser_origin import HostHeader, PageOrigin, classify_page_origin, parse_host_header
+from p2p.transport.peer_address import ConnectionLocality, classify_connection, rate_limit_key
+from p2p.transport.server.browser_origin import HostHeader, PageOriginKind, classify_page_origin, parse_host_header
 
 
 class Connected(asyncio.BaseTransport):
@@ -23,26 +23,26 @@ def tcp(peer: str, own: str = "127.0.0.1") -> Connected:
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "127.8.9.10", "::1", "::ffff:127.0.0.1"])
 def test_a_program_on_this_machine_comes_by_loopback(address: str):
-    assert identify_peer(tcp(address), ["Host", "Accept"]).kind is ConnectionKind.LOOPBACK
+    assert classify_connection(tcp(address), ["Host", "Accept"]).kind is ConnectionLocality.LOOPBACK
 
 
 @pytest.mark.parametrize("address", ["192.0.2.1", "10.0.0.1", "::ffff:192.0.2.1", "fe80::1%eth0", "2001:db8::1", "x"])
 def test_anybody_else_comes_from_outside(address: str):
-    assert identify_peer(tcp(address), []).kind is ConnectionKind.OUTSIDE
+    assert classify_connection(tcp(address), []).kind is ConnectionLocality.OUTSIDE
 
 
 @pytest.mark.parametrize(
     "name", ["X-Forwarded-For", "x-forwarded-proto", "X-FORWARDED-ANYTHING", "Forwarded", "Via", "X-Real-IP", "CF-Ray"]
 )
 def test_a_forwarded_request_is_not_local_on_any_door(name: str):
-    assert identify_peer(tcp("127.0.0.1"), [name]).kind is ConnectionKind.OUTSIDE
-    assert identify_peer(Connected(socket.AF_UNIX, "", "/run/x.sock"), [name]).kind is ConnectionKind.OUTSIDE
+    assert classify_connection(tcp("127.0.0.1"), [name]).kind is ConnectionLocality.OUTSIDE
+    assert classify_connection(Connected(socket.AF_UNIX, "", "/run/x.sock"), [name]).kind is ConnectionLocality.OUTSIDE
 
 
 def test_the_unix_socket_is_known_by_the_kernel_only():
-    assert identify_peer(Connected(socket.AF_UNIX, "", "/run/x.sock"), []).kind is ConnectionKind.SOCKET
-    assert identify_peer(None, []).kind is ConnectionKind.OUTSIDE
-    assert identify_peer(asyncio.BaseTransport(), []).kind is ConnectionKind.OUTSIDE
+    assert classify_connection(Connected(socket.AF_UNIX, "", "/run/x.sock"), []).kind is ConnectionLocality.SOCKET
+    assert classify_connection(None, []).kind is ConnectionLocality.OUTSIDE
+    assert classify_connection(asyncio.BaseTransport(), []).kind is ConnectionLocality.OUTSIDE
 
 
 def test_what_counts_as_one_peer():
@@ -74,28 +74,28 @@ def test_what_is_no_host_is_none(header: str):
     assert parse_host_header([header], "http") is None
 
 
-def page(origin: str, host: str = "localhost:8770", scheme: str = "http") -> PageOrigin:
+def page(origin: str, host: str = "localhost:8770", scheme: str = "http") -> PageOriginKind:
     found = parse_host_header([host], scheme)
     assert found is not None
     return classify_page_origin([origin], [], found, scheme)
 
 
 def test_a_page_is_ours_by_scheme_name_and_port():
-    assert page("http://localhost:8770") is PageOrigin.OWN
-    assert page("https://node.example", "node.example:443", "https") is PageOrigin.OWN
+    assert page("http://localhost:8770") is PageOriginKind.OWN
+    assert page("https://node.example", "node.example:443", "https") is PageOriginKind.OWN
     for origin in (
         "https://localhost:8770", "http://localhost", "http://localhost:8771", "http://127.0.0.1:8770", "null", "",
         "http://localhost:8770/", "http://localhost:8770.evil.example", "HTTP://localhost:8770", "file://",
     ):  # fmt: skip
-        assert page(origin) is PageOrigin.FOREIGN, origin
+        assert page(origin) is PageOriginKind.FOREIGN, origin
 
 
 def test_programs_say_nothing_and_browsers_say_where_they_are():
     host = HostHeader("localhost", 8770)
-    assert classify_page_origin([], [], host, "http") is PageOrigin.NONE
-    assert classify_page_origin([], ["none"], host, "http") is PageOrigin.OWN
-    assert classify_page_origin([], ["same-origin"], host, "http") is PageOrigin.OWN
+    assert classify_page_origin([], [], host, "http") is PageOriginKind.NONE
+    assert classify_page_origin([], ["none"], host, "http") is PageOriginKind.OWN
+    assert classify_page_origin([], ["same-origin"], host, "http") is PageOriginKind.OWN
     for site in ("cross-site", "same-site", "", "NONE", "else"):
-        assert classify_page_origin([], [site], host, "http") is PageOrigin.FOREIGN
-    assert classify_page_origin(["http://localhost:8770"], ["cross-site"], host, "http") is PageOrigin.FOREIGN
-    assert classify_page_origin(["http://localhost:8770", "http://evil"], [], host, "http") is PageOrigin.FOREIGN
+        assert classify_page_origin([], [site], host, "http") is PageOriginKind.FOREIGN
+    assert classify_page_origin(["http://localhost:8770"], ["cross-site"], host, "http") is PageOriginKind.FOREIGN
+    assert classify_page_origin(["http://localhost:8770", "http://evil"], [], host, "http") is PageOriginKind.FOREIGN

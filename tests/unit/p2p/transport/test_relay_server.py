@@ -12,7 +12,7 @@ import pytest
 from aiohttp import web
 
 from managers.runtime.circuit_breaker import CircuitBreaker
-from managers.state.commands import Join, Leave
+from managers.state.commands import Join, RemoveMember
 from managers.state.ports import BusyError
 from p2p.api.auth_middleware import PEER, PRINCIPAL, SENDER
 from p2p.api.peer.relay import relay_handlers
@@ -21,13 +21,19 @@ from p2p.api.server import build_node_app
 from p2p.transport import relay_server
 from p2p.transport.client import signed_calls
 from p2p.transport.client.signed_calls import CallerIdentity, CallRefusedError, SignedClient, UnreachableError
-from p2p.transport.peer_address import ConnectionKind
+from p2p.transport.peer_address import ConnectionLocality
 from p2p.transport.relay_client import PARKED_EACH, RelayClient
-from p2p.transport.relay_server import PARKED_PER_NODE_MAX, READY, STREAMS_PER_NODE_MAX, RelayServer, find_own_relays
+from p2p.transport.relay_server import (
+    PARKED_PER_NODE_MAX,
+    READY,
+    STREAMS_PER_NODE_MAX,
+    RelayServer,
+    find_relays_for_node,
+)
 from p2p.transport.server.acceptor import ConnectionAcceptor, create_limited_runner
 from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.error_responses import Handler, RequestError
-from p2p.transport.tls.contexts import RelayedNodeVerifier, create_client_context, create_server_context
+from p2p.transport.tls.contexts import RelayedCertVerifier, create_client_context, create_server_context
 from tests.support.nodes.in_process_mesh import CLUSTER, InProcessMesh, node_key
 from tests.support.system import waiting
 from tests.support.system.certificates import write_certificate
@@ -72,7 +78,7 @@ class RelayNetwork(InProcessMesh):
         gate, cert = self.gate(name), self.certs.get(name)
         caller = CallerIdentity(name, lambda: CLUSTER, node_key(name), lambda: self.epoch, lambda: self.wall(name))
         addresses = lambda node: self.addresses.get(node, ())  # noqa: E731
-        relays = RelayClient(caller, addresses, self, cert and RelayedNodeVerifier(cert[0]))
+        relays = RelayClient(caller, addresses, self, cert and RelayedCertVerifier(cert[0]))
         more = relay_handlers(relays.relay) if relays_too else {}
         runner = create_limited_runner(
             build_node_app({**handlers, **more}, gate, RequestMetrics({})), LIMITS, gate.refusals
@@ -147,7 +153,7 @@ def test_a_removed_node_loses_its_parked_connections():
     async def run() -> None:
         net = RelayNetwork()
         async with three(net) as (a, b, _hidden):
-            net.cluster.do(Leave(node="l"))
+            net.cluster.do(RemoveMember(node="l"))
             await until(lambda: not a.parked("l") and not b.parked("l"))
 
     asyncio.run(run())
@@ -161,7 +167,7 @@ def test_a_node_without_an_address_is_called_through_others_and_by_them(tmp_path
         async with three(RelayNetwork(dict.fromkeys("abl", shared) if over_tls else None)) as (a, b, hidden):
             for name, node in (("a", a), ("b", b)):
                 sender, principal, kind, address = json.loads(await node.ask("l"))
-                assert (sender, principal, kind) == (name, "worker", ConnectionKind.OUTSIDE)
+                assert (sender, principal, kind) == (name, "worker", ConnectionLocality.OUTSIDE)
                 assert address in {"relay a", "relay b"}
             assert json.loads(await hidden.ask("a"))[0] == "l"
             with pytest.raises(CallRefusedError, match="worker may not POST"):
@@ -228,7 +234,7 @@ def test_a_websocket_works_through_a_relay():
 def test_a_relay_that_is_gone_or_of_an_older_version_is_passed_by():
     async def run() -> None:
         net = RelayNetwork()
-        first, second = find_own_relays("l", net.state)
+        first, second = find_relays_for_node("l", net.state)
         async with net.node(second, HANDLERS) as other, net.node("l", HANDLERS):
             async with net.node(first, HANDLERS, relays_too=False) as old:
                 await until(lambda: other.parked("l") == PARKED_EACH)
@@ -331,12 +337,12 @@ def test_a_flood_of_parked_connections_takes_the_place_of_its_own_only(monkeypat
                 with suppress(ConnectionError):
                     assert await loop.sock_recv(it, 1) == b""
             with pytest.raises(BusyError):
-                made.check_capacity()
+                made.require_parking_capacity()
             await asyncio.sleep(0.05)
             for ours in (other, *flood):
                 ours.close()
             await until(lambda: not any(it.parked for it in made._nodes.values()))
-            made.check_capacity()
+            made.require_parking_capacity()
 
     asyncio.run(run())
 
@@ -427,8 +433,8 @@ def test_a_relay_reads_no_faster_than_the_other_end():
 
 def test_every_member_computes_the_same_relays_and_each_node_has_others():
     net = RelayNetwork()
-    assert sorted(find_own_relays("l", net.state)) == ["a", "b"]
-    assert find_own_relays("a", net.state) == ["b"]
+    assert sorted(find_relays_for_node("l", net.state)) == ["a", "b"]
+    assert find_relays_for_node("a", net.state) == ["b"]
     net.join("guest.0123abcd")
-    assert sorted(find_own_relays("l", net.state)) == ["a", "b"]  # no machine of a stranger
-    assert {find_own_relays(f"node-{number}", net.state)[0] for number in range(20)} == {"a", "b"}
+    assert sorted(find_relays_for_node("l", net.state)) == ["a", "b"]  # no machine of a stranger
+    assert {find_relays_for_node(f"node-{number}", net.state)[0] for number in range(20)} == {"a", "b"}

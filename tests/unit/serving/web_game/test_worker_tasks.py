@@ -12,9 +12,9 @@ from ringrift_core.game.notation import Position
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
-from ringrift_core.serving.web_game.accepted_moves import HangDetector, list_accepted_moves
+from ringrift_core.serving.web_game.accepted_moves import HangingMoveLookahead, list_accepted_moves
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER
-from ringrift_core.serving.web_game.messages import Point, WebCaller, WebMoveRequest
+from ringrift_core.serving.web_game.messages import Point, WebCallerKind, WebMoveRequest
 from ringrift_core.serving.web_game.position_decoding import build_position
 from ringrift_core.serving.web_game.tier_player import TierPlayer
 from ringrift_core.serving.web_game.worker_protocol import ChooseMove, WebTaskResult
@@ -46,8 +46,8 @@ def test_no_difficulty_completes_a_long_line(judges: EvaluatorCache):
 def test_a_placement_that_forces_a_long_line_is_unsafe():
     markers, walls = dict.fromkeys(["0,0", "1,0", "3,0", "4,0"], 1), {"5,0": 2}
     game = Game.from_state("square8_2p", {"m": markers, "c": walls, "h": [18, 18], "e": [0, 0], "t": [0, 1]})
-    detector = HangDetector(Position(game.board, game.row), WebCaller.SERVER)
-    assert [ply for ply, ids in game.legal().items() if not detector.is_safe(ids[0])] == ["P 2,0 3"]
+    detector = HangingMoveLookahead(Position(game.board, game.row), WebCallerKind.SERVER)
+    assert [ply for ply, ids in game.legal().items() if not detector.avoids_hang(ids[0])] == ["P 2,0 3"]
 
 
 @pytest.mark.parametrize(("markers", "is_safe"), [(["1,0", "2,0"], True), (["1,0", "2,0", "3,0"], False)])
@@ -56,7 +56,9 @@ def test_on_hex8_with_three_players_a_run_of_three_is_ignored_and_four_hang(mark
     web_game = WebGame(Game.from_state("hex8_3p", state))
     web_game.play("SP")
     position = build_position(msgspec.convert(web_game.build_request(), WebMoveRequest).game_state)
-    assert HangDetector(position, WebCaller.SERVER).is_safe(*web_game.game.ids_of("M 0,0>0,1")) == is_safe
+    assert (
+        HangingMoveLookahead(position, WebCallerKind.SERVER).avoids_hang(*web_game.game.ids_of("M 0,0>0,1")) == is_safe
+    )
 
 
 @pytest.mark.parametrize(("cells", "is_won"), [(32, False), (33, True)])
@@ -76,13 +78,13 @@ def test_only_the_server_may_swap_and_only_once():
         web_game.play(ply)
     (swap,) = web_game.game.ids_of("SW")
 
-    def may_swap(caller: WebCaller) -> bool:
+    def may_swap(caller: WebCallerKind) -> bool:
         state = msgspec.convert(web_game.build_request(), WebMoveRequest).game_state
         return swap in list_accepted_moves(build_position(state), caller)
 
-    assert [may_swap(WebCaller.SERVER), may_swap(WebCaller.SANDBOX)] == [True, False]
+    assert [may_swap(WebCallerKind.SERVER), may_swap(WebCallerKind.SANDBOX)] == [True, False]
     web_game.play("SW")
-    assert not may_swap(WebCaller.SERVER)
+    assert not may_swap(WebCallerKind.SERVER)
 
 
 @pytest.mark.parametrize("difficulty", [1, 5, 8])
@@ -93,8 +95,8 @@ def test_a_seed_repeats_a_move_and_other_seeds_vary_it(judges: EvaluatorCache, d
     assert len(set(moves)) > 1
 
 
-@pytest.mark.parametrize(("caller", "count"), [(WebCaller.SERVER, 3), (WebCaller.SANDBOX, None)])
-def test_square8_opens_in_the_centre(judges: EvaluatorCache, caller: WebCaller, count: int | None):
+@pytest.mark.parametrize(("caller", "count"), [(WebCallerKind.SERVER, 3), (WebCallerKind.SANDBOX, None)])
+def test_square8_opens_in_the_centre(judges: EvaluatorCache, caller: WebCallerKind, count: int | None):
     (result,) = choose(judges, [WebGame(Game.start("square8_2p", swap=False)).build_request(10, caller)])
     assert {result.move.to.x, result.move.to.y} <= {2, 3, 4, 5}
     assert result.move.placement_count == count
@@ -108,7 +110,7 @@ def test_difficulty_9_finds_a_win_that_its_evaluator_does_not_expect(judges: Eva
     while game.turn == 3 and not game.over:
         position = Position(game.board, game.row)
         (choice,) = run_concurrently(
-            [player.choose(position, position.legal_decisions(), WebCaller.SERVER, np.random.default_rng(1))]
+            [player.choose(position, position.legal_decisions(), WebCallerKind.SERVER, np.random.default_rng(1))]
         )
         game.decide(choice.decision)
     assert game.outcome.winner == 1
@@ -135,7 +137,7 @@ def test_a_restricted_root_neither_reads_nor_changes_the_cache_of_other_searches
 
 
 def test_the_ladder_benchmark_resumes_from_its_results(judges: EvaluatorCache, tmp_path, monkeypatch):
-    arguments = judges, ConfigKey("square8", 2), 3, WebCaller.SERVER, 10, tmp_path / "results.json"
+    arguments = judges, ConfigKey("square8", 2), 3, WebCallerKind.SERVER, 10, tmp_path / "results.json"
     score = measure_pair(*arguments)
     assert score["won"] > 5
     monkeypatch.delattr("benchmarks.web_game_ladder.play_game")

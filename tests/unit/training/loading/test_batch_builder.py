@@ -11,7 +11,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
-from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder
 from ringrift_core.training.loading.sample_stream import TrainingSamples
 from tests.support.builders.training_shards import all_samples, games, shard
 
@@ -28,8 +28,8 @@ def made(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
     return key, rows.select(np.arange(0, len(rows), max(1, len(rows) // 60)))
 
 
-def assembler_of(key: str) -> BatchBuilder:
-    return BatchBuilder(ConfigKey.parse(key), CPU)
+def assembler_of(key: str) -> BatchTensorBuilder:
+    return BatchTensorBuilder(ConfigKey.parse(key), CPU)
 
 
 def test_under_the_identity_rows_are_as_the_encoder_gives_them(made):
@@ -58,7 +58,9 @@ def test_another_device_gets_the_same_tensors_in_one_copy(made):
     """The meta device keeps types and shapes only; loaders send blocks like this one, and their content is checked."""
     key, rows = made
     plain = assembler_of(key).build_tensors(rows, np.zeros(len(rows), np.int64))
-    sent = BatchBuilder(ConfigKey.parse(key), torch.device("meta")).build_tensors(rows, np.zeros(len(rows), np.int64))
+    sent = BatchTensorBuilder(ConfigKey.parse(key), torch.device("meta")).build_tensors(
+        rows, np.zeros(len(rows), np.int64)
+    )
     for one, other in zip(plain, sent, strict=True):
         for it in fields(one):
             here, there = getattr(one, it.name), getattr(other, it.name)
@@ -136,7 +138,7 @@ def test_each_row_has_a_symmetry_of_its_own(made):
 def test_version_1_draws_the_exact_symmetries_and_version_2_all(board_type):
     drawn = assembler_of(f"{board_type}_2p").draw_symmetries(2000, np.random.default_rng(1))
     assert len(set(drawn.tolist())) == len(Board.of(board_type).symmetries)
-    drawn = BatchBuilder(ConfigKey(board_type, 2), CPU, 1).draw_symmetries(2000, np.random.default_rng(1))
+    drawn = BatchTensorBuilder(ConfigKey(board_type, 2), CPU, 1).draw_symmetries(2000, np.random.default_rng(1))
     assert set(drawn.tolist()) == set(Board.of(board_type).exact_symmetries)
     assert len(Board.of("hex8").exact_symmetries) < len(Board.of("hex8").symmetries)
     counts = np.bincount(drawn, minlength=12)[list(Board.of(board_type).exact_symmetries)]

@@ -23,7 +23,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.training.loader import NUMBER_BYTES, PREFETCH_MIN
 from ringrift_core.training.loading import batch_buffer, batch_feed
 from ringrift_core.training.loading import sample_stream as module
-from ringrift_core.training.loading.batch_builder import Batch, BatchBuilder
+from ringrift_core.training.loading.batch_builder import Batch, BatchTensorBuilder
 from ringrift_core.training.loading.batch_feed import LoaderPool, choose_loader_count, open_batch_feed
 from ringrift_core.training.loading.sample_stream import SampleStream, StreamCursor
 from ringrift_core.training.process_rank import Rank
@@ -43,7 +43,7 @@ import sys, time
 from pathlib import Path
 import torch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.loading.batch_builder import BatchTensorBuilder
 from ringrift_core.training.loading.batch_feed import LoaderPool
 from ringrift_core.training.process_rank import Rank
 from tests.support.builders.training_shards import KEY, build_stream
@@ -76,7 +76,7 @@ def children():
 
 def taken(stream: SampleStream, loaders: int, count: int, rank: Rank = ALONE) -> list[tuple[StreamCursor, Batch]]:
     """Batches, each with the cursor after it."""
-    builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
+    builder = BatchTensorBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
     with open_batch_feed(stream, builder, rank, STEP, loaders) as batches:
         return [(stream.cursor, it) for it in islice(batches, count)]
 
@@ -174,7 +174,7 @@ def test_a_loader_that_dies_is_an_error_with_its_cause(tmp_path, monkeypatch, pr
 
 
 def test_a_loader_that_is_killed_on_the_way_is_noticed(data, children):
-    stream, builder = build_stream(data), BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
+    stream, builder = build_stream(data), BatchTensorBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
     with open_batch_feed(stream, builder, ALONE, STEP, 2) as batches:
         next(batches)
         for it in children():
@@ -206,7 +206,7 @@ def test_loaders_end_with_a_training_that_is_killed(tmp_path):
 
 def test_loaders_are_small_and_get_no_signal_for_the_group_of_the_training(data, children):
     """Such a signal asks the training to save, for which it finishes a step. Importing torch takes 200 MB and more."""
-    builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
+    builder = BatchTensorBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
     with open_batch_feed(build_stream(data), builder, ALONE, STEP, 1) as batches:
         next(batches)
         (loader,) = children()
@@ -218,7 +218,7 @@ def test_a_loader_is_a_bounded_number_of_batches_ahead(data, monkeypatch):
     monkeypatch.setattr(
         batch_feed, "LOADER_COMMAND", ("-c", SMALL_BLOCKS.replace("sys.exit", "loader.PREFETCH_BYTES = 1\nsys.exit"))
     )
-    builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
+    builder = BatchTensorBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
     with LoaderPool(build_stream(data), builder, ALONE, STEP, 1) as pool:
         batches = pool.batches()
         next(batches)

@@ -16,10 +16,10 @@ from ringrift_core.training.loading.sample_stream import (
     VALIDATION_PARTS,
     StreamCursor,
     TrainingSamples,
-    draw_sample_indices,
-    finish_targets,
+    draw_weighted_indices,
     sampling_weights,
-    value_targets,
+    td_value_targets,
+    win_within_rounds_targets,
 )
 from ringrift_core.training.replay_window.window import ShardReader
 from tests.support.builders.training_shards import all_samples, build_stream, games, shard
@@ -97,7 +97,7 @@ def test_every_row_for_training_is_drawn_as_often_as_it_weighs(data):
     rng = np.random.default_rng(1)
     times = np.zeros(len(rows))
     for _ in range(400):
-        times += np.bincount(draw_sample_indices(rows, rng), minlength=len(rows))
+        times += np.bincount(draw_weighted_indices(rows, rng), minlength=len(rows))
     assert np.abs(times / 400 - weights).max() < 0.15
     assert np.corrcoef(times, weights)[0, 1] > 0.99
 
@@ -124,7 +124,7 @@ def test_positions_that_repeat_count_no_more_than_a_few_times(data):
     row = all_samples(data).select(np.zeros(100, np.int64))
     assert sampling_weights(row).sum() == pytest.approx(REPEATS_MAX)
     assert sampling_weights(row.select(np.arange(REPEATS_MAX))).sum() == pytest.approx(REPEATS_MAX)
-    assert len(draw_sample_indices(row.select(np.zeros(0, np.int64)), np.random.default_rng(1))) == 0
+    assert len(draw_weighted_indices(row.select(np.zeros(0, np.int64)), np.random.default_rng(1))) == 0
 
 
 def test_equal_positions_have_equal_numbers_and_others_do_not(data):
@@ -197,7 +197,7 @@ def test_root_values_of_nets_are_mixed_in_and_those_of_rules_of_thumb_are_not(tm
     assert set(np.unique(wins)) == {0.0, 1.0}
     mixed = all_samples(tmp_path / "net").value  # with a share of 0.2
     assert len(samples) == len(mixed)  # none of these games is kept for validation
-    np.testing.assert_allclose(mixed, value_targets(samples, 0.2), atol=1e-6)
+    np.testing.assert_allclose(mixed, td_value_targets(samples, 0.2), atol=1e-6)
     np.testing.assert_allclose(mixed.sum(1), 1, atol=1e-3)  # root values are float16
 
 
@@ -205,7 +205,7 @@ def test_root_values_of_nets_are_mixed_in_and_those_of_rules_of_thumb_are_not(tm
 def test_a_value_target_looks_at_what_the_search_finds_later(tmp_path, key):
     """Compared with the definition, row by row and from the end."""
     samples = read_shard(shard(tmp_path, games(key, 5), key=key)).samples()
-    found, after = value_targets(samples, 0.25), {}
+    found, after = td_value_targets(samples, 0.25), {}
     for row in reversed(range(len(samples))):
         game, agents = samples.row_of[row, 0], samples.agents[row]
         later = after.get(game, dict(zip(agents, samples.win[row], strict=True)))
@@ -215,8 +215,8 @@ def test_a_value_target_looks_at_what_the_search_finds_later(tmp_path, key):
         }
         np.testing.assert_allclose(found[row], [after[game][agent] for agent in agents], atol=1e-5)
     assert len(after) == 5
-    np.testing.assert_array_equal(value_targets(samples, 0.0), samples.win)
-    np.testing.assert_allclose(value_targets(samples, 1.0), samples.root_value, atol=1e-6)
+    np.testing.assert_array_equal(td_value_targets(samples, 0.0), samples.win)
+    np.testing.assert_allclose(td_value_targets(samples, 1.0), samples.root_value, atol=1e-6)
 
 
 def test_root_values_as_float16_sum_to_one_with_four_seats(tmp_path):
@@ -346,7 +346,7 @@ def test_taken_rows_keep_what_belongs_to_them(data):
 
 def test_only_the_winner_has_finish_targets_and_only_in_the_last_rounds(data):
     samples = read_shard(next(data.rglob("*.npz"))).samples(0, 1)
-    targets, winner = finish_targets(samples), samples.win == 1
+    targets, winner = win_within_rounds_targets(samples), samples.win == 1
     assert not targets[~winner].any()
     by_turn = dict(zip(samples.turns_left.tolist(), targets[winner].tolist(), strict=True))
     assert by_turn == {left: [left < 2, left < 6] for left in by_turn}

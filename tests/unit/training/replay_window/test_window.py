@@ -19,7 +19,7 @@ from ringrift_core.training.replay_window import window as replay_window
 from ringrift_core.training.replay_window import window_size
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
 from ringrift_core.training.replay_window.window import (
-    DataTotals,
+    GeneratedDataTotals,
     ReplayWindow,
     ShardReader,
     build_replay_window,
@@ -135,20 +135,22 @@ def test_a_window_counts_what_was_made_elsewhere_or_deleted(tmp_path):
     second = shard(tmp_path, games(count=8, seed=2), evaluations=50 * count_samples(first))
     rows, by_net = count_samples(first, second), count_samples(second)
 
-    def commit(rows_made: int, *past: DataTotals) -> ReplayWindow:
+    def commit(rows_made: int, *past: GeneratedDataTotals) -> ReplayWindow:
         return build_replay_window(
             ShardReader((tmp_path,)), ConfigKey.parse(KEY), NOON, None, ShardSelector(rows_made), *past
         )
 
     here = commit(rows)
     assert (here.rows_total, here.games_total, here.evaluations_total) == (rows, 16, 50 * count_samples(first))
-    assert commit(rows, DataTotals(rows, 7)).evaluations_total == here.evaluations_total, "everything was read"
+    assert commit(rows, GeneratedDataTotals(rows, 7)).evaluations_total == here.evaluations_total, "everything was read"
     more = commit(10 * rows)
     assert (more.rows_total, more.games_total) == (10 * rows, 160)
     assert more.evaluations_total == 10 * rows * here.evaluations_total // by_net
-    later = commit(10 * rows, DataTotals(9 * rows, 1000))
+    later = commit(10 * rows, GeneratedDataTotals(9 * rows, 1000))
     assert later.evaluations_total == 1000 + rows * here.evaluations_total // by_net
-    assert commit(10 * rows, DataTotals(11 * rows, 1000)).evaluations_total == more.evaluations_total, "from elsewhere"
+    assert commit(10 * rows, GeneratedDataTotals(11 * rows, 1000)).evaluations_total == more.evaluations_total, (
+        "from elsewhere"
+    )
 
 
 def test_other_configurations_are_passed_over(tmp_path):

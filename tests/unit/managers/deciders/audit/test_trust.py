@@ -7,7 +7,7 @@ from managers.deciders.scheduling.dispatcher import AGEING_S, Dispatcher
 from managers.deciders.scheduling.node_selector import OTHER_NODE_WAIT_S, NodeSelector
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import AddNet, Assign, Complete
-from managers.state.records.tasks import GateOptions, TrainingOutcome
+from managers.state.records.tasks import GauntletOptions, TrainingOutcome
 from p2p.membership.join.guest_tokens import create_join_token
 from tests.support.builders.cluster_state import A, B, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
@@ -29,7 +29,7 @@ def takers(cluster: StateBuilder, job: str, trust: TrustPolicy | None = None) ->
 
 
 def gauntlet_of_a_net_made_by(cluster: StateBuilder, node: str) -> str:
-    name = cluster.enqueue(training(gate=GateOptions()))
+    name = cluster.enqueue(training(gate=GauntletOptions()))
     fence = cluster.start_job(name, node)
     outcome = TrainingOutcome(candidate=A, size_bytes=1, version=1, steps=10, samples_total=1, rows=1000, evaluations=0)
     cluster.do(Complete(job=name, fence=fence, outcome=outcome))

@@ -3,7 +3,7 @@
 import pytest
 
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, newest_candidate
-from managers.state.commands import AddNet, Cancel, Complete, HoldRollbacks, Promote, QueueGauntlet
+from managers.state.commands import AddNet, Cancel, Complete, Promote, QueueGauntlet, SuspendAutoRollbacks
 from managers.state.records.learners import NetStatus
 from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, gauntlet_outcome
 from tests.support.builders.settings import build_settings
@@ -168,5 +168,5 @@ def test_another_gauntlet_has_another_seed(cluster: StateBuilder):
     for reason in ("x", "y"):
         decision = FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now)
         seeds |= {body.seed for body in decision.commands if isinstance(body, QueueGauntlet)}
-        cluster.do(HoldRollbacks(game=GAME, reason=reason))
+        cluster.do(SuspendAutoRollbacks(game=GAME, reason=reason))
     assert len(seeds) == 2

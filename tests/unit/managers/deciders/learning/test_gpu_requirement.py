@@ -9,7 +9,7 @@ from managers.deciders.scheduling.dispatcher import Dispatcher
 from managers.deciders.scheduling.job_resources import GPU_WAIT_S
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.report.condition_rows import render_wait_row
-from managers.state.commands import Fail, Release
+from managers.state.commands import Fail, RequeueJob
 from managers.state.records.jobs import JobEndCause
 from tests.support.builders.cluster_state import GAME, training
 from tests.support.builders.settings import build_settings
@@ -80,7 +80,7 @@ def test_a_run_that_ran_out_of_memory_returns_to_the_only_gpu(cluster):
 
 def test_a_requeued_run_with_fixed_steps_waits_for_a_limited_time(cluster):
     job = cluster.enqueue(training(GAME, cluster.learner().current))
-    cluster.do(Release(job=job, fence=cluster.lease(job, "gpu"), reason="no GPU"))
+    cluster.do(RequeueJob(job=job, fence=cluster.lease(job, "gpu"), reason="no GPU"))
     assert assigned(cluster, BROKEN) == []
     cluster.advance(GPU_WAIT_S)
     assert assigned(cluster, BROKEN)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.learning.pace import CONTEST_S, NET_S, RUN_OVERHEAD_S, RUN_S, LearningPace, RunSize
+from managers.deciders.learning.pace import CONTEST_S, NET_S, RUN_OVERHEAD_S, RUN_S, LearningLoopTuner, StepsAndBatch
 from managers.state.commands import Complete
 from managers.state.records.members import CLOCK_SESSION_MIN
 from managers.state.records.tasks import SelfplayTask, TrainingOutcome, TrainingTask
@@ -51,14 +51,14 @@ def cluster() -> LearningState:
     return made
 
 
-def pace(*games: str, **changes: object) -> LearningPace:
-    return LearningPace(build_settings(*games, **changes))
+def pace(*games: str, **changes: object) -> LearningLoopTuner:
+    return LearningLoopTuner(build_settings(*games, **changes))
 
 
 def test_each_new_row_is_drawn_about_twice(cluster: LearningState):
     cluster.run(rows=500_000, between_s=600, took_s=300, samples=640_000)
     cluster.count_games(cluster.rows // 30 + 600, cluster.rows + 38_400)
-    assert pace().choose_run_size(cluster.state, GAME) == RunSize(300, 256)
+    assert pace().choose_run_size(cluster.state, GAME) == StepsAndBatch(300, 256)
 
 
 def test_two_competing_nets_leave_time_for_their_matches(cluster: LearningState):
@@ -71,7 +71,7 @@ def test_the_speed_of_a_smaller_net_does_not_count_once_it_has_grown(cluster: Le
     cluster.run(rows=500_000, between_s=600, took_s=100 + RUN_OVERHEAD_S, samples=1_024_000)
     cluster.run(rows=500_000, between_s=600, took_s=100 + RUN_OVERHEAD_S, samples=256_000, size="micro")
     cluster.count_games(10**6, 10**9)
-    assert pace().choose_run_size(cluster.state, GAME) == RunSize(3000, 256)
+    assert pace().choose_run_size(cluster.state, GAME) == StepsAndBatch(3000, 256)
 
 
 @pytest.mark.parametrize(
@@ -126,8 +126,8 @@ def test_a_run_takes_no_longer_than_a_new_net_may_and_then_has_larger_batches(cl
 
 @pytest.mark.parametrize(
     ("training", "size"),
-    [({"steps": 7}, RunSize(7, 256)), ({"steps": 7, "batch_size": 64}, RunSize(7, 64)), ({"steps": 0}, RunSize(0, 256)),
-     ({"batch_size": 64}, RunSize(1200, 64))],
+    [({"steps": 7}, StepsAndBatch(7, 256)), ({"steps": 7, "batch_size": 64}, StepsAndBatch(7, 64)), ({"steps": 0}, StepsAndBatch(0, 256)),
+     ({"batch_size": 64}, StepsAndBatch(1200, 64))],
 )  # fmt: skip
 def test_what_a_person_has_set_stays(cluster: LearningState, training, size):
     cluster.run(rows=500_000, between_s=600, took_s=300, samples=640_000)

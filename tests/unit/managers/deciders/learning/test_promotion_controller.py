@@ -5,12 +5,12 @@ import pytest
 from managers.deciders.decision import Decision
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.promotion_controller import DAY_S, FETCH_S, PromotionController
-from managers.deciders.learning.training_coordinator import gate_options
+from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.report.condition_rows import render_wait_row
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, QueueGauntlet, RollBack
 from managers.state.records.learners import NetStatus
-from managers.state.records.tasks import GateOptions
+from managers.state.records.tasks import GauntletOptions
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import PromotionSettings
@@ -136,7 +136,7 @@ def test_without_auto_promote_a_person_is_told_what_to_type():
 
 def test_a_net_that_a_person_has_submitted_is_promoted_by_every_leader_also_without_auto_promote():
     world = GauntletState()
-    world.examined(A, form=GateOptions(asked=True))
+    world.examined(A, form=GauntletOptions(asked=True))
     world.examined(B)
     (body,) = decided(world, auto_promote=False).commands
     assert isinstance(body, Promote)
@@ -155,7 +155,7 @@ def test_a_node_that_works_for_one_request_promotes_nothing_else():
 
 def test_a_submitted_net_whose_gauntlet_is_lost_is_in_nobodys_way():
     world = GauntletState()
-    lost = world.examined(A, form=GateOptions(asked=True))
+    lost = world.examined(A, form=GauntletOptions(asked=True))
     world.examined(B)
     del world.stored[lost]
     controller = PromotionController(LiveSettings(settings()), world.read)
@@ -231,8 +231,8 @@ def test_skipping_gauntlets_promotes_neither_a_blocked_net_nor_one_that_a_person
 
 
 def test_ringrift_gauntlet_games_are_the_least_games_of_the_next_gauntlet():
-    assert gate_options(by()).games == 50
-    assert gate_options(by(RINGRIFT_GAUNTLET_GAMES="80")).games == 80
+    assert gauntlet_options(by()).games == 50
+    assert gauntlet_options(by(RINGRIFT_GAUNTLET_GAMES="80")).games == 80
 
 
 @pytest.mark.parametrize(
@@ -248,7 +248,7 @@ def test_a_win_rate_of_the_environment_is_asked_of_the_next_gauntlet_and_of_ever
     world.force_promote(C)
     world.examined(A, STRONG)  # under the documented rates
     strict = by(**{variable: "0.93"})
-    assert getattr(gate_options(strict), opponent) == 0.93
+    assert getattr(gauntlet_options(strict), opponent) == 0.93
     told = why(PromotionController(LiveSettings(strict), world.read).decide(world.state, START))
     assert f"against {opponent}" in told
     assert "the gate requires 0.93" in told
@@ -260,6 +260,6 @@ def test_a_gauntlet_that_a_person_waits_for_is_not_given_up_for_a_newer_candidat
     world = GauntletState()
     world.train_net(A)
     world.do(add_net_command(B))
-    world.do(QueueGauntlet(game=GAME, candidate=B, seed=1, form=GateOptions(asked=asked)))
+    world.do(QueueGauntlet(game=GAME, candidate=B, seed=1, form=GauntletOptions(asked=asked)))
     bodies = FeedbackLoopController(settings()).decide(world.state, START).commands
     assert sum(body.kind == "cancel" for body in bodies) == cancelled

@@ -5,8 +5,13 @@ import pytest
 from managers.deciders.decision import Decision
 from managers.deciders.learning.rollback_manager import RollbackManager, get_rollback_history
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import HoldRollbacks, RollBack
-from managers.state.records.learners import CanaryJobGames, ChampionBaseline, Learner, ReportedCanaryBlocks
+from managers.state.commands import RollBack, SuspendAutoRollbacks
+from managers.state.records.learners import (
+    CanaryJobGameCounts,
+    ChampionGauntletBaseline,
+    Learner,
+    TimestampedCanaryResults,
+)
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import RollbackSettings
@@ -36,8 +41,8 @@ def with_learner(world: GauntletState, **changes: object) -> ClusterState:
     return world.state.model_copy(update={"learners": {GAME: learner}})
 
 
-def seen(wins: tuple[int, ...], opponent: str = A) -> tuple[ReportedCanaryBlocks, ...]:
-    return (ReportedCanaryBlocks(at=START + 300.0, opponent=opponent, wins=wins, match="0" * 16),)
+def seen(wins: tuple[int, ...], opponent: str = A) -> tuple[TimestampedCanaryResults, ...]:
+    return (TimestampedCanaryResults(at=START + 300.0, opponent=opponent, wins=wins, match="0" * 16),)
 
 
 def decided(state: ClusterState, now: float = LATER, **changes: object) -> Decision:
@@ -73,7 +78,7 @@ def test_without_the_manager_a_weak_champion_stays():
 
 
 def test_a_champion_whose_games_fail_is_taken_back():
-    failing = (CanaryJobGames(at=START + 300.0, games=30, failed=30),) * 20
+    failing = (CanaryJobGameCounts(at=START + 300.0, games=30, failed=30),) * 20
     (body,) = decided(with_learner(reigning(A, B), job_games=failing)).commands
     assert isinstance(body, RollBack)
     assert body.trigger == "auto_error"
@@ -99,10 +104,10 @@ def test_a_restrained_rollback_says_why_it_would_be_and_what_holds_it(changes, h
 
 
 def test_with_nothing_to_go_back_to_a_person_is_called():
-    baseline = ChampionBaseline(opponent=HEURISTIC, blocks=(0, 0, 100))
+    baseline = ChampionGauntletBaseline(opponent=HEURISTIC, blocks=(0, 0, 100))
     state = with_learner(reigning(A), seen=seen(LOST, HEURISTIC), baselines=(baseline,))
     (body,) = decided(state).commands
-    assert isinstance(body, HoldRollbacks)
+    assert isinstance(body, SuspendAutoRollbacks)
     assert "no earlier champion is available to roll back to" in body.reason
 
 
@@ -112,7 +117,7 @@ def test_a_third_rollback_in_a_day_is_left_to_a_person():
         world.do(RollBack(game=GAME, expected=bad, to=A, trigger="auto_elo", reason="weak"))
         world.force_promote(D if bad == C else C)
     (body,) = decided(with_learner(world, seen=seen(LOST))).commands
-    assert isinstance(body, HoldRollbacks)
+    assert isinstance(body, SuspendAutoRollbacks)
     assert "2 rollbacks in the last 24 hours did not help" in body.reason
 
 

@@ -29,7 +29,7 @@ def due(cluster: StateBuilder, decider: ShadowTournament | None = None) -> Canar
 def played(cluster: StateBuilder, blocks: int) -> None:
     """Queue what is due and play it, with so many blocks."""
     cluster.apply_decision(tournament().decide(cluster.state, cluster.now))
-    (job,) = cluster.state.jobs.for_game(GAME, "canary")
+    (job,) = cluster.state.jobs.active_for_game(GAME, "canary")
     cluster.complete(job.id, canary_outcome((1,) * blocks, A))
 
 
@@ -137,7 +137,7 @@ def test_each_has_openings_of_its_own_and_a_reign_has_its_seed(cluster: StateBui
 def test_one_that_fails_is_followed_by_a_pause(cluster: StateBuilder):
     cluster.add_champion(A)
     cluster.apply_decision(tournament().decide(cluster.state, cluster.now))
-    cluster.fail_job(cluster.state.jobs.for_game(GAME, "canary")[0].id, "no such net")
+    cluster.fail_job(cluster.state.jobs.active_for_game(GAME, "canary")[0].id, "no such net")
     decision = tournament().decide(cluster.state, cluster.now)
     assert [wait.message for wait in decision.waits] == ["failed (no such net); next attempt in 60 s"]
     cluster.advance(60)
@@ -147,7 +147,7 @@ def test_one_that_fails_is_followed_by_a_pause(cluster: StateBuilder):
 def test_one_of_a_former_champion_ends_and_makes_way_for_the_new_one(cluster: StateBuilder):
     cluster.add_champion(A)
     cluster.apply_decision(tournament().decide(cluster.state, cluster.now))
-    (old,) = cluster.state.jobs.for_game(GAME, "canary")
+    (old,) = cluster.state.jobs.active_for_game(GAME, "canary")
     cluster.add_champion(B)
     decision = tournament().decide(cluster.state, cluster.now)
     assert decision.commands == (Cancel(job=old.id, reason="the tested net is no longer champion"),)

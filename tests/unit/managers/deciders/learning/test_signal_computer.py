@@ -6,11 +6,11 @@ from managers.deciders.learning.signal_computer import (
     TrainingSignals,
     TrainingUrgency,
     UnifiedSignalComputer,
-    count_failed_candidates,
-    elo_velocity,
+    elo_gain_per_hour,
     elo_with_margin,
+    failed_candidate_streak,
 )
-from managers.state.records.tasks import AgentRating, GateOptions
+from managers.state.records.tasks import AgentRating, GauntletOptions
 from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, gauntlet_outcome
 from tests.support.builders.settings import build_settings
 
@@ -63,10 +63,10 @@ def test_the_rating_of_the_champion_is_that_with_the_search_of_the_gate(cluster:
 
 def test_velocity_is_the_gain_from_the_first_to_the_present_champion_per_hour(cluster: StateBuilder):
     reign(cluster, A, rated(A, 1300))
-    assert elo_velocity(cluster.learner()) == 0.0
+    assert elo_gain_per_hour(cluster.learner()) == 0.0
     cluster.advance(7200)
     reign(cluster, B, rated(A, 1300), rated(B, 1500))
-    assert elo_velocity(cluster.learner()) == pytest.approx(100.0)
+    assert elo_gain_per_hour(cluster.learner()) == pytest.approx(100.0)
 
 
 @pytest.mark.parametrize(
@@ -82,10 +82,10 @@ def test_velocity_is_the_gain_from_the_first_to_the_present_champion_per_hour(cl
 )
 def test_stuck_counts_the_latest_candidates_that_did_not_pass(cluster: StateBuilder, verdicts, stuck):
     for sha256, letter in zip(NETS, verdicts, strict=False):
-        cluster.train_net(sha256, gate=None if letter == "u" else GateOptions())
+        cluster.train_net(sha256, gate=None if letter == "u" else GauntletOptions())
         if letter != "u":
             cluster.finish_gauntlet(cluster.gauntlet().id, "passed" if letter == "p" else "failed")
-    assert count_failed_candidates(cluster.learner()) == stuck
+    assert failed_candidate_streak(cluster.learner()) == stuck
 
 
 @pytest.mark.parametrize(

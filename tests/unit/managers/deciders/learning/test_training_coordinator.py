@@ -2,10 +2,10 @@
 
 import pytest
 
-from managers.deciders.learning.training_coordinator import TrainingCoordinator, gate_options
+from managers.deciders.learning.training_coordinator import TrainingCoordinator, gauntlet_options
 from managers.state.commands import AddNet, Enqueue, Promote
-from managers.state.records.learners import DataCount, NetStatus
-from managers.state.records.tasks import GateOptions, TrainingOutcome, TrainingTask
+from managers.state.records.learners import NetStatus, SelfplayCount
+from managers.state.records.tasks import GauntletOptions, TrainingOutcome, TrainingTask
 from ringrift_core.errors import RulesError
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, B, StateBuilder, training, training_outcome
 from tests.support.builders.settings import build_settings
@@ -50,14 +50,14 @@ def asked(cluster: StateBuilder, decider: TrainingCoordinator) -> list[str]:
 
 def test_a_gauntlet_is_tried_as_often_as_any_job(cluster: StateBuilder):
     for attempts in (1, 5):
-        form = gate_options(build_settings(jobs={"attempts_max": attempts}))
+        form = gauntlet_options(build_settings(jobs={"attempts_max": attempts}))
         cluster.train_net(A if attempts == 1 else B, gate=form)
         assert cluster.gauntlet().attempts_max == attempts
         cluster.finish_gauntlet(cluster.gauntlet().id, "failed")
 
 
 def test_a_run_has_no_more_steps_than_its_task_allows_however_many_rows_members_count(cluster: StateBuilder):
-    counts = {str(number): DataCount(games=1000, rows=10**13) for number in range(1000)}
+    counts = {str(number): SelfplayCount(games=1000, rows=10**13) for number in range(1000)}
     learners = {GAME: cluster.learner(GAME).model_copy(update={"data": counts})}
     state = cluster.state.model_copy(update={"learners": learners})
     assert coordinator(bootstrap_steps=0).training_task(state, GAME).steps == (1 << 31) - 1
@@ -263,7 +263,7 @@ def test_without_a_gauntlet_a_run_has_no_gate(cluster: StateBuilder):
     evaluation = {"games": 80, "games_max": 200, "anchors_max": 1, "time_share": 1}
     settings = build_settings(promotion=rates, evaluation=evaluation)
     gate = TrainingCoordinator(settings).training_task(cluster.state, GAME).gate
-    assert gate == GateOptions(
+    assert gate == GauntletOptions(
         games=80, games_max=200, random=0.9, heuristic=0.7, champion=0.52, anchors_max=1, priority=80
     )
 

@@ -5,7 +5,7 @@ import pytest
 from managers.deciders.scheduling.child_jobs import EXCLUDED_S
 from managers.deciders.scheduling.dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.scheduling.training_groups import HELPERS_MAX, decide_helpers, group_conditions
+from managers.deciders.scheduling.training_groups import HELPERS_MAX, decide_helper_jobs, undersized_group_conditions
 from managers.report.condition_rows import render_wait_row
 from managers.report.job_details import DispatchContext, explain_job_status
 from managers.state.commands import (
@@ -16,10 +16,10 @@ from managers.state.commands import (
     ExpireLeases,
     Fail,
     HaltAll,
-    Release,
-    ReportTrainingPace,
+    ReportSoloTrainingTime,
+    RequeueJob,
 )
-from managers.state.records.jobs import TrainingPace
+from managers.state.records.jobs import SoloTrainingTime
 from managers.state.schema import NotFinalizedError
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, selfplay, training, training_outcome
 from tests.support.builders.settings import build_settings
@@ -40,15 +40,15 @@ class SharedRun(StateBuilder):
             self.do(self.pace("nano"))
 
     def pace(self, size):
-        return ReportTrainingPace(job=self.run, fence=self.fence, pace=TrainingPace(size=size, alone_s=500))
+        return ReportSoloTrainingTime(job=self.run, fence=self.fence, pace=SoloTrainingTime(size=size, alone_s=500))
 
     def decide(self, unfit=(), doubted=()):
         """One pass by a leader that remembers nothing; returns the helper jobs."""
-        self.apply_decision(decide_helpers(self.settings, self.state, self.now))
+        self.apply_decision(decide_helper_jobs(self.settings, self.state, self.now))
         dispatcher = Dispatcher(self.settings, SelfplayScheduler(self.settings), lambda: dict(doubted))
         self.decision = dispatcher.decide(self.state, self.now, dict(unfit))
         self.apply_decision(self.decision)
-        return self.state.jobs.for_game(GAME, "helper")
+        return self.state.jobs.active_for_game(GAME, "helper")
 
 
 def failure(job):
@@ -69,7 +69,7 @@ def test_each_rank_gets_its_own_node_and_seed_and_takes_a_core_from_selfplay():
 
 def test_a_run_is_not_split_for_machines_that_are_dead():
     cluster = SharedRun(machines=3)
-    (helper,) = decide_helpers(cluster.settings, cluster.state, cluster.now, silent={"c"}).commands
+    (helper,) = decide_helper_jobs(cluster.settings, cluster.state, cluster.now, silent={"c"}).commands
     assert helper.task.world_size == 2
 
 
@@ -111,7 +111,7 @@ def test_helpers_end_in_the_command_that_ends_their_run(ending, unfit):
         "complete": Complete(job=run.id, fence=run.fence, outcome=training_outcome(A)),
         "fail": failure(run),
         "cancel": Cancel(job=run.id, reason=""),
-        "release": Release(job=run.id, fence=run.fence, reason=""),
+        "release": RequeueJob(job=run.id, fence=run.fence, reason=""),
         "expire": ExpireLeases(node="a", session=1),
         "second net": cluster.pace("micro"),
     }
@@ -177,7 +177,7 @@ def test_helpers_need_finalization_and_a_finding_says_so():
     with pytest.raises(NotFinalizedError):
         cluster.do(cluster.pace("nano"))
     assert cluster.decide() == ()
-    (finding,) = group_conditions(cluster.state, cluster.settings, cluster.now)
+    (finding,) = undersized_group_conditions(cluster.state, cluster.settings, cluster.now)
     assert "upgrade finalize" in finding.remedy
-    assert not [*group_conditions(cluster.state, build_settings(), cluster.now)]
-    assert not [*group_conditions(SharedRun().state, cluster.settings, cluster.now)]
+    assert not [*undersized_group_conditions(cluster.state, build_settings(), cluster.now)]
+    assert not [*undersized_group_conditions(SharedRun().state, cluster.settings, cluster.now)]

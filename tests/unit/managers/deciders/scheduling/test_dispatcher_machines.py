@@ -11,7 +11,7 @@ from managers.deciders.scheduling.dispatcher import AGEING_S, Dispatcher
 from managers.deciders.scheduling.job_resources import GAMES_BYTES, GB, GPU_WAIT_S, NET_BYTES
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.state.commands import Assign, Cancel, Command, Complete, Fail, encode
+from managers.state.commands import Assign, Cancel, CommandEnvelope, Complete, Fail, encode
 from managers.state.machine import StateMachine
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import SelfplayOutcome
@@ -236,7 +236,7 @@ def test_cores_that_idle_for_want_of_memory_are_told_of():
 def failed(cluster: StateBuilder, name: str, node: str, reason: str = "not enough memory; choose fewer slots") -> None:
     """An attempt of a job as its node tells of it, under the name of a client that only this attempt has."""
     body = Fail(job=name, fence=cluster.start_job(name, node), reason=reason, retry_after_s=5)
-    command = Command(client=f"{node}/1/jobs/{name}/{cluster.state.seq}", sequence=1, at=cluster.now, body=body)
+    command = CommandEnvelope(client=f"{node}/1/jobs/{name}/{cluster.state.seq}", sequence=1, at=cluster.now, body=body)
     cluster.state, result = StateMachine().apply(cluster.state, encode(command))
     assert result.accepted
     cluster.advance(5)

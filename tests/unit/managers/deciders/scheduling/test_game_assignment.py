@@ -6,9 +6,9 @@ import pytest
 
 from managers.deciders.scheduling.dispatcher import Dispatcher
 from managers.deciders.scheduling.queue_populator import QueuePopulator
-from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, assign_games
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, assign_games_to_nodes
 from managers.deciders.scheduling.training_machines import RUN_S
-from managers.state.commands import Cancel, Leave
+from managers.state.commands import Cancel, RemoveMember
 from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, StateBuilder, selfplay, training
@@ -31,7 +31,7 @@ def settle(cluster: StateBuilder) -> dict[str, set[str]]:
     for decider in 4 * deciders:
         cluster.apply_decision(decider.decide(cluster.state, cluster.advance(20)))
     assert not any(decider.decide(cluster.state, cluster.now).commands for decider in deciders)
-    jobs = cluster.state.jobs.by_node()
+    jobs = cluster.state.jobs.assigned_by_node()
     assert all(sum(job.cores for job in jobs[node]) == member.cores for node, member in cluster.state.members.items())
     return {node: {job.game for job in running} for node, running in jobs.items()}
 
@@ -42,7 +42,7 @@ def test_every_game_is_played_while_a_fleet_grows_and_shrinks():
         if change > 0:
             nodes += rent(cluster, 1)
         else:
-            cluster.do(Leave(node=nodes.pop(len(nodes) // 2)))
+            cluster.do(RemoveMember(node=nodes.pop(len(nodes) // 2)))
         played = settle(cluster)
         assert set().union(*played.values()) == set(SETTINGS.games), len(nodes)
         assert max(map(len, played.values())) == -(-12 // len(nodes))
@@ -60,7 +60,7 @@ def test_machines_keep_their_games_when_their_jobs_are_replaced():
 def test_a_machine_with_fewer_cores_than_games_takes_turns():
     cluster = StateBuilder()
     nodes = rent(cluster, 1, cores=1)
-    assert assign_games(cluster.state, nodes, {GAME: 0.5, OTHER_GAME: 0.5}) == {}
+    assert assign_games_to_nodes(cluster.state, nodes, {GAME: 0.5, OTHER_GAME: 0.5}) == {}
 
 
 @pytest.mark.parametrize(("share", "machines"), [(0.5, 5), (0.56, 5), (0.8, 8), (1.0, 9)])
@@ -69,7 +69,7 @@ def test_machines_move_only_for_a_clear_change_of_shares(share, machines):
     nodes = rent(cluster, 10)
     for node, game in zip(nodes, 5 * (GAME, OTHER_GAME), strict=True):
         cluster.start_job(cluster.enqueue(selfplay(game)), node)
-    assigned = assign_games(cluster.state, nodes, {GAME: share, OTHER_GAME: 1 - share})
+    assigned = assign_games_to_nodes(cluster.state, nodes, {GAME: share, OTHER_GAME: 1 - share})
     assert Counter(assigned.values())[GAME,] == machines
 
 

@@ -10,7 +10,7 @@ from managers.deciders.scheduling.gauntlet_parts import (
 )
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.state.commands import Cancel, Complete, Drain, Enqueue, ExpireLeases, Fail, HaltAll, Release
+from managers.state.commands import Cancel, Complete, Drain, Enqueue, ExpireLeases, Fail, HaltAll, RequeueJob
 from managers.state.records.jobs import JobStatus
 from managers.state.records.tasks import GauntletPartTask
 from tests.support.builders.cluster_state import GAME, gauntlet_outcome, training
@@ -23,7 +23,7 @@ def told(
 ) -> list[str]:
     """What the splitter would do: +first block of a part that is queued, -job that ends; carried out."""
     settings = build_settings(GAME, evaluation={"split_max": split_max})
-    job = cluster.gauntlet().id if cluster.state.jobs.for_game(GAME, "gauntlet") else ""
+    job = cluster.gauntlet().id if cluster.state.jobs.active_for_game(GAME, "gauntlet") else ""
     known = {} if chunks is None else {job: chunks}
     splitter = GauntletSplitter(settings, SelfplayScheduler(settings))
     decision = splitter.decide(cluster.state, cluster.now, known, dict.fromkeys(unfit, "silent"))
@@ -50,7 +50,7 @@ def test_each_other_node_gets_one_chunk_of_those_that_the_judge_will_need_next()
 def test_a_chunk_that_was_played_makes_room_for_the_next():
     cluster = SplitGauntletState("b")
     assert told(cluster, ahead(25, 57)) == ["+25"]
-    cluster.complete(next(iter(cluster.state.jobs.for_game(GAME, "part"))).id, PLAYED)
+    cluster.complete(next(iter(cluster.state.jobs.active_for_game(GAME, "part"))).id, PLAYED)
     assert told(cluster, ahead(25, 57)) == ["+57"]
     assert count_chunks_by_node(cluster.state, cluster.gauntlet()) == {"a": 1}
 
@@ -79,12 +79,12 @@ def test_nodes_that_cannot_play_now_are_not_counted():
 def test_a_part_that_failed_or_was_lost_is_not_tried_again():
     cluster = SplitGauntletState("b")
     assert told(cluster, ahead(25, 57, 89)) == ["+25"]
-    part = cluster.state.jobs.for_game(GAME, "part")[0].id
+    part = cluster.state.jobs.active_for_game(GAME, "part")[0].id
     cluster.do(Fail(job=part, fence=cluster.start_job(part, "b"), reason="no"))
     assert cluster.job(part).status is JobStatus.FAILED
     cluster.advance(100)
     assert told(cluster, ahead(25, 57, 89)) == ["+57"]
-    part = cluster.state.jobs.for_game(GAME, "part")[0].id
+    part = cluster.state.jobs.active_for_game(GAME, "part")[0].id
     cluster.start_job(part, "b")
     cluster.do(ExpireLeases(node="b", session=1))
     assert cluster.job(part).status is JobStatus.LOST
@@ -95,7 +95,7 @@ def test_a_part_that_failed_or_was_lost_is_not_tried_again():
 def test_after_a_failure_parts_rest_as_other_jobs_do():
     cluster = SplitGauntletState("b")
     told(cluster, ahead(25, 57))
-    cluster.fail_job(cluster.state.jobs.for_game(GAME, "part")[0].id)
+    cluster.fail_job(cluster.state.jobs.active_for_game(GAME, "part")[0].id)
     assert told(cluster, ahead(25, 57)) == []
     cluster.advance(61)
     assert told(cluster, ahead(25, 57)) == ["+57"]
@@ -104,7 +104,7 @@ def test_after_a_failure_parts_rest_as_other_jobs_do():
 def test_a_part_that_the_judge_needs_no_more_ends():
     cluster = SplitGauntletState("b", "c")
     told(cluster, ahead(25, 57))
-    waiting, running = (job.id for job in cluster.state.jobs.for_game(GAME, "part"))
+    waiting, running = (job.id for job in cluster.state.jobs.active_for_game(GAME, "part"))
     cluster.start_job(running, "b")
     assert told(cluster, None) == [], "a leader who has not heard the judge ends nothing"
     assert told(cluster, ahead(89, row=1)) == [f"-{waiting}", f"-{running}", "+89"]
@@ -114,19 +114,19 @@ def test_the_parts_of_a_gauntlet_that_is_over_or_given_back_end():
     for end in ("over", "back"):
         cluster = SplitGauntletState("b")
         told(cluster, ahead(25))
-        part, gauntlet = cluster.state.jobs.for_game(GAME, "part")[0].id, cluster.gauntlet().id
+        part, gauntlet = cluster.state.jobs.active_for_game(GAME, "part")[0].id, cluster.gauntlet().id
         if end == "over":
             outcome = gauntlet_outcome("failed")
             cluster.do(Complete(job=gauntlet, fence=cluster.fence, outcome=outcome))
         else:
-            cluster.do(Release(job=gauntlet, fence=cluster.fence, reason="the node is shutting down"))
+            cluster.do(RequeueJob(job=gauntlet, fence=cluster.fence, reason="the node is shutting down"))
         assert told(cluster, None) == [f"-{part}"]
 
 
 def test_a_part_that_came_to_the_judge_itself_ends():
     cluster = SplitGauntletState("b")
     told(cluster, ahead(25))
-    part = cluster.state.jobs.for_game(GAME, "part")[0].id
+    part = cluster.state.jobs.active_for_game(GAME, "part")[0].id
     cluster.start_job(part, "a")
     assert told(cluster, ahead(25)) == [f"-{part}"]
 

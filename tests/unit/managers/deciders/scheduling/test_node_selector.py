@@ -2,10 +2,10 @@
 
 import pytest
 
-from managers.deciders.scheduling.node_selector import NodeSelector, job_throughput, rival_holder
-from managers.state.commands import Complete, Drain, Fail, ReportDataCount
+from managers.deciders.scheduling.node_selector import NodeSelector, job_throughput, node_with_rival_net
+from managers.state.commands import Complete, Drain, Fail, ReportSelfplayCount
 from managers.state.records.jobs import Job
-from managers.state.records.learners import DataCount
+from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import JobOutcome, SelfplayOutcome, TrainingOutcome
 from tests.support.builders.cluster_state import (
     GAME,
@@ -81,11 +81,11 @@ def test_a_contest_returns_to_the_node_that_keeps_the_larger_net(cluster: StateB
     again = queued(("nano", "micro"), A)
     assert ranked(cluster, again)[0] == "c"
     cluster.join("d", gpus=1)
-    assert rival_holder(cluster.state, job(cluster, again)) is None
+    assert node_with_rival_net(cluster.state, job(cluster, again)) is None
     cluster.join("c", session=2, gpus=1)
-    assert rival_holder(cluster.state, job(cluster, again)) == "c"
+    assert node_with_rival_net(cluster.state, job(cluster, again)) == "c"
     cluster.fail_job(again)
-    assert rival_holder(cluster.state, job(cluster, queued(("micro", "small"), B))) is None
+    assert node_with_rival_net(cluster.state, job(cluster, queued(("micro", "small"), B))) is None
 
 
 def test_a_node_that_was_slow_at_a_part_comes_later_for_a_gauntlet_and_help_speeds_up_nobody():
@@ -132,7 +132,7 @@ def test_what_is_busy_with_more_than_selfplay_comes_later(cluster: StateBuilder)
 
 def test_a_training_goes_where_its_games_are(cluster: StateBuilder):
     cluster.count_games(100)
-    cluster.do(ReportDataCount(game=GAME, node="b", count=DataCount(games=300, rows=3000)))
+    cluster.do(ReportSelfplayCount(game=GAME, node="b", count=SelfplayCount(games=300, rows=3000)))
     wanted = cluster.enqueue(training())
     assert ranked(cluster, wanted) == ["b", "a", "c"]
 

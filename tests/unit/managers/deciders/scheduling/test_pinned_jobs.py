@@ -5,7 +5,7 @@ import pytest
 from managers.deciders.scheduling.dispatcher import PINNED_WAIT_S
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.state.commands import Enqueue, Leave
+from managers.state.commands import Enqueue, RemoveMember
 from tests.support.builders.cluster_state import GAME, A, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.scheduling.test_dispatcher import carried_out, decide
@@ -72,5 +72,5 @@ def test_it_is_cancelled_when_its_node_stays_offline(cluster, task):
 def test_it_is_cancelled_when_its_node_leaves(cluster):
     cluster.join("b", 8)
     job = pin(cluster, training(), "b")
-    cluster.do(Leave(node="b"))
+    cluster.do(RemoveMember(node="b"))
     assert decide(cluster) == [f"-{job}"]

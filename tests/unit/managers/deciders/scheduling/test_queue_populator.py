@@ -9,7 +9,7 @@ from managers.deciders.scheduling.queue_populator import BOOTSTRAPPED, QueuePopu
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.bounds import COUNT_MAX
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Assign, Cancel, Drain, Enqueue, HaltAll, Leave
+from managers.state.commands import Assign, Cancel, Drain, Enqueue, HaltAll, RemoveMember
 from managers.state.records.tasks import SelfplayTask
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
@@ -67,7 +67,7 @@ def test_jobs_for_cores_that_are_gone_end_and_leave_room_for_others(cluster: Sta
     cluster.join("b", 500)
     cluster.apply_decision(populator().decide(cluster.state, cluster.now))
     assert ends(cluster, populator()) == {}
-    cluster.do(Leave(node="b"))
+    cluster.do(RemoveMember(node="b"))
     assert {*ends(cluster, populator()).values()} == {"there are not enough cores for all jobs"}
     cluster.apply_decision(populator().decide(cluster.state, cluster.now))
     assert len(cluster.state.jobs.active) == 4

@@ -33,7 +33,7 @@ def settle(cluster: StateBuilder) -> dict[str, list[int]]:
     for decider in (DISPATCHER, POPULATOR, DISPATCHER):
         cluster.apply_decision(decider.decide(cluster.state, cluster.now))
     assert not POPULATOR.decide(cluster.state, cluster.now).commands
-    running = cluster.state.jobs.by_node().items()
+    running = cluster.state.jobs.assigned_by_node().items()
     return {node: sorted(job.cores for job in jobs if job.kind == "selfplay") for node, jobs in running}
 
 
@@ -71,7 +71,7 @@ def test_each_rented_machine_plays_one_of_many_games_and_trains_at_most_one():
         cluster.join(f"guest.10{number:06x}", 16, gpus=1, session=CLOCK_SESSION_MIN)
     for decider in (QueuePopulator(settings, scheduler), Dispatcher(settings, scheduler)):
         cluster.apply_decision(decider.decide(cluster.state, cluster.now))
-    played = [job.game for (job,) in cluster.state.jobs.by_node().values()]
+    played = [job.game for (job,) in cluster.state.jobs.assigned_by_node().values()]
     assert sorted(played) == sorted(2 * settings.games)
     for game in settings.games:
         cluster.count_games(1000, game=game)  # all on one machine, which therefore ranks first

@@ -5,10 +5,10 @@ from collections.abc import Mapping
 
 import pytest
 
-from managers.deciders.scheduling.selfplay_scheduler import JobTargets, SelfplayScheduler
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayJobTargets, SelfplayScheduler
 from managers.state.commands import Cancel, Enqueue, QualifyCandidate, QueueGauntlet
 from managers.state.records.members import Member
-from managers.state.records.tasks import AgentRating, CanaryTask, GateOptions, SelfplayOpponent
+from managers.state.records.tasks import AgentRating, CanaryTask, GauntletOptions, SelfplayOpponent
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, gauntlet_outcome, selfplay
 from tests.support.builders.settings import build_settings
@@ -40,7 +40,7 @@ def member(cores: int, gpus: int = 0) -> Member:
 )
 def test_every_gpu_slot_keeps_a_core_busy_and_the_others_play_too(cores, gpus, slots, targets):
     scheduler = scheduler_of(jobs={"gpu_slots_per_device": slots})
-    assert scheduler.get_hybrid_job_targets(member(cores, gpus)) == JobTargets(*targets)
+    assert scheduler.get_hybrid_job_targets(member(cores, gpus)) == SelfplayJobTargets(*targets)
 
 
 @pytest.mark.parametrize(
@@ -161,7 +161,7 @@ def test_one_core_plays_every_configuration_and_none_less_than_its_floor(games, 
         cluster.advance(60 * minutes)
         cluster.count_games(10 * counts[game], game=game)
         cluster.do(Cancel(job=name, reason="over"))
-    least = settings.scheduler.share_floor(len(games))
+    least = settings.scheduler.min_share_per_game(len(games))
     assert min(counts.values()) >= 0.7 * least * turns - 1, counts
 
 
@@ -245,35 +245,35 @@ SHORT: dict[str, object] = {"bootstrap_steps": 10, "batch_size": 128}
 def test_the_heuristic_stops_when_its_games_are_played(cluster: StateBuilder):
     scheduler = scheduler_of(selfplay=BOOTSTRAP, training=SHORT)
     cluster.count_games(99)
-    assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
+    assert not scheduler.has_enough_bootstrap_games(cluster.state, GAME, cluster.now)
     cluster.count_games(100)
-    assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
+    assert scheduler.has_enough_bootstrap_games(cluster.state, GAME, cluster.now)
     cluster.train_net(A)
-    assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
+    assert not scheduler.has_enough_bootstrap_games(cluster.state, GAME, cluster.now)
 
 
 def test_the_heuristic_plays_on_while_its_rows_do_not_allow_the_first_training(cluster: StateBuilder):
     """Or nobody would ever play again: the training waits for rows."""
     scheduler = scheduler_of(selfplay=BOOTSTRAP, training={"bootstrap_steps": 100, "batch_size": 256})
     cluster.count_games(100)  # 3000 rows allow 12,000 samples
-    assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
+    assert not scheduler.has_enough_bootstrap_games(cluster.state, GAME, cluster.now)
     cluster.count_games(220)
-    assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
+    assert scheduler.has_enough_bootstrap_games(cluster.state, GAME, cluster.now)
 
 
 def test_the_heuristic_plays_on_when_its_games_are_too_old_for_the_first_training(cluster: StateBuilder):
     """A loop that stood still for days before its first net: the training waits for new games, who else plays them?"""
     scheduler = scheduler_of(selfplay=BOOTSTRAP, training=SHORT | {"max_age_hours": 48})
     cluster.count_games(100)
-    assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.advance(48 * 3600))
-    assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.advance(1))
+    assert scheduler.has_enough_bootstrap_games(cluster.state, GAME, cluster.advance(48 * 3600))
+    assert not scheduler.has_enough_bootstrap_games(cluster.state, GAME, cluster.advance(1))
     cluster.count_games(101)
-    assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
+    assert scheduler.has_enough_bootstrap_games(cluster.state, GAME, cluster.now)
 
 
 def test_without_the_heuristic_nothing_stops(cluster: StateBuilder):
     cluster.count_games(10_000_000)
-    assert not scheduler_of(selfplay={"bootstrap": "none"}).is_bootstrapped(cluster.state, GAME, cluster.now)
+    assert not scheduler_of(selfplay={"bootstrap": "none"}).has_enough_bootstrap_games(cluster.state, GAME, cluster.now)
 
 
 def test_choosing_changes_nothing(cluster: StateBuilder):
@@ -286,7 +286,7 @@ def test_a_current_net_that_is_rated_as_a_disaster_leaves_selfplay_to_the_champi
     cluster.add_champion(A)
     cluster.train_net(B)
     assert scheduler_of().choose_model(cluster.state, GAME) == B
-    cluster.do(QueueGauntlet(game=GAME, candidate=B, seed=1, form=GateOptions()))
+    cluster.do(QueueGauntlet(game=GAME, candidate=B, seed=1, form=GauntletOptions()))
     ratings = tuple(AgentRating(sha256=net, sims=64, elo=elo, margin=5) for net, elo in ((A, 1300.0), (B, 1149.0)))
     cluster.complete(cluster.gauntlet().id, gauntlet_outcome("failed", ratings=ratings))
     assert scheduler_of().choose_model(cluster.state, GAME) == A

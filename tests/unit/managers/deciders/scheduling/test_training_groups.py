@@ -2,20 +2,20 @@
 
 import pytest
 
-from managers.deciders.learning.pace import RUN_OVERHEAD_S, LearningPace
+from managers.deciders.learning.pace import RUN_OVERHEAD_S, LearningLoopTuner
 from managers.deciders.scheduling.ddp_network import SLOW_PAUSE_S
-from managers.deciders.scheduling.training_groups import REPORT_S, decide_helpers, group_conditions
+from managers.deciders.scheduling.training_groups import REPORT_S, decide_helper_jobs, undersized_group_conditions
 from managers.report.job_details import DispatchContext, explain_job_status
 from managers.state.commands import (
     Cancel,
     Complete,
     ExpireLeases,
     Fail,
-    ReportDataCount,
-    ReportNetwork,
-    ReportTrainingPace,
+    ReportSelfplayCount,
+    ReportSoloTrainingTime,
+    ReportTrustedAddress,
 )
-from managers.state.records.jobs import JobEndCause, TrainingPace
+from managers.state.records.jobs import JobEndCause, SoloTrainingTime
 from managers.state.records.members import CLOCK_SESSION_MIN
 from p2p.auth.command_rights import RIGHTS
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, training, training_outcome
@@ -39,7 +39,7 @@ class Lan(StateBuilder):
             self.report(node, model="RTX 4090" if count else "")
 
     def report(self, node, address="10.0.0.9", model="RTX 4090"):
-        self.do(ReportNetwork(node=node, session=CLOCK_SESSION_MIN, address=address, gpu_model=model))
+        self.do(ReportTrustedAddress(node=node, session=CLOCK_SESSION_MIN, address=address, gpu_model=model))
 
     def train(self, batch=4096, alone_s=ALONE_S, node="a", game=GAME):
         self.run = self.enqueue(training(game).model_copy(update={"batch": batch}))
@@ -47,15 +47,15 @@ class Lan(StateBuilder):
         return self.measure(alone_s)
 
     def measure(self, alone_s=ALONE_S):
-        pace = TrainingPace(size="nano", alone_s=alone_s)
-        self.do(ReportTrainingPace(job=self.run, fence=self.job(self.run).fence, pace=pace))
+        pace = SoloTrainingTime(size="nano", alone_s=alone_s)
+        self.do(ReportSoloTrainingTime(job=self.run, fence=self.job(self.run).fence, pace=pace))
         return self.decide()
 
     def why(self):
         return explain_job_status(self.job(self.run), DispatchContext(self.state, self.now, settings=self.settings))
 
     def findings(self):
-        return " ".join(finding.summary for finding in group_conditions(self.state, self.settings, self.now))
+        return " ".join(finding.summary for finding in undersized_group_conditions(self.state, self.settings, self.now))
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_the_network_alone_makes_own_machines_with_like_devices_split_the_same_b
 def test_a_run_without_a_group_says_why(gpus, run, reason):
     lan = Lan(gpus)
     assert lan.train(**run) == ()
-    (wait,) = decide_helpers(lan.settings, lan.state, lan.now).waits
+    (wait,) = decide_helper_jobs(lan.settings, lan.state, lan.now).waits
     assert reason in wait.message
     assert reason in lan.why()
 
@@ -146,7 +146,9 @@ def test_the_rest_continue_after_a_lost_helper_and_regroup_after_a_lost_host():
     lan.do(ExpireLeases(node="a", session=CLOCK_SESSION_MIN))
     silent = dict.fromkeys(("a", lost.node), "silent")
     assert lan.decide(silent) == ()
-    lan.do(ReportTrainingPace(job=lan.run, fence=lan.job(lan.run).fence, pace=TrainingPace(size="nano", alone_s=9)))
+    lan.do(
+        ReportSoloTrainingTime(job=lan.run, fence=lan.job(lan.run).fence, pace=SoloTrainingTime(size="nano", alone_s=9))
+    )
     nodes = {lan.job(lan.run).node, *(job.node for job in lan.decide(silent) if job.node)}
     assert nodes == {survivor.node, replacement.node}
 
@@ -189,9 +191,9 @@ def test_a_run_goes_where_it_gets_most_gpus_and_prefers_them_in_one_machine(gpus
 def test_the_batch_of_a_long_run_grows_to_fill_its_group():
     lan = Lan(dict.fromkeys("abcd", 1))
     lan.complete(lan.enqueue(training().model_copy(update={"steps": 4})), training_outcome(A))
-    lan.do(ReportDataCount(game=GAME, node="a", count={"games": 10**5, "rows": 10**7}))
-    assert LearningPace(lan.settings).choose_run_size(lan.state, GAME).batch == 4096
-    assert LearningPace(build_settings()).choose_run_size(lan.state, GAME).batch == 256
+    lan.do(ReportSelfplayCount(game=GAME, node="a", count={"games": 10**5, "rows": 10**7}))
+    assert LearningLoopTuner(lan.settings).choose_run_size(lan.state, GAME).batch == 4096
+    assert LearningLoopTuner(build_settings()).choose_run_size(lan.state, GAME).batch == 256
 
 
 @pytest.mark.parametrize(("nodes", "speedup"), [("abcd", 1.5), ("a", 1)])
@@ -200,7 +202,7 @@ def test_rivals_and_contests_are_sized_by_the_measured_speedup_and_not_by_the_nu
     lan.train()
     lan.advance(RUN_OVERHEAD_S + ALONE_S / 1.5)
     lan.do(Complete(job=lan.run, fence=lan.job(lan.run).fence, outcome=training_outcome(A)))
-    assert LearningPace(lan.settings).helper_speedup(lan.state, GAME) == pytest.approx(speedup)
+    assert LearningLoopTuner(lan.settings).helper_speedup(lan.state, GAME) == pytest.approx(speedup)
 
 
 def test_a_wrong_network_and_a_pending_upgrade_are_reported():
@@ -208,12 +210,12 @@ def test_a_wrong_network_and_a_pending_upgrade_are_reported():
     assert not lan.findings()
     lan.advance(REPORT_S + 1)
     assert "fewer than two of your own machines" in lan.findings()
-    (finding,) = group_conditions(StateBuilder("a", schema=1).state, lan.settings, lan.now)
+    (finding,) = undersized_group_conditions(StateBuilder("a", schema=1).state, lan.settings, lan.now)
     assert "train alone" in finding.message
 
 
 def test_only_an_own_machine_reports_an_address_and_only_its_own():
     lan = Lan({"w": 1, RENTED: 1})
     for sender, node, is_allowed in (("w", "w", True), ("w", "a", False), (RENTED, RENTED, False)):
-        body = ReportNetwork(node=node, session=CLOCK_SESSION_MIN, address="10.0.0.2")
-        assert RIGHTS[ReportNetwork](body, sender, lan.state) == is_allowed
+        body = ReportTrustedAddress(node=node, session=CLOCK_SESSION_MIN, address="10.0.0.2")
+        assert RIGHTS[ReportTrustedAddress](body, sender, lan.state) == is_allowed

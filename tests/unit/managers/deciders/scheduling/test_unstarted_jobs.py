@@ -2,7 +2,7 @@
 
 from managers.deciders.scheduling.job_reaper import FETCH_S, PAUSE_S, UNREPORTED_S, UnstartedJobReaper
 from managers.runtime.live_settings import LiveSettings
-from managers.state.commands import Assign, HaltAll, Release, ResumeAll, Start
+from managers.state.commands import Assign, HaltAll, MarkJobStarted, RequeueJob, ResumeAll
 from managers.state.records.jobs import JobStatus
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import StateBuilder, training
@@ -24,7 +24,7 @@ def test_a_job_that_its_node_does_not_even_name_is_taken_back_soon():
     assert not unstarted.decide(cluster.state, (), 0.0).commands
     assert not unstarted.decide(cluster.state, (), UNREPORTED_S).commands
     cluster.apply_decision(taken := unstarted.decide(cluster.state, (), UNREPORTED_S + 1))
-    assert taken.commands == (Release(job=name, fence=fence, reason="b did not start the job in time"),)
+    assert taken.commands == (RequeueJob(job=name, fence=fence, reason="b did not start the job in time"),)
     assert cluster.state.jobs.active[name].status is JobStatus.QUEUED
 
 
@@ -59,6 +59,6 @@ def test_who_lets_jobs_lapse_again_and_again_gets_fewer_until_it_starts_one():
     assert pauses == [PAUSE_S, 4 * PAUSE_S, 16 * PAUSE_S]
     fence = given(cluster, name)
     unstarted.decide(cluster.state, (), at)
-    cluster.do(Start(job=name, fence=fence))
+    cluster.do(MarkJobStarted(job=name, fence=fence))
     unstarted.decide(cluster.state, (), at + 1)
     assert not unstarted.penalized_nodes(at + 1)

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from managers.deciders.scheduling.job_resources import usable_devices
+from managers.deciders.scheduling.job_resources import job_devices_max
 from managers.jobs.gpu.allocator import COOLDOWN_S, GIB, GpuAllocator, describe_device_mismatch
 from managers.machine.gpu_probe import Gpu
 from tests.support.builders.cluster_state import A, selfplay, training
@@ -56,18 +56,18 @@ def test_a_device_that_fails_or_is_full_is_given_to_nobody():
 def test_memory_is_promised_until_the_driver_sees_it():
     grants = grants_of(gpu(0, 7), slots=8)  # 3 GiB are reserved for training
     assert taken(grants, *(f"selfplay{it}" for it in range(1, 6))) == [0, 0, 0, 0, None]
-    grants.handle_job_report("selfplay1", {"event": "device", "device": "GPU-0"})
+    grants.check_device_report("selfplay1", {"event": "device", "device": "GPU-0"})
     assert taken(grants, "selfplay5") == [0]
 
 
 def test_a_training_with_large_batches_gets_several_cards_and_no_slices():
     batches = {256: 1, 2048: 2, 8192: 8}
-    assert {batch: usable_devices(training().model_copy(update={"batch": batch})) for batch in batches} == batches
-    assert usable_devices(selfplay(model=A)) == 1
+    assert {batch: job_devices_max(training().model_copy(update={"batch": batch})) for batch in batches} == batches
+    assert job_devices_max(selfplay(model=A)) == 1
     grants = grants_of(gpu(0), gpu(1), gpu(2))
     assert [it.index for it in grants.try_allocate("training1", "training", 2)] == [0, 1]
     assert taken(grants, "gauntlet1", "gauntlet2") == [2, None]
-    grants.handle_job_report("training1", {"event": "device_failed"})
+    grants.check_device_report("training1", {"event": "device_failed"})
     grants.release("training1")
     assert taken(grants, "training2") == [None], "both rest"
     slices = (replace(gpu(it), uuid=f"MIG-{it}") for it in range(2))
@@ -78,7 +78,7 @@ def test_a_device_on_which_a_job_failed_rests_for_a_while():
     clock = Clock()
     grants = grants_of(gpu(0), clock=clock)
     assert taken(grants, "training1") == [0]
-    grants.handle_job_report("training1", {"event": "device_failed"})
+    grants.check_device_report("training1", {"event": "device_failed"})
     grants.release("training1")
     assert taken(grants, "training1") == [None]
     clock.now = COOLDOWN_S

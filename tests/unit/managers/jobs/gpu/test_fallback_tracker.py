@@ -4,14 +4,14 @@ import logging
 
 import pytest
 
-from managers.jobs.gpu.fallback_tracker import LINGER_S, GpuFallbackTracker
+from managers.jobs.gpu.fallback_tracker import LINGER_S, GpuSlowModeTracker
 from ringrift_core.fallback_reports import ComputeFallback, reporting_fallbacks
 
 
 @pytest.mark.parametrize("kind", ComputeFallback)
 def test_a_fallback_is_a_condition_while_its_job_reports(kind, capsys):
     now, logger = 0.0, logging.getLogger("ringrift_core.nn")
-    fallbacks = GpuFallbackTracker("a", lambda: now)
+    fallbacks = GpuSlowModeTracker("a", lambda: now)
     with reporting_fallbacks(lambda report: fallbacks.record_report("job-1", report)):
         logger.warning("slower", extra=kind.log_extra)
         logger.warning("unrelated")
@@ -19,6 +19,6 @@ def test_a_fallback_is_a_condition_while_its_job_reports(kind, capsys):
     for job in ("job-1", "job-1", "job-2"):
         now += LINGER_S - 1
         fallbacks.record_report(job, {"event": "alive"})
-        assert [(condition.reason, condition.detail) for condition in fallbacks.conditions()] == [(kind, "slower")]
+        assert [(condition.reason, condition.detail) for condition in fallbacks.active_warnings()] == [(kind, "slower")]
     now += 1
-    assert fallbacks.conditions() == []
+    assert fallbacks.active_warnings() == []

@@ -2,7 +2,7 @@
 
 from managers.deciders.learning.signal_computer import CANDIDATES_STUCK
 from managers.files.shard_table import MissingShards
-from managers.report.condition_rows import FindingRow, WaitRow, parse_findings
+from managers.report.condition_rows import FindingRow, WaitReasonRow, findings_to_conditions
 from managers.report.diagnostics.advice import ADVICE_MAX, build_advice, build_advice_rows
 from managers.report.diagnostics.advice_records import AdviceRow
 from managers.report.diagnostics.status_conditions import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
@@ -44,7 +44,7 @@ def everything() -> NodeStatus:
         peers=(node_row("b", alive=False, unfit="silent for 40 s"), node_row("d")),
         health=Health(status="ok", degraded=("SYNC is failed: boom", "only gpu-1 has the state: start a node")),
         daemons={"SYNC": daemon(), "A": daemon("running")},
-        waits=(WaitRow(game=GAME, what="training", why="failed 3 times in a row (boom)", is_trouble=True),),
+        waits=(WaitReasonRow(game=GAME, what="training", why="failed 3 times in a row (boom)", is_trouble=True),),
         findings=(
             FindingRow(game=GAME, what="missing", text="this node does not have the champion's net"),
             FindingRow(
@@ -56,13 +56,13 @@ def everything() -> NodeStatus:
         ),
         missing=(MissingShards(game=GAME, nodes=("b",), shards=2, games=4, rows=40),),
     )
-    conditions = stalled(ConditionType.SELFPLAY_STALLED, "hex8_3p"), *parse_findings(troubled.findings, "gpu-1")
+    conditions = stalled(ConditionType.SELFPLAY_STALLED, "hex8_3p"), *findings_to_conditions(troubled.findings, "gpu-1")
     return troubled.model_copy(update={"conditions": conditions})
 
 
 def test_a_cluster_that_works_gets_no_advice():
     found = build_advice(
-        status(game_status(hours=1), peers=(node_row("b"),), waits=(WaitRow(game=GAME, what="data", why="x"),))
+        status(game_status(hours=1), peers=(node_row("b"),), waits=(WaitReasonRow(game=GAME, what="data", why="x"),))
     )
     assert (found.advice, found.more, found.at) == ((), 0, NOW)
 
@@ -146,7 +146,7 @@ def test_a_machine_without_cores_for_jobs_keeps_nothing_going():
 
 def test_where_memory_is_missing_machines_without_jobs_are_named_too():
     why = "training-1 needs 8.00 GB of memory; b has the most for jobs, 4.00: start a node with more"
-    waits = (WaitRow(game=GAME, what="training", why=why, is_trouble=True, lacks_memory=True),)
+    waits = (WaitReasonRow(game=GAME, what="training", why=why, is_trouble=True, lacks_memory=True),)
     peers = node_row("b"), node_row("trainer", unfit="disk: 0.1 GB free")
     line = next(
         it for it in build_advice_rows(status(game_status(hours=1), waits=waits, peers=peers)) if it.game == GAME
@@ -174,8 +174,8 @@ def test_candidates_that_do_not_pass_cost_the_selfplay_of_their_board():
 def test_a_wait_is_trouble_only_when_it_does_not_end_by_itself():
     why = "training-1 needs 8.00 GB of memory; b has the most for jobs, 4.00: start a node with more"
     waits = (
-        WaitRow(game=GAME, what="training", why=why, is_trouble=True),
-        WaitRow(game=GAME, what="data", why="x"),
+        WaitReasonRow(game=GAME, what="training", why=why, is_trouble=True),
+        WaitReasonRow(game=GAME, what="data", why="x"),
     )
     line = only(status(game_status(hours=1), waits=waits))
     assert (line.text, line.why) == ("Training of hex8_2p is stuck.", f"{why}. {SEE_JOBS}")
@@ -184,7 +184,7 @@ def test_a_wait_is_trouble_only_when_it_does_not_end_by_itself():
 def test_a_stalled_duty_is_the_headline_and_shares_its_row_with_the_cause():
     overdue = status(game_status(hours=1), conditions=(stalled(ConditionType.TRAINING_STALLED, GAME),))
     assert build_advice(overdue).headline.id == "stopped waits training"
-    waits = (WaitRow(game=GAME, what="training", why="no machine has enough memory", is_trouble=True),)
+    waits = (WaitReasonRow(game=GAME, what="training", why="no machine has enough memory", is_trouble=True),)
     line = only(overdue.model_copy(update={"waits": waits}))
     assert (line.id, line.text, line.why) == ("waits training", "No progress.", "No machine has enough memory.")
 

@@ -2,12 +2,18 @@
 
 import pytest
 
-from managers.report.condition_rows import WaitRow
+from managers.report.condition_rows import WaitReasonRow
 from managers.report.diagnostics.advice import build_advice
 from managers.report.diagnostics.advice_records import Headline
 from managers.report.diagnostics.headline import RULES
 from managers.report.diagnostics.status_conditions import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
-from managers.report.status_records import CandidateStage, CandidateStatus, Milestone, NetDistribution, NodeStatus
+from managers.report.status_records import (
+    CandidateStage,
+    CandidateStatus,
+    NetInstallStatus,
+    NodeStatus,
+    PredictedMilestone,
+)
 from managers.runtime.health import Health
 from managers.state.records.members import Halt
 from tests.support.builders.cluster_state import GAME, digest
@@ -82,14 +88,14 @@ def test_what_stops_all_learning_is_named_at_once_with_its_cause(age_h: float | 
         == f"No machine is accepting jobs. gpu-1: {FULL}. {SEE_MACHINES}"
     )
     for why in (CRASHES, MEMORY):
-        waits = (WaitRow(game=GAME, what="training", why=why, is_trouble=True),)
+        waits = (WaitReasonRow(game=GAME, what="training", why=why, is_trouble=True),)
         found = status(game_status(hours=age_h), waits=waits)
         assert words(found).lower() == f"training of hex8_2p is stuck. {why}. {SEE_JOBS}".lower()
         assert headline(found).id == "stopped waits training"
 
 
 def test_what_stops_one_board_of_several_is_advice_and_not_the_headline():
-    waits = (WaitRow(game=GAME, what="training", why=CRASHES, is_trouble=True),)
+    waits = (WaitReasonRow(game=GAME, what="training", why=CRASHES, is_trouble=True),)
     found = build_advice(status(game_status(hours=1), game_status("hex8_3p", 2), waits=waits))
     assert (found.headline.id, found.advice[0].text) == ("stronger", "Training of hex8_2p is stuck.")
 
@@ -139,7 +145,7 @@ def test_who_got_stronger_and_who_did_not():
 
 
 def test_one_board_is_told_with_its_champion():
-    spread = {digest(4): NetDistribution(nodes=("a", "b"), missing=("c",))}
+    spread = {digest(4): NetInstallStatus(nodes=("a", "b"), missing=("c",))}
     found = status(game_status(hours=1 / 3), model_distribution=spread)
     assert words(found) == "Training hex8_2p: champion v4, Elo 1312 ± 24, 20 minutes old, on 2 of 3 machines."
     assert headline(found).level == "news"
@@ -157,13 +163,13 @@ def test_several_boards_after_a_start_name_the_latest_champion():
 
 def test_before_the_first_champion_it_says_what_happens_and_when_one_can_be_there():
     step = CandidateStage(number=0, share=0.39, text="3,120 of 8,000 new games")
-    verdict = Milestone(what="verdict", in_s=5000, in_s_low=3700, in_s_high=7300, text="its verdict")
+    verdict = PredictedMilestone(what="verdict", in_s=5000, in_s_low=3700, in_s_high=7300, text="its verdict")
     found = status(game_status(step=step, milestones=(verdict,)))
     assert (
         words(found)
         == "No champion yet for hex8_2p. 3,120 of 8,000 new games. The first champion is expected in 1 to 2 hours."
     )
-    begins = Milestone(what="training", in_s=600, text="first candidate begins to train: in about 10 min")
+    begins = PredictedMilestone(what="training", in_s=600, text="first candidate begins to train: in about 10 min")
     assert headline(status(game_status(step=step, milestones=(begins,)))).second == (
         "First candidate begins to train: in about 10 min."
     )

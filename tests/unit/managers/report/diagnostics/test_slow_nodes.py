@@ -5,13 +5,13 @@ import pytest
 from managers.cluster.game_rates import NodeThroughput
 from managers.cluster.heartbeats import DUPLICATE_NODE, NodeReport, NodesSnapshot
 from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, MachineCondition, MachineReport, NodeVersions
-from managers.deciders.decision import build_wait
+from managers.deciders.decision import wait_condition
 from managers.report.diagnostics.advice import build_advice_rows, slow_node_conditions
 from managers.report.diagnostics.slow_nodes import SlowdownInputs, add_slowdown_causes, summarize_gpu_models
 from managers.report.status_records import NodeRow
 from managers.report.status_sections import build_node_rows
 from managers.runtime.condition import Condition
-from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, Start
+from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, MarkJobStarted
 from tests.support.builders.cluster_state import GAME, selfplay, single_node, training
 from tests.support.builders.statuses import status
 
@@ -41,7 +41,7 @@ class Fleet:
         job = self.loop.do(Enqueue(task=task, priority=50, cores=cores)).job
         assert job is not None
         fence = self.loop.do(Assign(job=job, node=node, session=1)).seq
-        self.loop.do(Start(job=job, fence=fence))
+        self.loop.do(MarkJobStarted(job=job, fence=fence))
 
     def rows(self) -> dict[str, NodeRow]:
         state = self.loop.state
@@ -218,7 +218,10 @@ def test_a_machine_without_work_is_the_fault_of_the_cluster():
     fleet.loop.do(Join(node="idle", session=1, cores=16))
     text = "no work is available: 16 of 16 cores are idle; "
     assert fleet.cause("idle") == ("work", f"{text}the queue is empty")
-    fleet.waits = (build_wait(GAME, "training", "few games"), build_wait(GAME, "selfplay", "failed 3 times in a row"))
+    fleet.waits = (
+        wait_condition(GAME, "training", "few games"),
+        wait_condition(GAME, "selfplay", "failed 3 times in a row"),
+    )
     assert fleet.cause("idle") == ("work", f"{text}selfplay of {GAME} is paused: failed 3 times in a row")
     fleet.loop.do(HaltAll(by="admin", reason="the fan is loud"))
     (cause,) = fleet.rows()["idle"].causes

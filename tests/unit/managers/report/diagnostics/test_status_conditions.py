@@ -14,7 +14,7 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.health import Health
 from managers.state.commands import ChangeSettings, Join
 from managers.state.records.members import Halt
-from managers.state.records.settings import ChangeSource
+from managers.state.records.settings import SettingsChangeSource
 from p2p.api.public.status import merge_advice
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, StateBuilder, single_node
@@ -106,7 +106,7 @@ def test_a_game_resumes_after_a_pause_a_halt_and_a_sleep():
 
 def test_a_restarted_node_finds_the_resume_in_the_history_of_settings():
     cluster = single_node()
-    cluster.do(ChangeSettings(expected=0, values={"paused_games": []}, by="a", source=ChangeSource.SET))
+    cluster.do(ChangeSettings(expected=0, values={"paused_games": []}, by="a", source=SettingsChangeSource.SET))
     assert GameResumeTracker().update(cluster.state, [GAME], cluster.now + HOUR_S) == {GAME: cluster.state.now}
 
 

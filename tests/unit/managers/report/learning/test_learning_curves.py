@@ -92,7 +92,7 @@ def test_a_node_that_takes_over_the_renting_continues_the_spending(tmp_path):
 
     def sync(name, renter, dollars):
         ledger = Ledger(cluster="0" * 8, node=name, past_dollars=dollars)
-        renting = SimpleNamespace(remote_renter=renter, can_rent=True, ledger=ledger)
+        renting = SimpleNamespace(other_renting_node=renter, has_provider_key=True, ledger=ledger)
         node = StubNode(cluster, name, folder=NodeFolder(tmp_path / name))
         cluster.advance(60)
         asyncio.run(SpendingSync(node, renting, SimpleNamespace(request=serve)).sync())

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.cluster.game_rates import IDLE_S, PARTS, SHARD_S, WINDOW_S, GameRate
+from managers.cluster.game_rates import IDLE_S, PARTS, SHARD_S, WINDOW_S, GamesPerHourMeter
 from managers.jobs.job_progress import ProgressMetrics, RunTimeEstimate, format_progress
 from managers.report.learning.milestones import (
     VERDICTS_MIN,
@@ -12,7 +12,7 @@ from managers.report.learning.milestones import (
     pass_probability,
     predict_milestones,
 )
-from managers.report.learning.time_estimates import UNKNOWN, DefaultTimeModel, TimeEstimate
+from managers.report.learning.time_estimates import UNKNOWN, FallbackDurationModel, TimeEstimate
 from managers.state.commands import HaltAll, Join
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, StateBuilder, digest, single_node
@@ -52,7 +52,7 @@ def test_the_duration_is_a_median_so_one_odd_job_changes_little():
     loop = single_node()
     for number, took_s in enumerate([50.0, 5000.0, 60.0], start=1):
         loop.finish_gauntlet(loop.add_candidate(digest(number), took_s=took_s), "failed", elo=1400)
-    assert EtaEstimator(loop.state, loop.now).job_duration(GAME, "training").likely_s == 60.0
+    assert EtaEstimator(loop.state, loop.now).typical_job_duration(GAME, "training").likely_s == 60.0
 
 
 def taught(*seconds: float) -> StateBuilder:
@@ -84,7 +84,7 @@ def test_a_range_is_wider_while_little_was_measured():
 
 
 def guessed(loop: StateBuilder, game: str = GAME) -> list[TimeEstimate]:
-    outlook = EtaEstimator(loop.state, loop.now, guess=DefaultTimeModel(loop.state, Settings(games=(game,))))
+    outlook = EtaEstimator(loop.state, loop.now, guess=FallbackDurationModel(loop.state, Settings(games=(game,))))
     return [
         TimeEstimate(it.in_s, it.in_s_low, it.in_s_high)
         for it in predict_milestones(outlook, game, 8000, SelfplayRate())
@@ -104,8 +104,8 @@ def test_before_any_measurement_the_cores_and_the_board_give_a_range():
 
 def test_a_measurement_replaces_the_guess():
     loop = taught(50, 80, 60)
-    outlook = EtaEstimator(loop.state, loop.now, guess=DefaultTimeModel(loop.state, Settings()))
-    assert outlook.job_duration(GAME, "training") == TimeEstimate(60.0, 50.0, 80.0)
+    outlook = EtaEstimator(loop.state, loop.now, guess=FallbackDurationModel(loop.state, Settings()))
+    assert outlook.typical_job_duration(GAME, "training") == TimeEstimate(60.0, 50.0, 80.0)
 
 
 def test_a_job_that_runs_is_compared_with_those_that_took_longer_than_it_has():
@@ -129,12 +129,12 @@ def test_the_chance_of_a_verdict_is_that_of_the_latest_candidates():
 
 
 def test_the_spread_of_a_rate_is_that_of_the_parts_of_its_time():
-    rate, at = GameRate(), 0.0
+    rate, at = GamesPerHourMeter(), 0.0
     for count in range(3 * PARTS + 1):
         rate.record(at, 10 * count)
         at += 20.0 if count < PARTS else 10.0
     assert rate.range_per_h(at) == (1800.0, 3600.0)
-    assert GameRate().range_per_h(0.0) is None
+    assert GamesPerHourMeter().range_per_h(0.0) is None
     assert rate.range_per_h(at + 10 * WINDOW_S) is None, "nothing is played"
     assert SelfplayRate().time_to_play(5) == UNKNOWN
 
@@ -182,7 +182,7 @@ def test_times_as_people_say_them(seconds: float, text: str):
 
 
 def test_a_rate_is_unknown_until_games_have_come_twice():
-    rate = GameRate()
+    rate = GamesPerHourMeter()
     rate.record(0.0, 100)
     assert rate.games_per_h(50.0) is None
     rate.record(60.0, 160)
@@ -190,14 +190,14 @@ def test_a_rate_is_unknown_until_games_have_come_twice():
 
 
 def test_a_rate_is_measured_from_count_to_count_and_does_not_sink_between_two():
-    rate = GameRate()
+    rate = GamesPerHourMeter()
     for at, games in [(0, 0), (30, 30), (45, 30), (60, 60)]:
         rate.record(float(at), games)
     assert rate.games_per_h(60.0) == rate.games_per_h(60.0 + SHARD_S) == 3600.0
 
 
 def test_a_rate_sinks_to_nothing_when_no_games_come_any_more():
-    rate = GameRate()
+    rate = GamesPerHourMeter()
     rate.record(0.0, 0)
     rate.record(60.0, 60)
     assert rate.games_per_h(240.0) == 900.0
@@ -205,7 +205,7 @@ def test_a_rate_sinks_to_nothing_when_no_games_come_any_more():
 
 
 def test_what_was_long_ago_counts_no_more():
-    rate = GameRate()
+    rate = GamesPerHourMeter()
     rate.record(0.0, 0)
     for step in range(100):
         rate.record(1000.0 + 30 * step, 1000 + 10 * step)
@@ -213,7 +213,7 @@ def test_what_was_long_ago_counts_no_more():
 
 
 def test_a_rate_is_zero_soon_after_selfplay_has_ended_and_the_pause_is_not_measured():
-    rate = GameRate()
+    rate = GamesPerHourMeter()
     rate.record(0.0, 0)
     rate.record(60.0, 60)
     rate.record(60.0 + IDLE_S, 60, is_playing=False)

@@ -6,7 +6,7 @@ from managers.state import commands as asked
 from managers.state.cluster_state import TransitionKind
 from managers.state.records import jobs as queue
 from managers.state.records.jobs import JobStatus
-from managers.state.records.tasks import GateOptions
+from managers.state.records.tasks import GauntletOptions
 from tests.support.builders.cluster_state import (
     GAME,
     GAME_OF_THREE,
@@ -48,7 +48,7 @@ def test_the_fence_of_an_assignment_is_its_seq(cluster: StateBuilder):
 def test_every_assignment_has_a_fence_of_its_own(cluster: StateBuilder):
     one, other = cluster.enqueue(selfplay()), cluster.enqueue(selfplay())
     first = cluster.lease(one)
-    cluster.do(asked.Release(job=one, fence=first, reason=""))
+    cluster.do(asked.RequeueJob(job=one, fence=first, reason=""))
     assert len({first, cluster.lease(one), cluster.lease(other)}) == 3
 
 
@@ -57,7 +57,7 @@ def test_only_a_queued_job_is_assigned(cluster: StateBuilder):
     fence = cluster.lease(job)
     again = asked.Assign(job=job, node="n1", session=1)
     assert "leased, not queued" in cluster.expect_refusal(again)
-    cluster.do(asked.Start(job=job, fence=fence))
+    cluster.do(asked.MarkJobStarted(job=job, fence=fence))
     assert "running, not queued" in cluster.expect_refusal(again)
     cluster.do(asked.Complete(job=job, fence=fence, outcome=selfplay_outcome()))
     assert "has ended: succeeded" in cluster.expect_refusal(again)
@@ -76,20 +76,20 @@ def test_a_job_is_assigned_to_a_member_in_its_present_session_only(cluster: Stat
 @pytest.mark.parametrize(
     "late",
     [
-        lambda job, fence: asked.Start(job=job, fence=fence),
+        lambda job, fence: asked.MarkJobStarted(job=job, fence=fence),
         lambda job, fence: asked.Complete(job=job, fence=fence, outcome=selfplay_outcome()),
         lambda job, fence: asked.Fail(job=job, fence=fence, reason="it broke"),
-        lambda job, fence: asked.Release(job=job, fence=fence, reason="no time"),
+        lambda job, fence: asked.RequeueJob(job=job, fence=fence, reason="no time"),
     ],
 )
 def test_whoever_comes_with_another_fence_is_too_late(cluster: StateBuilder, status: JobStatus, late):
     job = cluster.enqueue(selfplay())
     old = cluster.lease(job)
-    cluster.do(asked.Release(job=job, fence=old, reason=""))
+    cluster.do(asked.RequeueJob(job=job, fence=old, reason=""))
     assert "assigned to nobody" in cluster.expect_refusal(late(job, old))
     new = cluster.lease(job, "n2")
     if status is JobStatus.RUNNING:
-        cluster.do(asked.Start(job=job, fence=new))
+        cluster.do(asked.MarkJobStarted(job=job, fence=new))
     assert f"fence {new}, not {old}" in cluster.expect_refusal(late(job, old))
     assert "not" in cluster.expect_refusal(late(job, new + 1))
     assert cluster.job(job).status is status
@@ -99,9 +99,9 @@ def test_a_job_starts_once_per_assignment(cluster: StateBuilder):
     job = cluster.enqueue(selfplay())
     fence = cluster.lease(job)
     cluster.now += 2
-    cluster.do(asked.Start(job=job, fence=fence))
+    cluster.do(asked.MarkJobStarted(job=job, fence=fence))
     assert (cluster.job(job).status, cluster.job(job).started_at) == (JobStatus.RUNNING, START + 2)
-    assert "running, not leased" in cluster.expect_refusal(asked.Start(job=job, fence=fence))
+    assert "running, not leased" in cluster.expect_refusal(asked.MarkJobStarted(job=job, fence=fence))
 
 
 def test_a_job_may_be_done_before_anybody_heard_that_it_started(cluster: StateBuilder):
@@ -134,7 +134,7 @@ def test_the_outcome_is_that_of_the_kind_of_the_job(cluster: StateBuilder):
 def test_a_failure_costs_an_attempt_and_waits(cluster: StateBuilder):
     job = cluster.enqueue(selfplay())
     fence = cluster.lease(job)
-    cluster.do(asked.Start(job=job, fence=fence))
+    cluster.do(asked.MarkJobStarted(job=job, fence=fence))
     result = cluster.do(asked.Fail(job=job, fence=fence, reason="it broke", retry_after_s=30))
     back = cluster.job(job)
     assert (back.status, back.attempts, back.losses, back.reason) == (JobStatus.QUEUED, 1, 0, "it broke")
@@ -164,7 +164,7 @@ def test_a_failure_that_another_try_would_not_help_ends_a_job_at_once(cluster: S
 def test_a_release_costs_nothing_however_often(cluster: StateBuilder):
     job = cluster.enqueue(selfplay(), attempts_max=1)
     for _ in range(queue.LOSSES_MAX + 5):
-        cluster.do(asked.Release(job=job, fence=cluster.lease(job), reason="drained"))
+        cluster.do(asked.RequeueJob(job=job, fence=cluster.lease(job), reason="drained"))
     back = cluster.job(job)
     assert (back.status, back.attempts, back.losses, back.not_before) == (JobStatus.QUEUED, 0, 0, 0)
 
@@ -212,10 +212,10 @@ def test_an_ended_job_takes_no_more_orders(cluster: StateBuilder):
     fence = cluster.lease(job)
     cluster.do(asked.Cancel(job=job, reason=""))
     for body in (
-        asked.Start(job=job, fence=fence),
+        asked.MarkJobStarted(job=job, fence=fence),
         asked.Complete(job=job, fence=fence, outcome=selfplay_outcome()),
         asked.Fail(job=job, fence=fence, reason=""),
-        asked.Release(job=job, fence=fence, reason=""),
+        asked.RequeueJob(job=job, fence=fence, reason=""),
     ):
         assert "has ended" in cluster.expect_refusal(body)
 
@@ -241,11 +241,11 @@ def test_selfplay_jobs_are_as_many_as_wished(cluster: StateBuilder):
 
 def test_one_gauntlet_per_candidate_at_once(cluster: StateBuilder):
     job = cluster.add_candidate(digest(1))
-    judge = asked.QueueGauntlet(game=GAME, candidate=digest(1), seed=5, form=GateOptions())
+    judge = asked.QueueGauntlet(game=GAME, candidate=digest(1), seed=5, form=GauntletOptions())
     assert f"{job} is already doing this" in cluster.expect_refusal(judge)
     assert cluster.learner().judged == 1, "a refused gauntlet is not counted"
     cluster.add_candidate(digest(2))
-    assert len(cluster.state.jobs.for_game(GAME, "gauntlet")) == 2
+    assert len(cluster.state.jobs.active_for_game(GAME, "gauntlet")) == 2
 
 
 def test_a_gauntlet_is_queued_with_its_count_only(cluster: StateBuilder):
@@ -296,8 +296,8 @@ def test_the_jobs_of_a_node_and_of_a_configuration(cluster: StateBuilder):
     cluster.lease(foreign, "n2")
     jobs = cluster.state.jobs
     assert [job.id for job in jobs.on("n1")] == [mine]
-    assert [job.id for job in jobs.for_game(GAME)] == [mine, waiting]
-    assert [job.id for job in jobs.for_game(GAME, "training")] == [waiting]
+    assert [job.id for job in jobs.active_for_game(GAME)] == [mine, waiting]
+    assert [job.id for job in jobs.active_for_game(GAME, "training")] == [waiting]
 
 
 def test_a_verdict_belongs_to_the_assignment_that_counts(cluster: StateBuilder):

@@ -7,8 +7,8 @@ from managers.state.cluster_state import TransitionKind
 from managers.state.reason_text import net_status_reason
 from managers.state.records import learners as learn
 from managers.state.records.base import TEXT_MAX
-from managers.state.records.learners import ChampionBaseline, DataCount, NetStatus
-from managers.state.records.tasks import GateOptions, GauntletTask
+from managers.state.records.learners import ChampionGauntletBaseline, NetStatus, SelfplayCount
+from managers.state.records.tasks import GauntletOptions, GauntletTask
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
 from tests.support.builders.cluster_state import (
     GAME,
@@ -42,26 +42,26 @@ def status(cluster: StateBuilder, net: str) -> NetStatus:
 
 
 def test_counts_of_data_only_grow(cluster: StateBuilder):
-    def counted(games: int, rows: int, newest_at: float) -> asked.ReportDataCount:
-        count = DataCount(games=games, rows=rows, evaluations=rows, newest_at=newest_at)
-        return asked.ReportDataCount(game=GAME, node="n1", count=count)
+    def counted(games: int, rows: int, newest_at: float) -> asked.ReportSelfplayCount:
+        count = SelfplayCount(games=games, rows=rows, evaluations=rows, newest_at=newest_at)
+        return asked.ReportSelfplayCount(game=GAME, node="n1", count=count)
 
     assert cluster.expect_refusal(counted(10, 100, 5.0)) == "n1 is not a member of the cluster"
     cluster.join()
     cluster.do(counted(10, 100, 5.0))
     assert "have not grown" in cluster.expect_refusal(counted(9, 100, 4.0))
     cluster.do(counted(5, 120, 4.0))
-    assert cluster.learner().data["n1"] == DataCount(games=10, rows=120, evaluations=120, newest_at=5.0)
+    assert cluster.learner().data["n1"] == SelfplayCount(games=10, rows=120, evaluations=120, newest_at=5.0)
 
 
 def test_the_data_of_all_nodes_is_added_up(cluster: StateBuilder):
-    assert cluster.learner().total_data == DataCount()
+    assert cluster.learner().total_data == SelfplayCount()
     for number, node in enumerate(("n1", "n2"), 1):
-        count = DataCount(games=number, rows=10 * number, evaluations=100 * number, newest_at=number)
+        count = SelfplayCount(games=number, rows=10 * number, evaluations=100 * number, newest_at=number)
         cluster.join(node)
-        cluster.do(asked.ReportDataCount(game=GAME, node=node, count=count))
-    assert cluster.learner().total_data == DataCount(games=3, rows=30, evaluations=300, newest_at=2)
-    assert cluster.learner(GAME_OF_THREE).total_data == DataCount()
+        cluster.do(asked.ReportSelfplayCount(game=GAME, node=node, count=count))
+    assert cluster.learner().total_data == SelfplayCount(games=3, rows=30, evaluations=300, newest_at=2)
+    assert cluster.learner(GAME_OF_THREE).total_data == SelfplayCount()
 
 
 def test_the_data_of_so_many_nodes_is_counted_and_that_of_those_who_left_stays(
@@ -70,12 +70,12 @@ def test_the_data_of_so_many_nodes_is_counted_and_that_of_those_who_left_stays(
     monkeypatch.setattr(learn, "COUNTED_MAX", 1)
     for node in ("n1", "n2"):
         cluster.join(node)
-    cluster.do(asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=1)))
+    cluster.do(asked.ReportSelfplayCount(game=GAME, node="n1", count=SelfplayCount(games=1)))
     assert "at most 1 nodes" in cluster.expect_refusal(
-        asked.ReportDataCount(game=GAME, node="n2", count=DataCount(games=1))
+        asked.ReportSelfplayCount(game=GAME, node="n2", count=SelfplayCount(games=1))
     )
-    cluster.do(asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=2)))
-    cluster.do(asked.Leave(node="n1"))
+    cluster.do(asked.ReportSelfplayCount(game=GAME, node="n1", count=SelfplayCount(games=2)))
+    cluster.do(asked.RemoveMember(node="n1"))
     assert cluster.learner().total_data.games == 2
 
 
@@ -83,7 +83,7 @@ def test_the_data_of_so_many_nodes_is_counted_and_that_of_those_who_left_stays(
 
 
 def test_a_completed_training_leaves_a_candidate_and_its_gauntlet_in_one_command(cluster: StateBuilder):
-    job = cluster.enqueue(training(gate=GateOptions(priority=77)))
+    job = cluster.enqueue(training(gate=GauntletOptions(priority=77)))
     fence = cluster.lease(job)
     cluster.now += 100
     result = cluster.do(asked.Complete(job=job, fence=fence, outcome=training_outcome(A)))
@@ -227,10 +227,10 @@ def test_games_qualify_for_the_champion_they_met_only(cluster: StateBuilder):
 @pytest.mark.parametrize(
     ("form", "games", "wins"),
     [
-        (GateOptions(), 63, 40),
-        (GateOptions(qualify_games=80), 64, 40),
-        (GateOptions(), 64, 65),
-        (GateOptions(asked=True), 64, 40),
+        (GauntletOptions(), 63, 40),
+        (GauntletOptions(qualify_games=80), 64, 40),
+        (GauntletOptions(), 64, 65),
+        (GauntletOptions(asked=True), 64, 40),
     ],
 )
 def test_only_the_games_that_a_gauntlet_was_asked_for_qualify(cluster: StateBuilder, form, games, wins):
@@ -300,20 +300,20 @@ def test_a_gauntlet_that_is_tried_again_keeps_its_candidate_waiting(cluster: Sta
 def test_a_candidate_is_judged_again_under_the_next_number(cluster: StateBuilder):
     job = cluster.add_candidate(A)
     cluster.do(asked.Cancel(job=job, reason=""))
-    again = cluster.do(asked.QueueGauntlet(game=GAME, candidate=A, seed=99, form=GateOptions())).job
+    again = cluster.do(asked.QueueGauntlet(game=GAME, candidate=A, seed=99, form=GauntletOptions())).job
     assert again is not None
     task = cluster.job(again).task
     assert isinstance(task, GauntletTask)
     assert (task.candidate_number, task.seed) == (2, 99)
     assert status(cluster, A) is NetStatus.CANDIDATE
     assert "no net of" in cluster.expect_refusal(
-        asked.QueueGauntlet(game=GAME, candidate=B, seed=1, form=GateOptions())
+        asked.QueueGauntlet(game=GAME, candidate=B, seed=1, form=GauntletOptions())
     )
 
 
 def test_the_champion_is_not_judged_against_itself(cluster: StateBuilder):
     cluster.add_champion(A)
-    judge = asked.QueueGauntlet(game=GAME, candidate=A, seed=1, form=GateOptions())
+    judge = asked.QueueGauntlet(game=GAME, candidate=A, seed=1, form=GauntletOptions())
     assert "is the champion" in cluster.expect_refusal(judge)
     assert status(cluster, A) is NetStatus.PROMOTED
 
@@ -351,7 +351,7 @@ def test_a_candidate_that_passed_becomes_champion(cluster: StateBuilder):
     cluster.train_and_gate(A)
     cluster.now += 5
     result = cluster.do(promotion(A, expected=None))
-    reign = cluster.learner().reign
+    reign = cluster.learner().current_reign
     assert reign is not None
     assert (reign.sha256, reign.seq, reign.at, reign.kind, reign.replaced) == (A, result.seq, START + 5, "gate", None)
     assert (reign.evidence, status(cluster, A)) == ("e" * 16, NetStatus.PROMOTED)
@@ -399,7 +399,7 @@ def test_a_blocked_net_is_promoted_by_hand_only_which_ends_the_block(cluster: St
     cluster.add_champion(A)
     cluster.add_champion(B)
     cluster.do(rollback(expected=B, to=A))
-    job = cluster.do(asked.QueueGauntlet(game=GAME, candidate=B, seed=1, form=GateOptions())).job
+    job = cluster.do(asked.QueueGauntlet(game=GAME, candidate=B, seed=1, form=GauntletOptions())).job
     assert job is not None
     cluster.do(asked.Complete(job=job, fence=cluster.lease(job), outcome=gauntlet_outcome()))
     assert status(cluster, B) is NetStatus.PASSED
@@ -424,7 +424,7 @@ def test_the_first_champion_is_current_where_nobody_is(cluster: StateBuilder):
 
 def test_baselines_are_what_it_scored_against_the_frozen_player(cluster: StateBuilder):
     cluster.add_champion(A)
-    assert cluster.learner().baselines == (ChampionBaseline(opponent=digest(0xABC), blocks=(2, 6, 12)),)
+    assert cluster.learner().baselines == (ChampionGauntletBaseline(opponent=digest(0xABC), blocks=(2, 6, 12)),)
     cluster.force_promote(B)
     assert cluster.learner().baselines == ()
 
@@ -440,8 +440,12 @@ def test_a_rollback_brings_back_a_former_champion_and_blocks_what_it_replaces(cl
     learner = cluster.learner()
     assert (learner.champion, learner.blocked) == (A, {B: "it lost"})
     assert (status(cluster, B), learner.nets[B].reason) == (NetStatus.ROLLED_BACK, "it lost")
-    assert learner.reign is not None
-    assert (learner.reign.kind, learner.reign.replaced, learner.reign.seq) == ("rollback", B, result.seq)
+    assert learner.current_reign is not None
+    assert (learner.current_reign.kind, learner.current_reign.replaced, learner.current_reign.seq) == (
+        "rollback",
+        B,
+        result.seq,
+    )
     (row,) = learner.rollbacks
     assert (row.from_sha256, row.to_sha256, row.at, row.trigger) == (B, A, START + 50, "auto_elo")
     assert row.metrics == {"elo": -80.5, "games": None}
@@ -505,8 +509,8 @@ def test_a_champion_again_is_promoted_whatever_it_was_meanwhile(cluster: StateBu
 
 
 def test_rollbacks_are_held_until_somebody_says_otherwise_or_a_reign_begins(cluster: StateBuilder):
-    def hold(reason: str) -> asked.HoldRollbacks:
-        return asked.HoldRollbacks(game=GAME, reason=reason)
+    def hold(reason: str) -> asked.SuspendAutoRollbacks:
+        return asked.SuspendAutoRollbacks(game=GAME, reason=reason)
 
     assert "nothing would change" in cluster.expect_refusal(hold(""))
     cluster.do(hold("three in a day"))

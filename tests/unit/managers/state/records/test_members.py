@@ -39,7 +39,7 @@ def test_a_member_keeps_its_key_and_nobody_joins_under_its_name_with_another(clu
         assert "the folder of n1 has another key" in refusal
         assert "restore its identity/node.key" in refusal
     assert cluster.state.members["n1"].public_key == KEY
-    cluster.do(asked.Leave(node="n1"))
+    cluster.do(asked.RemoveMember(node="n1"))
     cluster.do(join_with(OTHER_KEY))
 
 
@@ -57,13 +57,13 @@ def test_what_is_no_public_key_in_its_one_text_form_is_no_command(text: str):
 
 def test_a_cluster_is_founded_once(cluster: StateBuilder):
     assert cluster.state.cluster_id == ""
-    assert cluster.do(asked.FoundCluster(cluster_id="a" * 32)).transitions == ()
+    assert cluster.do(asked.InitClusterId(cluster_id="a" * 32)).transitions == ()
     for again in ("a" * 32, "b" * 32):
-        assert "the id aaaaaaaa" in cluster.expect_refusal(asked.FoundCluster(cluster_id=again))
+        assert "the id aaaaaaaa" in cluster.expect_refusal(asked.InitClusterId(cluster_id=again))
     assert cluster.state.cluster_id == "a" * 32
     for text in ("", "A" * 32, "a" * 31, "a" * 33):
         with pytest.raises(ValidationError):
-            asked.FoundCluster(cluster_id=text)
+            asked.InitClusterId(cluster_id=text)
 
 
 def test_a_life_begins_once_and_only_after_the_one_before(cluster: StateBuilder):
@@ -77,7 +77,7 @@ def test_a_new_life_loses_what_the_one_before_had(cluster: StateBuilder):
     cluster.join()
     leased, running, foreign = (cluster.enqueue(selfplay()) for _ in range(3))
     cluster.lease(leased)
-    cluster.do(asked.Start(job=running, fence=cluster.lease(running)))
+    cluster.do(asked.MarkJobStarted(job=running, fence=cluster.lease(running)))
     cluster.lease(foreign, "n2")
     result = cluster.do(asked.Join(node="n1", session=2, cores=8))
     assert [cluster.job(it).status for it in (leased, running, foreign)] == ["queued", "queued", "leased"]
@@ -108,11 +108,11 @@ def test_only_the_present_session_expires(cluster: StateBuilder):
 def test_a_member_that_leaves_loses_its_jobs(cluster: StateBuilder):
     job = cluster.enqueue(selfplay())
     cluster.lease(job)
-    result = cluster.do(asked.Leave(node="n1"))
+    result = cluster.do(asked.RemoveMember(node="n1"))
     assert cluster.state.members == {}
     assert (cluster.job(job).status, cluster.job(job).losses) == ("queued", 1)
     assert [it.what for it in result.transitions] == [TransitionKind.MEMBER_LEFT, TransitionKind.JOB_LOST]
-    assert "not a member" in cluster.expect_refusal(asked.Leave(node="n1"))
+    assert "not a member" in cluster.expect_refusal(asked.RemoveMember(node="n1"))
 
 
 def test_members_have_a_limit_that_those_who_are_there_do_not_meet(
@@ -123,7 +123,7 @@ def test_members_have_a_limit_that_those_who_are_there_do_not_meet(
     cluster.join("n2")
     assert "maximum of 2 members" in cluster.expect_refusal(asked.Join(node="n3", session=1, cores=1))
     cluster.join("n2", session=2)
-    cluster.do(asked.Leave(node="n1"))
+    cluster.do(asked.RemoveMember(node="n1"))
     cluster.join("n3")
 
 
@@ -145,7 +145,7 @@ def test_draining_outlives_a_life_and_ends_with_the_membership(cluster: StateBui
     cluster.do(asked.Drain(node="n1"))
     cluster.join(session=2)
     assert cluster.state.members["n1"].draining
-    cluster.do(asked.Leave(node="n1"))
+    cluster.do(asked.RemoveMember(node="n1"))
     cluster.join(session=3)
     assert not cluster.state.members["n1"].draining
     assert "not a member" in cluster.expect_refusal(asked.Drain(node="n9"))
@@ -241,9 +241,9 @@ def test_a_voter_does_not_leave_before_another_takes_its_place(cluster: StateBui
     cluster.join("n1")
     cluster.join("n2")
     cluster.do(asked.SetVoters(voters=("n1",)))
-    assert "another one must take its place" in cluster.expect_refusal(asked.Leave(node="n1"))
+    assert "another one must take its place" in cluster.expect_refusal(asked.RemoveMember(node="n1"))
     cluster.do(asked.SetVoters(voters=("n2",)))
-    cluster.do(asked.Leave(node="n1"))
+    cluster.do(asked.RemoveMember(node="n1"))
 
 
 def test_only_members_take_roles_and_only_the_holder_gives_them_back(cluster: StateBuilder):
@@ -289,5 +289,5 @@ def test_what_runs_may_end_while_everything_is_halted(cluster: StateBuilder):
     fences = cluster.lease(done), cluster.lease(back)
     cluster.do(asked.HaltAll(by="me", reason=""))
     cluster.do(asked.Complete(job=done, fence=fences[0], outcome=selfplay_outcome()))
-    cluster.do(asked.Release(job=back, fence=fences[1], reason="halted"))
+    cluster.do(asked.RequeueJob(job=back, fence=fences[1], reason="halted"))
     assert cluster.job(back).status == "queued"

@@ -7,7 +7,7 @@ from managers.promotion.result import last_evaluation
 from managers.state.commands import LabelNet, QueueGauntlet
 from managers.state.records import learners, net_labels
 from managers.state.records.net_labels import choose_free_name, normalize_name
-from managers.state.records.tasks import GateOptions
+from managers.state.records.tasks import GauntletOptions
 from p2p.exchange.retention.net_eviction import unneeded_nets
 from ringrift_core.errors import RulesError
 from tests.support.builders.cluster_state import GAME, StateBuilder, add_net_command, digest, gauntlet_outcome
@@ -48,9 +48,9 @@ def test_a_passed_dry_run_changes_nothing():
     cluster = StateBuilder()
     cluster.do(add_net_command(digest(1)))
     before = cluster.learner()
-    assert not before.has_started
+    assert not before.has_learning_started
     job = cluster.do(
-        QueueGauntlet(game=GAME, candidate=digest(1), seed=1, form=GateOptions(asked=True, dry_run=True))
+        QueueGauntlet(game=GAME, candidate=digest(1), seed=1, form=GauntletOptions(asked=True, dry_run=True))
     ).job
     cluster.complete(job, gauntlet_outcome("passed"))
     assert (cluster.learner(), passed_nets(cluster.learner()), last_evaluation(cluster.state)) == (before, (), None)

@@ -9,8 +9,8 @@ import pytest
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.records import learners
-from managers.state.records.learners import DataCount
-from managers.state.records.tasks import GateOptions
+from managers.state.records.learners import SelfplayCount
+from managers.state.records.tasks import GauntletOptions
 from managers.state.reducers import apply as reducer
 from managers.state.reducers.apply import WorkingState, apply, derive_seed
 from managers.state.refusal import CommandRefused, RefusalCode
@@ -172,7 +172,7 @@ def test_a_command_that_is_refused_half_way_changes_nothing(cluster: StateBuilde
     def refusing(*_args: object, **_named: object) -> None:
         raise CommandRefused(RefusalCode.NO_CHANGE)
 
-    job = cluster.enqueue(training(gate=GateOptions()))
+    job = cluster.enqueue(training(gate=GauntletOptions()))
     fence = cluster.lease(job)
     monkeypatch.setattr(learners, "build_gauntlet_task", refusing)
     cluster.expect_refusal(asked.Complete(job=job, fence=fence, outcome=training_outcome(digest(1))))
@@ -187,15 +187,15 @@ def test_a_state_is_never_changed_in_place(cluster: StateBuilder):
     cluster.train_and_gate(digest(1))
     before, kept = cluster.state, cluster.machine.dump(cluster.state)
     cluster.submit(promotion(digest(1), expected=None))
-    cluster.submit(asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=1)))
-    cluster.submit(asked.Leave(node="n1"))
+    cluster.submit(asked.ReportSelfplayCount(game=GAME, node="n1", count=SelfplayCount(games=1)))
+    cluster.submit(asked.RemoveMember(node="n1"))
     assert cluster.machine.dump(before) == kept
 
 
 def test_what_changed_is_told_in_the_answer(cluster: StateBuilder):
     cluster.join()
-    count = DataCount(games=1)
-    result = cluster.do(asked.ReportDataCount(game=GAME, node="n1", count=count))
+    count = SelfplayCount(games=1)
+    result = cluster.do(asked.ReportSelfplayCount(game=GAME, node="n1", count=count))
     assert result.transitions == (StateTransition(what=TransitionKind.DATA_COUNTED, game=GAME, node="n1"),)
 
 

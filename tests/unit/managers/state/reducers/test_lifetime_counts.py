@@ -69,6 +69,6 @@ def test_a_reign_remembers_the_rating_it_began_with():
     loop = single_node()
     loop.add_champion(digest(1), elo=1410.0)
     loop.train_and_gate(digest(2), "failed", elo=1300.0)
-    reign = loop.state.learner(GAME).reign
+    reign = loop.state.learner(GAME).current_reign
     assert reign is not None
     assert reign.elo == 1410.0

@@ -6,24 +6,24 @@ from random import Random
 
 import pytest
 
-from managers.deciders.audit.trust import is_audited
+from managers.deciders.audit.trust import is_guest_audited_later
 from managers.state.codec import decode_command, decode_state, encode_state
 from managers.state.commands import (
-    Command,
+    CommandEnvelope,
     ConfirmRentals,
     FinalizeUpgrade,
-    FoundCluster,
     HaltAll,
+    InitClusterId,
     Invite,
     Join,
-    Leave,
-    ReportDataCount,
+    RemoveMember,
+    ReportSelfplayCount,
     SetAdminToken,
     TakeRole,
     encode,
 )
 from managers.state.machine import StateMachine
-from managers.state.records.members import RENTER, NodeOrigin
+from managers.state.records.members import RENTER, NodeTrustOrigin
 from managers.state.schema import NotFinalizedError
 from p2p.auth.cluster_tokens import is_valid_view_token, make_view_token
 from p2p.auth.command_rights import authorize_command
@@ -63,7 +63,7 @@ def version_1_log(seed=1, length=1500):
 
 def start_cluster(schema, *, rents=True):
     cluster = StateBuilder("owner", schema=schema)
-    cluster.do(FoundCluster(cluster_id="c" * 32))
+    cluster.do(InitClusterId(cluster_id="c" * 32))
     cluster.join()
     if rents:
         cluster.do(TakeRole(role=RENTER, node="owner", session=1, lease_s=400.0))
@@ -72,7 +72,7 @@ def start_cluster(schema, *, rents=True):
 
 def check_rights(cluster, node, body, version=2):
     """The command of a node, and whether a voter lets it into the log."""
-    command = Command(version=version, client=f"{node}/1/X", sequence=1, at=cluster.now, body=body)
+    command = CommandEnvelope(version=version, client=f"{node}/1/X", sequence=1, at=cluster.now, body=body)
     decoded = decode_command(encode(command), cluster.state)
     return command, authorize_command(decoded, node, cluster.state, clock=cluster.now, wall=cluster.now) is None
 
@@ -104,9 +104,9 @@ def test_tokens_survive_finalization_without_their_old_encodings():
         assert (state.admin_token.digest, state.unconfirmed_rentals) == ("d" * 64, (RENTED,))
         assert MemberKeys(lambda state=state: state, "owner").known(RENTED).is_guest
         restored = decode_state(encode_state(build_new_cluster_state(state, "e" * 32)))
-        assert (restored.used_name_count, restored.admin_token, restored.roles) == (0, None, {})
+        assert (restored.member_and_token_count, restored.admin_token, restored.roles) == (0, None, {})
     assert "another key" in cluster.expect_refusal(Join(node=RENTED, session=SESSION, cores=1))
-    cluster.join(RENTED, public_key=KEY, origin=NodeOrigin.INVITED)
+    cluster.join(RENTED, public_key=KEY, origin=NodeTrustOrigin.INVITED)
     assert cluster.state.members[RENTED].is_rented
 
 
@@ -125,17 +125,17 @@ def test_tokens_survive_finalization_without_their_old_encodings():
 )
 def test_a_guest_cannot_raise_its_trust(version, fields, is_allowed, has_joined, is_removed_meanwhile):
     cluster, guest = start_cluster(2), INVITED_BY_0_2
-    cluster.invite(guest, origin=NodeOrigin.INVITED)
+    cluster.invite(guest, origin=NodeTrustOrigin.INVITED)
     if has_joined:
-        cluster.join(guest, origin=NodeOrigin.OWN)
+        cluster.join(guest, origin=NodeTrustOrigin.OWN)
     body = Join(**{"node": guest, "session": SESSION, "cores": 4, **fields})
     command, has_right = check_rights(cluster, guest, body, version)
     assert has_right == is_allowed
     if is_removed_meanwhile:
-        cluster.do(Leave(node=guest))
+        cluster.do(RemoveMember(node=guest))
     if has_right:
         assert cluster.send(command).accepted
-        assert cluster.state.members[guest].origin is NodeOrigin.INVITED
+        assert cluster.state.members[guest].origin is NodeTrustOrigin.INVITED
 
 
 @pytest.mark.parametrize("schema", [1, 2])
@@ -143,13 +143,13 @@ def test_origins_outlive_membership_and_an_unknown_node_is_trusted_least(schema)
     cluster, nodes = start_cluster(schema), ("second", RENTED, INVITED)
     for node in nodes:
         cluster.join(node, session=SESSION)
-        cluster.do(ReportDataCount(game=GAME, node=node, count={"games": 1}))
-        cluster.do(Leave(node=node))
+        cluster.do(ReportSelfplayCount(game=GAME, node=node, count={"games": 1}))
+        cluster.do(RemoveMember(node=node))
     state = decode_state(encode_state(cluster.state))
-    assert [state.origin(node) for node in nodes] == list(NodeOrigin)
-    assert state.guest_origins(GAME) == {NodeOrigin.RENTED, NodeOrigin.INVITED}
-    assert state.origin("stranger") is NodeOrigin.INVITED
-    assert not is_audited(state, "stranger", NodeOrigin.INVITED)
+    assert [state.origin(node) for node in nodes] == list(NodeTrustOrigin)
+    assert state.guest_origins(GAME) == {NodeTrustOrigin.RENTED, NodeTrustOrigin.INVITED}
+    assert state.origin("stranger") is NodeTrustOrigin.INVITED
+    assert not is_guest_audited_later(state, "stranger", NodeTrustOrigin.INVITED)
 
 
 @pytest.mark.parametrize("has_rented", [False, True])
@@ -157,10 +157,10 @@ def test_a_guest_of_release_0_2_is_invited_in_a_cluster_that_does_not_rent(has_r
     cluster = start_cluster(1, rents=has_rented)
     cluster.join(INVITED_BY_0_2, session=SESSION)
     cluster.do(HaltAll(by="owner", reason="two days pass"), after_s=2 * 86_400)
-    assert cluster.state.members[INVITED_BY_0_2].origin is NodeOrigin.INVITED
+    assert cluster.state.members[INVITED_BY_0_2].origin is NodeTrustOrigin.INVITED
     cluster.do(FINALIZE)
     cluster.do(TakeRole(role=RENTER, node="owner", session=1, lease_s=400.0))
-    assert cluster.state.members[INVITED_BY_0_2].origin is NodeOrigin.INVITED
+    assert cluster.state.members[INVITED_BY_0_2].origin is NodeTrustOrigin.INVITED
 
 
 def test_confirming_rentals_only_lowers_the_trust_of_guests_from_schema_1():
@@ -177,4 +177,4 @@ def test_confirming_rentals_only_lowers_the_trust_of_guests_from_schema_1():
 
 def test_schema_1_refuses_an_invitation_whose_name_would_mean_more_trust():
     with pytest.raises(NotFinalizedError):
-        start_cluster(1).do(Invite(node=RENTED, origin=NodeOrigin.INVITED, public_key=KEY, expires_at=2000))
+        start_cluster(1).do(Invite(node=RENTED, origin=NodeTrustOrigin.INVITED, public_key=KEY, expires_at=2000))

@@ -21,7 +21,7 @@ from managers.pipeline import EVALUATION, Pipeline
 from managers.promotion.result import PromotionResult
 from managers.promotion.tickets import PromotionRequest
 from managers.state.machine import StateMachine
-from p2p.api.admin.promotions import promotion_handlers
+from p2p.api.admin.promotions import promote_rollback_handlers
 from p2p.api.server import build_route_defs
 from p2p.client.promotion_client import PromotionClient
 from p2p.transport.server.error_responses import RequestError, error_middleware
@@ -63,7 +63,7 @@ async def node(name: str, root: Path, shared: Consensus, world: GauntletState) -
     pipeline = lone_pipeline(settings, folder, run, seat, LocalLauncher(folder.jobs, folder.logs), duty=EVALUATION)
     pipeline.promotions._read = world.read
     app = Application(middlewares=[error_middleware])
-    app.add_routes(build_route_defs(promotion_handlers(build_facade(pipeline))))
+    app.add_routes(build_route_defs(promote_rollback_handlers(build_facade(pipeline))))
     services = [asyncio.create_task(it.run(lambda: None)) for it in pipeline._build_services() if it.name in AT_WORK]
     try:
         async with TestClient(TestServer(app)) as client:
@@ -84,7 +84,7 @@ class Cluster:
     async def elect(self, leader: Node, term: int) -> None:
         for it in self.nodes:
             it.seat.leader_term = term if it is leader else None
-        await leader.pipeline._join_and_lead()
+        await leader.pipeline._join_and_claim_if_elected()
         self.leader = leader
 
     async def ask(self, method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:

@@ -103,7 +103,7 @@ def test_by_force_a_net_that_never_was_champion_is_promoted_by_hand(tmp_path: Pa
 
     status, ticket, learner = asked(tmp_path, nets, ask)
     assert (status, ticket["error"]) == (202, "")
-    assert (learner.champion, learner.reign.kind, learner.reign.reason) == (
+    assert (learner.champion, learner.current_reign.kind, learner.current_reign.reason) == (
         nets[2].sha256,
         "manual",
         "forced: I know it",

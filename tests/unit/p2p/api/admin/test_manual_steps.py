@@ -6,10 +6,10 @@ from pathlib import Path
 from aiohttp.test_utils import TestClient, TestServer
 from aiohttp.web import Application
 
-from managers.state.commands import Join, ReportDataCount
-from managers.state.records.learners import DataCount
+from managers.state.commands import Join, ReportSelfplayCount
+from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import TrainingTask
-from p2p.api.admin.manual_steps import training_handlers
+from p2p.api.admin.manual_steps import start_training_handlers
 from p2p.api.server import build_route_defs
 from p2p.transport.server.error_responses import error_middleware
 from ringrift_core.config.schema import Settings
@@ -24,14 +24,16 @@ def test_a_training_is_queued_before_it_is_due_and_only_once(tmp_path: Path):
         async with unstarted_node(Settings(node={"data_dir": tmp_path, "node_id": "here"})) as node:
             pipeline = node.pipeline
             app = Application(middlewares=[error_middleware])
-            app.add_routes(build_route_defs(training_handlers(build_facade(pipeline))))
+            app.add_routes(build_route_defs(start_training_handlers(build_facade(pipeline))))
             async with TestClient(TestServer(app)) as client:
                 none = await client.post("/admin/train", json=HEX8)
                 assert (none.status, "rows" in await none.text()) == (400, True)
                 assert (await client.post("/admin/train", json={"board_type": "hex9", "num_players": 2})).status == 400
                 await pipeline.node.proposer("TEST").propose(Join(node="here", session=1, cores=1))
-                count = DataCount(games=100, rows=500_000, newest_at=pipeline.node.clock())
-                await pipeline.node.proposer("TEST").propose(ReportDataCount(node="here", game="hex8_2p", count=count))
+                count = SelfplayCount(games=100, rows=500_000, newest_at=pipeline.node.clock())
+                await pipeline.node.proposer("TEST").propose(
+                    ReportSelfplayCount(node="here", game="hex8_2p", count=count)
+                )
                 assert (
                     pipeline.training.wait_reason(pipeline.consensus.state, "hex8_2p", pipeline.node.clock())
                     is not None

@@ -11,12 +11,12 @@ import pytest
 
 from managers.pipeline import Pipeline
 from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.net_importer import version_path
+from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.result import PromotionResult
 from managers.promotion.tickets import PromotionRequest, PromotionTicket, ticket_number
 from p2p.api.admin import net_path_translator
 from p2p.api.admin.net_path_translator import NOT_HERE_YET, OLD_LEADER_MESSAGE, NetPathTranslator
-from p2p.api.leader_forwarder import FORWARDED_BY, BodyTranslation
+from p2p.api.leader_forwarder import FORWARDED_BY, ForwardedBodyRewriters
 from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.commands.net import export_net_file
@@ -41,13 +41,13 @@ def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(net_path_translator, "INSTALL_S", 0.0)
 
 
-def follower(pipeline: Pipeline) -> tuple[FileCatalogue, Mapping[str, BodyTranslation]]:
+def follower(pipeline: Pipeline) -> tuple[FileCatalogue, Mapping[str, ForwardedBodyRewriters]]:
     """What a node has for others to fetch, and its translations."""
-    catalogue = FileCatalogue(pipeline.node.folder, pipeline.files.counter.shards, time.monotonic)
-    return catalogue, NetPathTranslator(build_facade(pipeline), catalogue).by_route
+    catalogue = FileCatalogue(pipeline.node.folder, pipeline.files.game_counter.shards, time.monotonic)
+    return catalogue, NetPathTranslator(build_facade(pipeline), catalogue).translations_by_route
 
 
-async def told(translation: BodyTranslation, body: Mapping[str, object]) -> Any:
+async def told(translation: ForwardedBodyRewriters, body: Mapping[str, object]) -> Any:
     return json.loads(await translation.request(json.dumps(body).encode()))
 
 
@@ -58,7 +58,7 @@ def test_the_leader_is_told_the_digest_of_a_file_and_may_fetch_it(tmp_path: Path
         catalogue, translations = follower(pipeline)
         order = await told(translations[route], {"model_path": MINE, **HEX8, "force": True})
         sha256 = Path(order["model_path"]).stem
-        assert order == {"model_path": version_path(sha256), **HEX8, "force": True}
+        assert order == {"model_path": model_path_for_digest(sha256), **HEX8, "force": True}
         assert catalogue.find_path(sha256) == tmp_path / MINE
         assert catalogue.read_chunk_digests(sha256) is not None
         with pytest.raises(RequestError, match=r"other\.pth: this file does not exist"):
@@ -118,7 +118,7 @@ def test_the_leader_fetches_a_net_first_from_the_node_that_hands_the_order_on(tm
             fetched.append((sha256, ConfigKey.parse(game), holder))
 
         pipeline.intake.inputs = SimpleNamespace(fetch_net=fetch)
-        body = {"model_path": version_path(ABSENT), **HEX8, "force": True, "reason": "I know it"}
+        body = {"model_path": model_path_for_digest(ABSENT), **HEX8, "force": True, "reason": "I know it"}
         answer = await client.post("/admin/promote", json=body, headers={FORWARDED_BY: "b"})
         ticket = await answer.json()
         assert (answer.status, ticket["number"], ticket["progress"]) == (202, ticket_number(ABSENT), "done")
@@ -149,7 +149,7 @@ def test_a_leader_of_an_earlier_version_is_named_as_the_reason(tmp_path: Path, n
 def test_a_dry_run_needs_its_file_on_the_node_that_was_called(tmp_path: Path, nets: list[SavedNet]):
     async def scenario(client: Client, pipeline: Pipeline) -> None:
         body = {"board_type": "HEX8", "num_players": "2", "dry_run": True, "reason": None}
-        for path, status in ((None, 200), ("expert", 200), (MINE, 404), (version_path(ABSENT), 404)):
+        for path, status in ((None, 200), ("expert", 200), (MINE, 404), (model_path_for_digest(ABSENT), 404)):
             assert (await post(client, "/admin/promote", {**body, "model_path": path}))[0] == status
         body["model_path"] = MINE
         with pytest.raises(RequestError, match="does not exist"):
@@ -168,7 +168,7 @@ def test_an_export_is_forwarded_and_promoted_as_a_standard_checkpoint(tmp_path: 
         _, ticket = await post(client, "/admin/promote", body)
         while ticket["progress"] != "done":
             _, ticket = await get(client, f"/admin/promote/{ticket['number']}")
-        assert forwarded["model_path"] == version_path(ticket["result"]["sha256"])
+        assert forwarded["model_path"] == model_path_for_digest(ticket["result"]["sha256"])
 
     asked(tmp_path, nets[:1], scenario)
     assert (tmp_path / f"models/canonical_{GAME}.pth").read_bytes().startswith(b"PK")

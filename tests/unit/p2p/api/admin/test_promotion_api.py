@@ -21,7 +21,7 @@ from managers.promotion.tickets import ticket_number
 from managers.state.commands import Promote
 from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer
-from p2p.api.admin.promotions import distribution_handlers, promotion_handlers
+from p2p.api.admin.promotions import distribute_champion_handlers, promote_rollback_handlers
 from p2p.api.server import build_route_defs
 from p2p.transport.server.error_responses import error_middleware
 from ringrift_core.config.schema import Settings
@@ -73,7 +73,10 @@ def asked(
             app = Application(middlewares=[error_middleware])
             app.add_routes(
                 build_route_defs(
-                    {**promotion_handlers(build_facade(pipeline)), **distribution_handlers(build_facade(pipeline))}
+                    {
+                        **promote_rollback_handlers(build_facade(pipeline)),
+                        **distribute_champion_handlers(build_facade(pipeline)),
+                    }
                 )
             )
             desk = asyncio.create_task(pipeline.promotion.run(lambda: None)) if serving else None

@@ -12,9 +12,9 @@ import pytest
 from managers.log.local_consensus import LocalConsensus
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.commands import Command, CommandPayload, HaltAll, Join, Leave, encode
+from managers.state.commands import CommandEnvelope, CommandPayload, HaltAll, Join, RemoveMember, encode
 from managers.state.machine import StateMachine
-from p2p.api.peer.consensus import non_voter_handlers
+from p2p.api.peer.consensus import watch_and_propose_handlers
 from p2p.consensus.nonvoter.replica import NonVoterConsensus, NonVoterTiming
 from p2p.consensus.nonvoter.watch_codec import COMPRESSED, SNAPSHOT, decode_response
 from p2p.consensus.nonvoter.watch_feed import WatchFeed
@@ -38,15 +38,17 @@ async def voter(
         walls = iter([WALL - slept_s])
         clock = SteadyClock(wall=lambda: next(walls, WALL), monotonic=lambda: 0.0)
         node = SimpleNamespace(
-            local=SimpleNamespace(consensus=consensus, observe_peer_time=clock.catch_up), clock=clock
+            local=SimpleNamespace(consensus=consensus, observe_peer_time=clock.catch_up_with_peer), clock=clock
         )
-        handlers = non_voter_handlers(node, SimpleNamespace(is_voter=serves, copy_holders=set()), feed, lambda: WALL)
+        handlers = watch_and_propose_handlers(
+            node, SimpleNamespace(is_voter=serves, copy_holders=set()), feed, lambda: WALL
+        )
         async with mesh.serving("v", handlers), mesh.calls("w") as calls:
             yield consensus, calls
 
 
 def command(body: CommandPayload, sequence: int, at: float = WALL) -> bytes:
-    return encode(Command(client="w/1/X", sequence=sequence, at=at, body=body))
+    return encode(CommandEnvelope(client="w/1/X", sequence=sequence, at=at, body=body))
 
 
 def test_a_worker_follows_and_writes_about_itself_over_http():
@@ -117,7 +119,7 @@ def test_a_voter_whose_clock_missed_a_sleep_accepts_a_command_with_the_time_of_i
     async def body() -> None:
         async with voter(slept_s=7200) as (consensus, calls):
             await calls.request(
-                "v", "POST", "/cluster/propose", command(Leave(node="w"), 1), timeout_s=5, bytes_max=9999
+                "v", "POST", "/cluster/propose", command(RemoveMember(node="w"), 1), timeout_s=5, bytes_max=9999
             )
             assert "w" not in consensus.state.members
 

@@ -158,10 +158,14 @@ def test_a_list_is_made_once_a_second():
             made.append(now[0])
             return len(made)
 
-        assert [await kept.get("a", make), await kept.get("a", make), await kept.get("b", make)] == [1, 1, 2]
+        assert [
+            await kept.get_or_compute("a", make),
+            await kept.get_or_compute("a", make),
+            await kept.get_or_compute("b", make),
+        ] == [1, 1, 2]
         now[0] += 1.0
-        assert await kept.get("a", make) == 3
-        assert await asyncio.gather(*(kept.get("c", make) for _ in range(5))) == [4] * 5
+        assert await kept.get_or_compute("a", make) == 3
+        assert await asyncio.gather(*(kept.get_or_compute("c", make) for _ in range(5))) == [4] * 5
 
     asyncio.run(run())
 

@@ -251,10 +251,10 @@ def test_a_client_that_has_gone_leaves_its_place_long_before_the_next_heartbeat(
         writer.write(b"GET /events HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n")
         assert found.streams is not None
         async with asyncio.timeout(20):
-            while found.streams.count == 0:  # noqa: ASYNC110 - nobody tells
+            while found.streams.open_count == 0:  # noqa: ASYNC110 - nobody tells
                 await asyncio.sleep(0.05)
             writer.transport.abort()
-            while found.streams.count > 0:  # noqa: ASYNC110 - nobody tells
+            while found.streams.open_count > 0:  # noqa: ASYNC110 - nobody tells
                 await asyncio.sleep(0.05)
         await runner.cleanup()
 
@@ -285,7 +285,7 @@ def test_all_streams_end_with_the_node():
             await message(answer)
             assert found.streams is not None
             await found.streams.close()
-            assert found.streams.count == 0
+            assert found.streams.open_count == 0
             async with asyncio.timeout(20):
                 await answer.content.read()
 

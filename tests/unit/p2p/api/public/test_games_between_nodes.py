@@ -11,8 +11,8 @@ from typing import Any
 from aiohttp import ClientSession
 
 from managers.files.file_ref import FileRef
-from managers.serving.play_process import PlayResponse
-from p2p.api.public.games import GamesApi
+from managers.serving.play_process import WorkerHttpResponse
+from p2p.api.public.games import GameLookupApi
 from p2p.transport.client.signed_calls import SignedClient
 from ringrift_core.game import Game
 from ringrift_core.play.__main__ import PlayRequestHandler
@@ -31,8 +31,8 @@ class InThisProcess:
 
     room: PlayRequestHandler
 
-    async def request(self, what: str, **arguments: object) -> PlayResponse:
-        return PlayResponse(*self.room.handle(json.loads(json.dumps({"do": what, **arguments}))))
+    async def request(self, what: str, **arguments: object) -> WorkerHttpResponse:
+        return WorkerHttpResponse(*self.room.dispatch_request(json.loads(json.dumps({"do": what, **arguments}))))
 
 
 @dataclass
@@ -41,7 +41,7 @@ class Peers:
 
     stems: Mapping[str, tuple[str, ...]]
 
-    def holders_by_stem(self, stem: str) -> tuple[str, ...]:
+    def holders_of_digest_prefix(self, stem: str) -> tuple[str, ...]:
         return self.stems.get(stem, ())
 
     def holders_by_digest(self, _kind: str) -> dict[str, list[tuple[str, FileRef]]]:
@@ -76,7 +76,7 @@ async def two_nodes(folder: Path, stems: Mapping[str, tuple[str, ...]]) -> Async
         here = FakeExchange(calls, Peers(stems), frozenset({THERE, GONE}))
         there = FakeExchange(back, Peers(stems), frozenset({HERE, GONE}))
         served: dict[str, Any] = {
-            node: GamesApi(InThisProcess(room(folder, node)), exchange, mesh).handlers  # type: ignore[arg-type]
+            node: GameLookupApi(InThisProcess(room(folder, node)), exchange, mesh).handlers  # type: ignore[arg-type]
             for node, exchange in ((HERE, here), (THERE, there))
         }
         async with (

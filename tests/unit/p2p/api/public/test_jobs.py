@@ -9,7 +9,7 @@ from managers.events.event_journal import EventJournal
 from managers.events.transition_events import derive_events
 from managers.jobs.job_log import RotatingJobLog
 from managers.report.status import JobActivity
-from managers.state.commands import Assign, Complete, Fail, Join, Start
+from managers.state.commands import Assign, Complete, Fail, Join, MarkJobStarted
 from managers.state.records.tasks import TrainingOutcome
 from p2p.api.public import logs
 from p2p.transport.client.signed_calls import CallRefusedError
@@ -24,7 +24,7 @@ def run_on(loop: StateBuilder, node: str, job: str) -> int:
     if node not in loop.state.members:
         loop.do(Join(node=node, session=1, cores=2))
     fence = loop.do(Assign(job=job, node=node, session=1)).seq
-    loop.do(Start(job=job, fence=fence))
+    loop.do(MarkJobStarted(job=job, fence=fence))
     return fence
 
 

@@ -10,7 +10,7 @@ from managers.cluster.heartbeats import NodeReport, NodesSnapshot
 from managers.cluster.machine_reports import OWN_VERSIONS, MachineCondition, MachineReport
 from managers.state.commands import Drain, Join, TakeRole
 from managers.state.records.members import LEADER
-from p2p.api.public.nodes import NodeRowCache, mark_self_row
+from p2p.api.public.nodes import NodeRowCache, mark_caller_row
 from p2p.transport.client.signed_calls import CallRefusedError
 from tests.support.builders.cluster_state import NODE, single_node
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
@@ -103,8 +103,8 @@ def test_the_leader_says_self_of_the_node_that_asks():
 
     async def run() -> None:
         rows = await NodeRowCache(door, lambda: 1000.0).get_rows()
-        assert [row.node_id for row in mark_self_row(rows, "b") if row.self] == ["b"]
-        assert [row.node_id for row in mark_self_row(rows, NODE) if row.self] == [NODE]
+        assert [row.node_id for row in mark_caller_row(rows, "b") if row.self] == ["b"]
+        assert [row.node_id for row in mark_caller_row(rows, NODE) if row.self] == [NODE]
 
     asyncio.run(run())
 

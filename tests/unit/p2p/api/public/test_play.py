@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from aiohttp.test_utils import make_mocked_request
 
-from p2p.api.public.play import PlayApi
+from p2p.api.public.play import HumanPlayApi
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from tests.support.builders.cluster_state import GAME, digest, single_node
 
@@ -20,7 +20,7 @@ def test_a_measured_rating_does_not_put_random_above_the_other_built_in_players(
     monkeypatch.setattr(type(loop.state), "learner", lambda *_: learner)
     monkeypatch.setattr("p2p.api.public.play.list_model_rows", lambda *_: ())
     node = SimpleNamespace(state=loop.state, registry=None)
-    handler = PlayApi(node, None, None).handlers["GET /play/players"]
+    handler = HumanPlayApi(node, None, None).handlers["GET /play/players"]
     found = json.loads(asyncio.run(handler(make_mocked_request("GET", f"/play/players?game={GAME}"))).body.decode())
     players = {it["who"]: it for it in found["players"]}
     assert [players[who]["elo"] for who in BUILT_IN_PLAYERS] == [it.elo for it in BUILT_IN_PLAYERS.values()]

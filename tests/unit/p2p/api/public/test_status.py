@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 from aiohttp import web
 
-from managers.deciders.scheduling.training_groups import group_conditions
+from managers.deciders.scheduling.training_groups import undersized_group_conditions
 from managers.report.diagnostics.advice import build_advice
 from managers.report.diagnostics.advice_records import Advice
 from managers.report.status_records import DaemonRow, NodeRow, NodeStatus
@@ -93,7 +93,9 @@ def test_a_node_without_a_leader_says_what_it_knows(
 
 def test_missing_helpers_are_reported_once_even_if_the_leader_is_too_old_to_know():
     cluster = SharedRun(schema=1)
-    own = build_advice(status(conditions=tuple(group_conditions(cluster.state, cluster.settings, cluster.now))))
+    own = build_advice(
+        status(conditions=tuple(undersized_group_conditions(cluster.state, cluster.settings, cluster.now)))
+    )
     for from_leader in (build_advice(status()), own):
         (line,) = merge_advice(from_leader, own, "gpu-2").advice
         assert "upgrade finalize" in line.why

@@ -13,11 +13,11 @@ import pytest
 from managers.log.local_consensus import LocalConsensus
 from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState, CommandResult
 from managers.state.commands import (
-    Command,
+    CommandEnvelope,
     CommandPayload,
     FinalizeUpgrade,
-    FoundCluster,
     HaltAll,
+    InitClusterId,
     Join,
     ResumeAll,
     SetVoters,
@@ -28,7 +28,7 @@ from managers.state.machine import StateMachine
 from managers.state.ports import BusyError
 from managers.state.records.members import LEADER
 from p2p.consensus.nonvoter import replica as following_module
-from p2p.consensus.nonvoter.replica import NonVoterConsensus, NonVoterTiming, NoVoterError, ProposeResponse
+from p2p.consensus.nonvoter.replica import NonVoterConsensus, NonVoterTiming, NoVoterReachedError, ProposeResponse
 from p2p.consensus.nonvoter.state_copy import read_state_copy
 from p2p.consensus.nonvoter.watch_codec import RecordBatch, WatchSnapshotChunk, decode_response
 from p2p.consensus.nonvoter.watch_codec import encode_response as form_of
@@ -88,7 +88,7 @@ class Voters:
 
     async def do(self, body: CommandPayload, client: str = "a") -> CommandResult:
         self.sequence += 1
-        command = Command(client=client, sequence=self.sequence, at=1000.0, body=body)
+        command = CommandEnvelope(client=client, sequence=self.sequence, at=1000.0, body=body)
         result = await self.consensus.propose(encode(command), SOON_S)
         assert result.accepted, result.reason
         return result
@@ -100,7 +100,7 @@ async def voters(*names: str, settings: WatchFeedLimits | None = None) -> AsyncI
     async with LocalConsensus(machine, None) as consensus:
         feeds = {name: WatchFeed(consensus, machine.dump, settings) for name in names}
         found = Voters(consensus, feeds)
-        await found.do(FoundCluster(cluster_id="c" * 32))
+        await found.do(InitClusterId(cluster_id="c" * 32))
         yield found
 
 
@@ -130,7 +130,7 @@ def joining(number: int) -> Join:
 
 
 def command(body: CommandPayload, sequence: int = 1) -> bytes:
-    return encode(Command(client="w/1/X", sequence=sequence, at=1000.0, body=body))
+    return encode(CommandEnvelope(client="w/1/X", sequence=sequence, at=1000.0, body=body))
 
 
 def test_a_follower_has_the_state_of_the_voters_to_the_byte():
@@ -463,7 +463,7 @@ def test_without_a_voter_a_node_does_not_begin():
     async def run() -> None:
         async with voters("v1") as found:
             found.down = {"v1"}
-            with pytest.raises(NoVoterError, match="v1: v1: it is down"):
+            with pytest.raises(NoVoterReachedError, match="v1: v1: it is down"):
                 async with following(found, NonVoterTiming(startup_s=0.05, pause_min_s=0.001)):
                     pass
 
@@ -567,7 +567,11 @@ def test_a_follower_does_not_stay_with_a_voter_that_missed_the_finalization(last
     async def run() -> None:
         async with voters("old") as stale, voters("new") as current:
             await current.consensus.propose(
-                encode(Command(version=2, client="b", sequence=1, at=1000.0, body=FinalizeUpgrade(schema_version=2))),
+                encode(
+                    CommandEnvelope(
+                        version=2, client="b", sequence=1, at=1000.0, body=FinalizeUpgrade(schema_version=2)
+                    )
+                ),
                 SOON_S,
             )
             current.feeds |= stale.feeds

@@ -10,13 +10,13 @@ from p2p.consensus.process.pipe_messages import (
     PART_BYTES,
     TO_CONTROL,
     TO_RAFT,
-    ControlHeartbeat,
+    ControlHeartbeatReply,
     ForwardedLogLine,
     InitialSnapshotChunk,
     InstallSnapshotChunk,
+    InvalidPipeMessageError,
     Message,
     PipeDecoder,
-    PipeError,
     ProposePayload,
     RaftPeer,
     RaftProcessFailed,
@@ -55,7 +55,7 @@ ORDERS: tuple[Message, ...] = (
     ProposePayload(1, b"body"),
     VoterChangeRequest(2, VoterChangeAction.ADD, "b"),
     VoterChangeRequest(3, VoterChangeAction.TRANSFER, None),
-    ControlHeartbeat(may_lead=False),
+    ControlHeartbeatReply(may_lead=False),
     ResyncFromLeader(),
     StopRaft(),
 )
@@ -92,7 +92,7 @@ def test_every_record_comes_out_as_it_went_in_whatever_the_pieces(table, message
 
 def test_a_record_of_the_other_direction_is_refused():
     for message in ORDERS[4:6]:
-        with pytest.raises(PipeError):
+        with pytest.raises(InvalidPipeMessageError):
             list(PipeDecoder(TO_CONTROL).feed(encode_message(message)))
 
 
@@ -121,20 +121,20 @@ def test_a_record_of_the_other_direction_is_refused():
     ],
 )
 def test_a_record_has_its_fields_and_types_and_no_others(values):
-    with pytest.raises(PipeError):
+    with pytest.raises(InvalidPipeMessageError):
         list(PipeDecoder(TO_RAFT).feed(frame(*values)))
 
 
 def test_what_is_no_array_is_refused():
     for content in (b"", b"\xc0", b"\x01", b"\xc1", b"\x91", b"\x91" * 2000, msgpack.packb({0: 1})):
-        with pytest.raises(PipeError):
+        with pytest.raises(InvalidPipeMessageError):
             decode_message(content, TO_RAFT)
 
 
 def test_a_frame_that_is_too_large_is_not_waited_for():
-    with pytest.raises(PipeError, match="a frame of"):
+    with pytest.raises(InvalidPipeMessageError, match="a frame of"):
         list(PipeDecoder(TO_RAFT).feed(LENGTH.pack(FRAME_BYTES_MAX + 1)))
-    with pytest.raises(PipeError, match="the maximum is"):
+    with pytest.raises(InvalidPipeMessageError, match="the maximum is"):
         encode_message(ProposePayload(1, bytes(FRAME_BYTES_MAX)))
 
 
@@ -150,10 +150,10 @@ def test_a_dump_travels_in_parts(size: int):
 def test_parts_of_two_dumps_do_not_mix_and_end_somewhere(monkeypatch):
     together = SnapshotAssembler()
     together.feed(RequestedSnapshotChunk(4, b"a", last=False))
-    with pytest.raises(PipeError, match="snapshot parts do not match"):
+    with pytest.raises(InvalidPipeMessageError, match="snapshot parts do not match"):
         together.feed(RequestedSnapshotChunk(5, b"b", last=True))
     monkeypatch.setattr(pipe_messages, "STATE_BYTES_MAX", 10)
-    with pytest.raises(PipeError):
+    with pytest.raises(InvalidPipeMessageError):
         SnapshotAssembler().feed(RequestedSnapshotChunk(4, bytes(11), last=False))
 
 

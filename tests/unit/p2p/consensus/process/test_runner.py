@@ -8,9 +8,9 @@ import pytest
 
 from p2p.consensus.process import runner
 from p2p.consensus.process.pipe_messages import (
-    ControlHeartbeat,
+    ControlHeartbeatReply,
     InstallSnapshotChunk,
-    PipeError,
+    InvalidPipeMessageError,
     ProposePayload,
     RaftPeer,
     RaftProcessHeartbeat,
@@ -35,7 +35,7 @@ from p2p.consensus.raft.effects import (
     SnapshotRequested,
     VoterStatus,
 )
-from p2p.consensus.raft.messages import WireError
+from p2p.consensus.raft.messages import InvalidMessageError
 from p2p.consensus.raft.timing import LAN, WAN
 from ringrift_core.errors import RulesError
 
@@ -66,7 +66,7 @@ class FakeRaft:
         found, self.effects = self.effects, []
         return found
 
-    def replay_state(self) -> list[RaftEffect]:
+    def tick_with_full_replay(self) -> list[RaftEffect]:
         return self.story
 
 
@@ -130,7 +130,7 @@ def test_effects_go_where_they_belong_in_their_order():
         LEADS,
         ProposalFailed(1, "no", maybe=False),
     ]
-    assert it.links.told == [("require_schema", 2), ("send", "b", b"frame")]
+    assert it.links.told == [("enforce_min_schema", 2), ("send", "b", b"frame")]
 
 
 def test_what_the_control_process_says_is_done():
@@ -172,13 +172,13 @@ def test_what_cannot_be_is_answered_with_a_reason():
 
 @pytest.mark.parametrize("message", [StopRaft(), StartRaft("c", "a", "k", "s", (), "lan", founded=False)])
 def test_what_comes_at_the_wrong_time_is_refused(message):
-    with pytest.raises(PipeError, match="received an unexpected"):
+    with pytest.raises(InvalidPipeMessageError, match="received an unexpected"):
         Parts().shell.handle_control_message(message)
 
 
 def test_a_frame_that_is_no_message_ends_its_connection_and_nothing_else():
     it = Parts()
-    it.raft.error = WireError("no message")
+    it.raft.error = InvalidMessageError("no message")
     it.shell.on_frame("b", b"garbage")
     assert it.links.told == [("disconnect", "b", "no message")]
 
@@ -195,7 +195,7 @@ def test_a_control_process_that_does_not_read_is_told_nothing_more_and_then_ever
     it = Parts()
     it.pipe.unread_bytes = runner.UNREAD_BYTES_MAX + 1
     assert it.tick(PayloadsCommitted(1, (b"1",)), LEADS, SendToPeer("b", b"frame")) == []
-    assert it.links.told == [("require_schema", 2), ("send", "b", b"frame")]
+    assert it.links.told == [("enforce_min_schema", 2), ("send", "b", b"frame")]
     it.shell.on_connected("c", 2)
     assert it.pipe.said == []  # no signs of life pile up either
     it.pipe.unread_bytes = 1
@@ -213,15 +213,15 @@ def test_a_voter_whose_control_process_does_not_answer_should_not_lead():
     it.raft.may_lead = True
     for _ in range(2):
         for _ in range(runner.MISSED_BEATS_MAX):
-            it.shell.check_control_alive()
+            it.shell.count_missed_heartbeat()
         assert it.raft.may_lead
-        it.shell.handle_control_message(ControlHeartbeat(may_lead=True))
+        it.shell.handle_control_message(ControlHeartbeatReply(may_lead=True))
     for _ in range(runner.MISSED_BEATS_MAX + 1):
-        it.shell.check_control_alive()
+        it.shell.count_missed_heartbeat()
     assert not it.raft.may_lead
-    it.shell.handle_control_message(ControlHeartbeat(may_lead=True))
+    it.shell.handle_control_message(ControlHeartbeatReply(may_lead=True))
     assert it.raft.may_lead
-    it.shell.handle_control_message(ControlHeartbeat(may_lead=False))
+    it.shell.handle_control_message(ControlHeartbeatReply(may_lead=False))
     assert not it.raft.may_lead
 
 
@@ -233,7 +233,7 @@ def test_of_groups_of_errors_the_first_is_told():
 def test_timeouts_follow_the_round_trips_without_flapping(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(runner, "ADAPT_S", 0)
     parts, round_trips_s = Parts(), [0.001, 0.03, 0.1, 0.03, 0.05, 0.001]
-    parts.links.measure_round_trip_s = lambda: round_trips_s.pop(0)
+    parts.links.longest_round_trip_s = lambda: round_trips_s.pop(0)
     with pytest.raises(IndexError):
-        asyncio.run(parts.shell.adapt_timing())
+        asyncio.run(parts.shell.adapt_timeouts_loop())
     assert parts.raft.done == [("set_timeouts", WAN), ("set_timeouts", LAN)]

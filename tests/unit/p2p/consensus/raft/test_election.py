@@ -16,9 +16,9 @@ class Voter(StartupVoteHold):
 
 def test_only_the_longest_log_of_all_voters_is_helped():
     it = Voter()
-    it.record_log_end("b", SHORT)
+    it.record_peer_log_end("b", SHORT)
     assert not it.allows_vote(LONG, VOTERS), "c may have more"
-    it.record_log_end("c", LONG)
+    it.record_peer_log_end("c", LONG)
     assert (it.allows_vote(SHORT, VOTERS), it.allows_vote(LONG, VOTERS)) == (False, True)
     assert it.min_safe_term(3) == 3
 

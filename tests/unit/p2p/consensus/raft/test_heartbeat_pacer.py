@@ -5,7 +5,7 @@ from p2p.consensus.raft.messages import (
     AppendEntries,
     AppendResponse,
     IdleHeartbeat,
-    LeaderAlive,
+    LeaderAliveRelay,
     PreVote,
     PreVoteResponse,
 )
@@ -20,7 +20,7 @@ def cycle(beats: HeartbeatPacer, now: float, message: AppendEntries = BEAT, sile
     """Who gets something in one round of the leader; all answer but `silent`."""
     got = []
     for peer in "bcd":
-        if (found := beats.choose_message(peer, message, GROUP, now)) is not None:
+        if (found := beats.throttle_heartbeat(peer, message, GROUP, now)) is not None:
             got.append(peer + ("." if isinstance(found, IdleHeartbeat) else ""))
             if peer != silent:
                 beats.record_response(peer)
@@ -55,7 +55,7 @@ def test_a_follower_that_does_not_answer_ends_the_rest():
     assert cycle(beats, 0.8, silent="b") == ["b", "c", "d"]
     assert cycle(beats, 0.9, silent="b") == ["b", "c", "d"]
     beats.remove_follower("b")
-    assert beats.choose_message("c", BEAT, GROUP, 1.0) is None
+    assert beats.throttle_heartbeat("c", BEAT, GROUP, 1.0) is None
 
 
 def test_an_older_release_gets_every_heartbeat():
@@ -68,7 +68,9 @@ def test_a_follower_tells_the_others_and_answers():
     hand.append(1, BASE)
     hand.effects.clear()
     assert hand.receive("b", IdleHeartbeat(1, 3, *BASE)) == [AppendResponse(1, 4, reset=False, success=True)]
-    assert [it for it in hand.sent() if isinstance(it, LeaderAlive)] == [LeaderAlive(1)]  # to c; d has no vote
+    assert [it for it in hand.sent() if isinstance(it, LeaderAliveRelay)] == [
+        LeaderAliveRelay(1)
+    ]  # to c; d has no vote
 
 
 def test_what_others_tell_puts_off_an_election_while_the_leader_is_known():
@@ -76,13 +78,13 @@ def test_what_others_tell_puts_off_an_election_while_the_leader_is_known():
     hand.append(1, BASE)
     for _ in range(8):
         hand.tick(0.5)
-        hand.receive("c", LeaderAlive(1))
+        hand.receive("c", LeaderAliveRelay(1))
     assert not [it for it in hand.sent() if isinstance(it, PreVote)]
     assert hand.receive("c", PreVote(7, 3, 0)) == [PreVoteResponse(7, 1, granted=False)]
     hand.raft.on_disconnected("b")
     for _ in range(4):
         hand.tick(0.5)
-        hand.receive("c", LeaderAlive(1))
+        hand.receive("c", LeaderAliveRelay(1))
     assert [it for it in hand.sent() if isinstance(it, PreVote)]
 
 
@@ -91,5 +93,5 @@ def test_an_earlier_term_puts_off_nothing():
     hand.append(2, BASE)
     for _ in range(4):
         hand.tick(0.5)
-        hand.receive("c", LeaderAlive(1))
+        hand.receive("c", LeaderAliveRelay(1))
     assert [it for it in hand.sent() if isinstance(it, PreVote)]

@@ -31,7 +31,7 @@ def writes(disk: FaultyDisk) -> int:
 
 def test_a_blank_store_has_no_base():
     store = opened(FaultyDisk())
-    assert store.is_empty
+    assert store.has_no_snapshot
     assert store.must_not_vote
     assert (store.voters, len(store), store.getCurrentTerm(), store.getVotedForNodeId()) == (None, 0, 0, None)
 

@@ -14,13 +14,13 @@ from p2p.consensus.raft.messages import (
     ForwardedCommand,
     ForwardResponse,
     InstallSnapshot,
+    InvalidMessageError,
     PreVote,
     PreVoteResponse,
     RaftMessage,
     RequestVote,
     TimeoutNow,
     VoteGranted,
-    WireError,
 )
 from p2p.consensus.raft.node import JOURNAL_BYTES_MAX, CompactionLimits, RaftNode
 from p2p.consensus.raft.snapshot import RaftSnapshot
@@ -212,18 +212,18 @@ def test_a_damaged_dump_is_refused(at):
     parts = dump_parts(NEWER, size=1 << 20)
     content = bytearray(parts[0].content)
     content[at % len(content)] ^= 1
-    with pytest.raises(WireError):
+    with pytest.raises(InvalidMessageError):
         hand.receive("b", InstallSnapshot(1, 0, last=True, content=bytes(content)))
-    assert hand.store.is_empty
+    assert hand.store.has_no_snapshot
 
 
 def test_a_dump_with_a_gap_is_dropped():
     hand = RaftHarness(blank=True)
     parts = dump_parts(NEWER)
     hand.receive("b", parts[0], *parts[2:])
-    assert hand.store.is_empty
+    assert hand.store.has_no_snapshot
     hand.receive("b", *parts)
-    assert not hand.store.is_empty
+    assert not hand.store.has_no_snapshot
 
 
 def test_no_part_of_a_dump_says_that_entries_here_are_agreed_on():
@@ -309,7 +309,7 @@ def test_retelling_begins_with_the_base_and_asks_again_for_the_dump():
         hand.tick()
     told = [
         it
-        for it in hand.raft.replay_state()
+        for it in hand.raft.tick_with_full_replay()
         if isinstance(it, SnapshotInstalled | PayloadsCommitted | SnapshotRequested)
     ]
     wanted = next(it for it in told if isinstance(it, SnapshotRequested)).version
@@ -444,5 +444,5 @@ def test_it_leads_when_its_leader_asks_it_to():
 @pytest.mark.parametrize("frame", [b"", b"\xc1", b"\x80", b"\x91\x05", b"\x91\x63", b"\x95" + bytes(5)])
 def test_what_is_no_message_is_refused(frame):
     hand = RaftHarness()
-    with pytest.raises(WireError):
+    with pytest.raises(InvalidMessageError):
         hand.raft.receive("b", frame)

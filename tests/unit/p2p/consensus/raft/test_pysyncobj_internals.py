@@ -73,7 +73,7 @@ def test_names_of_nodes_are_those_of_the_settings():
 def test_a_voter_without_the_substitutes_is_refused(monkeypatch):
     monkeypatch.setattr(syncobj, "createJournal", journal.createJournal)
     with pytest.raises(InvariantError, match="install"):
-        pysyncobj_patch.check_patched()
+        pysyncobj_patch.require_patched()
 
 
 def test_the_library_has_no_pickle_left():

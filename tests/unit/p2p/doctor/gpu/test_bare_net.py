@@ -10,9 +10,9 @@ import torch
 from p2p.doctor.gpu import bare_net
 from p2p.doctor.gpu.bare_net import (
     benchmark_net,
-    compare_with_cpu,
     explain_cuda_error,
     measure_training_speeds,
+    output_error_against_cpu,
     policy_softmax,
     write_random_net,
 )
@@ -47,7 +47,7 @@ def test_training_is_timed_in_each_precision(spec: NetBenchmarkSpec, monkeypatch
 
 def test_a_correct_device_is_within_the_tolerance(spec: NetBenchmarkSpec):
     key = ConfigKey.parse(GAME)
-    found = compare_with_cpu(key, load_checkpoint(spec.net).net, CPU)
+    found = output_error_against_cpu(key, load_checkpoint(spec.net).net, CPU)
     assert found["fp32"] < found["fp16"] < found["bf16"] < TOLERANCES["bf16"] / 2
 
 

@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from managers.runtime.condition import Severity
-from p2p.doctor.gpu.checks import check_all_gpus, has_usable_gpu
+from p2p.doctor.gpu.checks import assess_gpu_benchmark, has_usable_gpu
 from p2p.doctor.gpu.measurements import GpuBenchmarkReport
 from p2p.doctor.gpu.monitors import JobMonitor
-from p2p.doctor.gpu.workload_meter import memory_growth_per_net
+from p2p.doctor.gpu.workload_meter import memory_growth_per_net_swap
 
 GB = 10**9
 HEALTHY: dict[str, Any] = {
@@ -31,7 +31,7 @@ def found(changes: dict[str, dict[str, Any]], **machine: Any) -> GpuBenchmarkRep
 
 
 def test_a_healthy_gpu_passes():
-    lines = check_all_gpus(found({}))
+    lines = assess_gpu_benchmark(found({}))
     assert [(it.subject, it.severity) for it in lines] == [
         (f"GPU 0 {it}", Severity.INFO) for it in ("net", "selfplay", "training")
     ]
@@ -114,7 +114,7 @@ def test_each_fault_is_named_with_its_figure_and_what_to_do(
     changes: dict[str, Any], machine: dict[str, Any], check: str, text: str, advice: str
 ):
     measured = found(changes, **machine)
-    failed = {it.subject: it for it in check_all_gpus(measured) if it.severity is Severity.CRITICAL}
+    failed = {it.subject: it for it in assess_gpu_benchmark(measured) if it.severity is Severity.CRITICAL}
     line = failed[f"GPU 0 {check}"]
     assert (line.message[: len(text)], line.remedy[: len(advice)]) == (text, advice)
     assert failed.keys() <= {f"GPU 0 {check}", "GPU 0 selfplay"}
@@ -124,13 +124,13 @@ def test_each_fault_is_named_with_its_figure_and_what_to_do(
 def test_cores_that_do_not_divide_evenly_are_no_lack_of_memory():
     one = found({"selfplay": {"jobs": 5, "busy_share": 0.5, "cores_busy": 5.0}})
     three = one.model_copy(update={"gpus": one.gpus * 3})
-    assert {it.message.partition(":")[0] for it in check_all_gpus(three) if it.subject == "GPU 0 cause"} == {
+    assert {it.message.partition(":")[0] for it in assess_gpu_benchmark(three) if it.subject == "GPU 0 cause"} == {
         "5 cores are not enough for this GPU"
     }
 
 
 def test_without_a_reported_load_the_speed_of_the_net_alone_counts():
-    lines = check_all_gpus(found({"selfplay": {"busy_share": None, "per_s": 190_000, "cores_busy": 15.0}}))
+    lines = assess_gpu_benchmark(found({"selfplay": {"busy_share": None, "per_s": 190_000, "cores_busy": 15.0}}))
     assert lines[1].message.startswith("about 50% busy, judging by its speed, with 16 jobs: 190,000 positions/s")
     assert (lines[1].severity, lines[2].subject) == (Severity.CRITICAL, "GPU 0 cause")
 
@@ -138,15 +138,15 @@ def test_without_a_reported_load_the_speed_of_the_net_alone_counts():
 def test_a_net_that_does_not_compute_is_the_only_fault():
     trouble = "PyTorch 2.13.0+cpu is built without CUDA; reinstall it"
     measured = found({"net": {"trouble": trouble}})
-    (line,) = check_all_gpus(measured)
+    (line,) = assess_gpu_benchmark(measured)
     assert (line.subject, line.message) == ("GPU 0 net", f"H100: {trouble}")
     assert not has_usable_gpu(measured)
 
 
 def test_a_machine_without_a_usable_gpu_says_why():
-    (line,) = check_all_gpus(GpuBenchmarkReport(trouble="the NVIDIA driver was upgraded; restart the machine"))
+    (line,) = assess_gpu_benchmark(GpuBenchmarkReport(trouble="the NVIDIA driver was upgraded; restart the machine"))
     assert line.message == "the NVIDIA driver was upgraded; restart the machine"
-    assert check_all_gpus(GpuBenchmarkReport())[0].message == "this machine has no NVIDIA GPU; see nvidia-smi"
+    assert assess_gpu_benchmark(GpuBenchmarkReport())[0].message == "this machine has no NVIDIA GPU; see nvidia-smi"
     assert not has_usable_gpu(GpuBenchmarkReport())
 
 
@@ -177,7 +177,7 @@ SHARING = {
     ],
 )
 def test_sharing_and_memory_growth_are_reported(changes, check, level, words):
-    lines = {line.subject: line for line in check_all_gpus(found({"": {"sharing": SHARING | changes}}))}
+    lines = {line.subject: line for line in assess_gpu_benchmark(found({"": {"sharing": SHARING | changes}}))}
     line = lines.pop(f"GPU 0 {check}")
     assert line.severity == level
     assert words in f"{line.message}; {line.remedy}"
@@ -194,7 +194,7 @@ def test_sharing_and_memory_growth_are_reported(changes, check, level, words):
     ],
 )
 def test_the_limit_on_selfplay_jobs_is_named(limit, words):
-    lines = check_all_gpus(found({"selfplay": {"jobs": 1, "busy_share": 0.2, "limit": limit}}))
+    lines = assess_gpu_benchmark(found({"selfplay": {"jobs": 1, "busy_share": 0.2, "limit": limit}}))
     assert words in next(line.message for line in lines if line.subject == "GPU 0 cause")
 
 
@@ -203,13 +203,13 @@ def test_the_limit_on_selfplay_jobs_is_named(limit, words):
     [([90, 80, 70, 60], 10), ([90, 20, 20, 20], 0), ([90, 80, 95, 70], 10), ([90, 80], None), ([None] * 4, None)],
 )
 def test_only_memory_that_most_nets_take_counts_as_growth(free_bytes, growth):
-    assert memory_growth_per_net(free_bytes) == growth
+    assert memory_growth_per_net_swap(free_bytes) == growth
 
 
 def test_memory_that_paused_jobs_return_and_take_again_is_not_growth():
-    assert memory_growth_per_net([100, 340, 280, 220]) == 0
-    assert memory_growth_per_net([200, 100, 340, 280, 220], skipped=2) == 0
-    assert memory_growth_per_net([100, 90, 80, 70, 70, 70], skipped=3) == 0
+    assert memory_growth_per_net_swap([100, 340, 280, 220]) == 0
+    assert memory_growth_per_net_swap([200, 100, 340, 280, 220], skipped=2) == 0
+    assert memory_growth_per_net_swap([100, 90, 80, 70, 70, 70], skipped=3) == 0
 
 
 @pytest.mark.parametrize(

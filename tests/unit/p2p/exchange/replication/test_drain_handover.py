@@ -35,10 +35,10 @@ class Files:
             self.cluster.join(name)
         node = StubNode(self.cluster, "b", settings=Settings())
         parts = SimpleNamespace(node=node, catalogue=self, peers=self, fetcher=self, live_nodes=lambda: self.alive)
-        parts.policy, parts.table = SimpleNamespace(is_audited=lambda _: False), SimpleNamespace(rejected={})
+        parts.policy, parts.table = SimpleNamespace(is_audited_guest=lambda _: False), SimpleNamespace(rejected={})
         self.handover = DrainHandover(parts, None)  # type: ignore[arg-type]
 
-    async def contents(self) -> object:
+    async def current_snapshot(self) -> object:
         """Of the catalogue."""
         return SimpleNamespace(refs=tuple(self.files.get("b", ())))
 
@@ -46,7 +46,7 @@ class Files:
         """At the manifests."""
 
     @property
-    def champions(self) -> dict[str, dict[str, str]]:
+    def installed_champions(self) -> dict[str, dict[str, str]]:
         return {node: {} for node in self.files if node != "b"}
 
     def holders_by_digest(self, kind: FileKind, among: object = None) -> dict[str, list[tuple[str, FileRef]]]:

@@ -17,7 +17,7 @@ def test_each_of_a_thousand_nodes_keeps_one_other_and_reads_three_lists():
     found = keepers()
     assert set(found) == set(found.values()) == NODES
     assert all(node != keeper for node, keeper in found.items())
-    assert {len(LiveNodes(node, NODES, on_ring=NODES).neighbours) for node in sorted(SOME)[:10]} == {3}
+    assert {len(LiveNodes(node, NODES, on_ring=NODES).polled_neighbours) for node in sorted(SOME)[:10]} == {3}
 
 
 @pytest.mark.parametrize("kinds", [{"draining": SOME}, {"guests": SOME, "spot": SOME}, {"on_ring": NODES - SOME}])
@@ -41,4 +41,4 @@ def test_a_guest_keeps_the_copies_of_the_only_other_node():
 
 
 def test_the_first_upgraded_node_still_reads_all_lists():
-    assert LiveNodes("n0", NODES, on_ring=frozenset({"n0"})).neighbours == NODES - {"n0"}
+    assert LiveNodes("n0", NODES, on_ring=frozenset({"n0"})).polled_neighbours == NODES - {"n0"}

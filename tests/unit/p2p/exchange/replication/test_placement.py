@@ -3,7 +3,12 @@
 from collections import Counter
 
 from managers.files.file_ref import FileRef
-from p2p.exchange.replication.placement import LiveNodes, choose_replica_nodes, fit_shards_to_quota, shards_to_replicate
+from p2p.exchange.replication.placement import (
+    LiveNodes,
+    choose_replica_nodes,
+    fit_shards_to_quota,
+    missing_assigned_shards,
+)
 
 NODES = frozenset("abcdefgh")
 DIGESTS = [f"{number:064x}" for number in range(400)]
@@ -77,20 +82,20 @@ def test_two_copies_on_nodes_that_may_vanish_are_not_enough_where_another_stays(
 def test_a_node_wants_what_it_should_keep_and_lacks_the_newest_first():
     alive = LiveNodes("b", frozenset("ab"))
     known = {sha256: [("a", ref(sha256, at=number))] for number, sha256 in enumerate(DIGESTS[:5])}
-    wanted = shards_to_replicate(known, {DIGESTS[1]}, alive)
+    wanted = missing_assigned_shards(known, {DIGESTS[1]}, alive)
     assert [it.sha256 for it in wanted] == [DIGESTS[4], DIGESTS[3], DIGESTS[2], DIGESTS[0]]
 
 
 def test_nobody_wants_what_lies_on_enough_nodes():
     known = {sha256: [("a", ref(sha256)), ("c", ref(sha256, own=False))] for sha256 in DIGESTS}
-    assert shards_to_replicate(known, (), LiveNodes("b", frozenset("abc"))) == []
+    assert missing_assigned_shards(known, (), LiveNodes("b", frozenset("abc"))) == []
 
 
 def test_what_has_lost_a_copy_is_wanted_again():
     alive = frozenset("bcd")
     for sha256 in DIGESTS:
         known = {sha256: [("d", ref(sha256, own=False))]}
-        assert any(shards_to_replicate(known, (), LiveNodes(node, alive)) for node in "bc")
+        assert any(missing_assigned_shards(known, (), LiveNodes(node, alive)) for node in "bc")
 
 
 def test_the_newest_that_fit_are_fetched_and_the_oldest_make_room():

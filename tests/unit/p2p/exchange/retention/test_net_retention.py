@@ -16,7 +16,7 @@ from p2p.exchange.retention.net_eviction import choose_evicted_nets, unneeded_ne
 from p2p.exchange.retention.net_retention import NetRetention
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from ringrift_core.config.sections import ExchangeSettings
+from ringrift_core.config.sections import FileExchangeSettings
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.storage import make_folder
 from tests.support.builders.cluster_state import GAME, StateBuilder, digest, selfplay, single_node
@@ -55,7 +55,7 @@ def test_the_oldest_are_deleted_beyond_the_quota_and_all_when_the_disk_is_nearly
     folder = NodeFolder(tmp_path)
     registry = ModelRegistry(folder.models)
     make_folder(registry.files.versions)
-    with registry._index.write() as rows:
+    with registry._index.write_transaction() as rows:
         for number in range(1, 10):  # the state does not know the last one: a person has put it there
             version = build_model_version(digest(number), MB)
             at = version.registered_at + timedelta(hours=number)
@@ -63,7 +63,7 @@ def test_the_oldest_are_deleted_beyond_the_quota_and_all_when_the_disk_is_nearly
             rows.add_version(replace(version, version=number, registered_at=at, stage=stage), "a test")
             registry.files.blob_path(digest(number)).write_bytes(b"net")
     settings = Settings(
-        node=NodeSettings(data_dir=tmp_path, disk_floor_gb=2), exchange=ExchangeSettings(nets_gb=quota_mb / 1000)
+        node=NodeSettings(data_dir=tmp_path, disk_floor_gb=2), exchange=FileExchangeSettings(nets_gb=quota_mb / 1000)
     )
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=int(free_gb * 1e9)))
     retention = NetRetention(StubNode(loop, settings=settings, folder=folder))

@@ -10,8 +10,8 @@ import pytest
 from managers.files.file_ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
-from managers.state.commands import ReportDataCount
-from managers.state.records.learners import DataCount
+from managers.state.commands import ReportSelfplayCount
+from managers.state.records.learners import SelfplayCount
 from p2p.exchange.retention import shard_retention
 from p2p.exchange.retention.shard_retention import ShardRetention, find_expired_shards
 from ringrift_core.config.node_section import NodeSettings
@@ -62,11 +62,13 @@ def test_old_games_are_deleted_only_when_the_disk_gets_full(
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=int(free_gb * 1e9)))
     cluster = single_node()
     cluster.do(
-        ReportDataCount(game=GAME, node=next(iter(cluster.state.members)), count=DataCount(games=1, rows=250_000))
+        ReportSelfplayCount(
+            game=GAME, node=next(iter(cluster.state.members)), count=SelfplayCount(games=1, rows=250_000)
+        )
     )
     node = StubNode(cluster, settings=settings, folder=folder)
     kept = ShardRetention(
-        SimpleNamespace(node=node, table=table, peers=Peers(), policy=SimpleNamespace(is_audited=lambda _: False))
+        SimpleNamespace(node=node, table=table, peers=Peers(), policy=SimpleNamespace(is_audited_guest=lambda _: False))
     )
     asyncio.run(kept.run_pass())
     assert len(refs_in(folder)) == left

@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from p2p.exchange.messages import ChunkList, ManifestPage
+from p2p.exchange.messages import ChunkDigestList, ManifestPage
 from p2p.transport.client.signed_calls import CallRefusedError, NodeRequest, SignedClient
 from p2p.transport.server.acceptor import create_limited_runner
 from p2p.transport.server.connection_slots import ConnectionLimits
@@ -72,7 +72,7 @@ def test_chunks_and_manifest_say_what_is_held(holder: FileHolder):
 
     async def test(calls: SignedClient, _url: str) -> None:
         _, _, body = await got(calls, f"/blobs/{blobs[0].sha256}/chunks")
-        assert ChunkList.model_validate_json(body) == ChunkList(size_bytes=1, chunks=(blobs[0].sha256,))
+        assert ChunkDigestList.model_validate_json(body) == ChunkDigestList(size_bytes=1, chunks=(blobs[0].sha256,))
         page = ManifestPage.model_validate_json((await got(calls, f"/manifest?kind=shard&game={GAME}"))[2])
         assert [ref.sha256 for ref in page.refs] == [blob.sha256 for blob in reversed(blobs)]
         assert (page.total, page.next, page.champions) == (3, None, {GAME: "c" * 64})
@@ -171,7 +171,7 @@ def test_a_broken_connection_to_somebody_else_is_a_fault_of_ours(caplog: pytest.
 
 def test_a_file_that_is_gone_since_is_missing(holder: FileHolder):
     blob = write_fake_shard(holder.folder.shards(GAME), b"games").blob
-    holder.catalogue.read_contents()
+    holder.catalogue.scan_if_stale()
     (holder.folder.shards(GAME) / f"{blob.sha256[:16]}.npz").unlink()
 
     async def test(calls: SignedClient, _url: str) -> None:

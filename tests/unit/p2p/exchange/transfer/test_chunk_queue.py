@@ -3,21 +3,21 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2p.exchange.transfer.chunk_queue import ChunkQueue
+from p2p.exchange.transfer.chunk_queue import ChunkRequestScheduler
 
 
 def test_runs_come_from_the_front_without_what_is_here():
-    queue = ChunkQueue(8, {2}, 4)
+    queue = ChunkRequestScheduler(8, {2}, 4)
     assert [queue.assign_chunks(name, 1) for name in "abc"] == [range(2), range(3, 7), range(7, 8)]
 
 
 def test_the_end_is_shared_between_the_holders():
-    queue = ChunkQueue(6, (), 8)
+    queue = ChunkRequestScheduler(6, (), 8)
     assert [queue.assign_chunks(name, 3) for name in "abc"] == [range(2), range(2, 4), range(4, 5)]
 
 
 def test_an_idle_holder_gets_the_last_of_what_a_busy_one_has_not_brought():
-    queue = ChunkQueue(4, (), 4)
+    queue = ChunkRequestScheduler(4, (), 4)
     assert queue.assign_chunks("slow", 1) == range(4)
     queue.mark_received(0)
     assert queue.assign_chunks("fast", 2) == range(3, 4)
@@ -29,7 +29,7 @@ def test_an_idle_holder_gets_the_last_of_what_a_busy_one_has_not_brought():
 
 
 def test_what_a_holder_leaves_is_free_again_but_for_what_others_are_asked_for():
-    queue = ChunkQueue(4, (), 4)
+    queue = ChunkRequestScheduler(4, (), 4)
     queue.assign_chunks("a", 1)
     queue.assign_chunks("b", 2)  # the last two of them
     queue.requeue_undelivered("a")
@@ -43,7 +43,7 @@ ACTIONS = st.lists(st.tuples(st.sampled_from("abc"), st.sampled_from(["take", "b
 def test_whatever_happens_one_holder_that_stays_brings_all(
     count: int, have: set[int], run_max: int, actions: list[tuple[str, str]]
 ):
-    queue = ChunkQueue(count, have, run_max)
+    queue = ChunkRequestScheduler(count, have, run_max)
     asked: dict[str, list[int]] = {}
     for holder, action in actions:
         if action == "take" and not asked.get(holder):

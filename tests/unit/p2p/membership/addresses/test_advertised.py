@@ -5,7 +5,7 @@ import pytest
 from p2p.membership.addresses.advertised import (
     advertised_addresses,
     candidate_addresses,
-    own_addresses,
+    own_address_aliases,
     own_raft_address,
 )
 from ringrift_core.config.node_section import NodeSettings, default_node_id
@@ -63,7 +63,7 @@ def test_a_rented_container_has_the_others_try_what_its_provider_says(
     assert candidate_addresses(node, ()) == (() if address is None else (address,))
     assert advertised_addresses(node, None) == (address or f"{default_node_id()}:8770",)
     assert advertised_addresses(node, ()) == ()
-    assert (address in own_addresses(node)) == (address is not None)
+    assert (address in own_address_aliases(node)) == (address is not None)
 
 
 def test_a_non_voter_has_no_raft_address():

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 
 from managers.state.commands import Join
-from p2p.membership.addresses.monitor import FAILURES_NEEDED, HEALTHY_SKIPS, AddressMonitor
+from p2p.membership.addresses.monitor import FAILURES_NEEDED, HEALTHY_SKIPS, OwnAddressMonitor
 from p2p.membership.addresses.reachability import DialBackRequest, DialBackResponse
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from ringrift_core.config.node_section import NodeSettings
@@ -27,7 +27,9 @@ class Others:
         self.asked: list[str] = []
         self.kept: list[tuple[str, ...]] = []
         node = NodeSettings(host="0.0.0.0", node_id="a")
-        self.watch = AddressMonitor(node, node_key("a").text, self, self.cluster, self.keep, SimpleNamespace(parked=0))
+        self.watch = OwnAddressMonitor(
+            node, node_key("a").text, self, self.cluster, self.keep, SimpleNamespace(parked=0)
+        )
 
     async def keep(self, addresses: tuple[str, ...]) -> None:
         self.kept.append(addresses)
@@ -52,7 +54,7 @@ class Others:
     def look(self, times: int) -> None:
         async def run() -> None:
             for _ in range(times):
-                await self.watch.check_addresses()
+                await self.watch.check_own_reachability()
 
         asyncio.run(run())
 
@@ -77,20 +79,20 @@ def test_a_node_that_nobody_reaches_says_what_to_type_until_somebody_does():
     others = Others("b")
     others.reach["b"] = ()
     others.look(FAILURES_NEEDED)
-    (remark,) = (condition.summary for condition in others.watch.conditions)
+    (remark,) = (condition.summary for condition in others.watch.health_conditions)
     assert f"at {OLD}" in remark
     assert "--advertise HOST:PORT" in remark
     assert not others.watch.moved.is_set()
     others.reach["b"] = (OLD,)
     others.look(1)
-    assert others.watch.conditions == ()
+    assert others.watch.health_conditions == ()
 
 
 def test_who_cannot_try_says_nothing_about_an_address_and_is_asked_less_and_less_often():
     others = Others("b", "c")
     others.reach["b"] = None  # of an earlier version; c is down
     others.look(20)
-    assert (others.watch.conditions, others.kept) == ((), [])
+    assert (others.watch.health_conditions, others.kept) == ((), [])
     assert len(others.asked) == 2 * 5  # at the looks 1, 3, 6, 10 and 15
 
 

@@ -12,9 +12,9 @@ from p2p.membership.addresses.reachability import (
     DialBackService,
     KeyProof,
     KeyProofRequest,
-    gather_reached_addresses,
     is_valid_proof,
-    list_dial_candidates,
+    list_dial_back_addresses,
+    merge_dial_back_results,
     rank_by_frequency,
     sign_key_proof,
 )
@@ -64,7 +64,7 @@ def trials(network: Network, *known: str) -> DialBackService:
 def test_nobody_is_sent_elsewhere_than_to_the_caller_and_to_known_addresses(
     caller: str, named: tuple[str, ...], known: tuple[str, ...], tried: tuple[str, ...]
 ):
-    assert list_dial_candidates(form(*named), caller, known) == tried
+    assert list_dial_back_addresses(form(*named), caller, known) == tried
 
 
 def test_a_proof_is_good_for_one_nonce_and_one_key():
@@ -106,15 +106,15 @@ def test_what_most_have_reached_comes_first_and_who_cannot_try_does_not_count():
         raise PeerError("it runs another version of RingRift", "not_found")
 
     async def run() -> None:
-        assert await gather_reached_addresses(
+        assert await merge_dial_back_results(
             [answer("x:1"), older(), answer("y:1", "x:1"), answer("y:1"), answer("y:1")]
         ) == (
             "y:1",
             "x:1",
         )
-        assert await gather_reached_addresses([answer(), older()]) == ()
-        assert await gather_reached_addresses([older()]) is None
-        assert await gather_reached_addresses([]) is None
+        assert await merge_dial_back_results([answer(), older()]) == ()
+        assert await merge_dial_back_results([older()]) is None
+        assert await merge_dial_back_results([]) is None
 
     asyncio.run(run())
     assert rank_by_frequency([("x:1", "y:1"), ("y:1", "x:1")]) == ("x:1", "y:1")

@@ -6,24 +6,24 @@ import numpy as np
 
 from p2p.membership.join.bootstrap import (
     AdoptedClusterId,
-    AdoptionSaved,
+    AdoptedIdSaved,
     BootstrapEffect,
     BootstrapEvent,
     BootstrapInput,
     BootstrapResult,
-    BootstrapRole,
     BootstrapTick,
     BootstrapTiming,
     CheckReachability,
     ClusterBootstrap,
+    ClusterIdProposed,
     FinishBootstrap,
+    FoundOrJoin,
     NodeInfo,
     PeerQueryFailed,
     PeerResponded,
-    ProposalReceived,
     QueryPeer,
     ReachabilityChecked,
-    SaveAdoption,
+    SaveAdoptedId,
     SendNodeInfo,
 )
 
@@ -77,7 +77,7 @@ class BootstrapSim:
             if self.lives.get(name) is not life:
                 return  # it has crashed meanwhile
             match effect:
-                case SaveAdoption(adoption):
+                case SaveAdoptedId(adoption):
                     if self.rng.random() < self.crash:
                         del self.lives[name]
                         return
@@ -85,7 +85,7 @@ class BootstrapSim:
                     if self.rng.random() < self.crash:
                         del self.lives[name]
                         return
-                    self.step(name, AdoptionSaved(adoption))
+                    self.step(name, AdoptedIdSaved(adoption))
                 case QueryPeer(address, adoption):
                     self.ask(name, address, adoption)
                 case SendNodeInfo(ticket, card):
@@ -124,12 +124,12 @@ class BootstrapSim:
             return self.lives[address].node_info
         self.tickets += 1
         ticket = self.tickets
-        self.step(address, ProposalReceived(adoption, ticket, f"{name}:1"))
+        self.step(address, ClusterIdProposed(adoption, ticket, f"{name}:1"))
         return self.responses.pop(ticket, None)
 
     def enter(self, name: str, entry: BootstrapResult) -> None:
         del self.lives[name]
-        if entry.kind is BootstrapRole.FOUNDER:
+        if entry.kind is FoundOrJoin.FOUNDER:
             if self.rng.random() < self.crash:
                 return  # before its log was written
             assert self.founded.setdefault(entry.cluster_id, name) == name, "founded by two"

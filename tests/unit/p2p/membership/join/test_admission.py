@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from managers.cluster.machine_reports import OWN_VERSIONS, PROTOCOL
-from managers.state.commands import FoundCluster, Join, SetVoters
+from managers.state.commands import InitClusterId, Join, SetVoters
 from p2p.auth.node_key import NodeKey
 from p2p.auth.refusal import Refusal
 from p2p.membership.join.admission import PEER_RATE, JoinRefusedError, JoinRequest, JoinResponse, sign_join_request
@@ -44,7 +44,7 @@ class Cluster:
     nonces: int = 0
 
     def __post_init__(self) -> None:
-        self.commanded.do(FoundCluster(cluster_id="c" * 32))
+        self.commanded.do(InitClusterId(cluster_id="c" * 32))
         self.commanded.do(VOTER)
         self.admission = build_admission(self.commanded, "v", lambda: self.wall, self)
 

@@ -8,22 +8,22 @@ from hypothesis import strategies as st
 from p2p.membership.join.bootstrap import (
     NOBODY_REACHED,
     AdoptedClusterId,
-    AdoptionSaved,
+    AdoptedIdSaved,
     BootstrapInput,
     BootstrapResult,
-    BootstrapRole,
     BootstrapTick,
     CheckReachability,
     ClusterBootstrap,
+    ClusterIdProposed,
     FinishBootstrap,
+    FoundOrJoin,
     NodeContact,
     NodeInfo,
     PeerQueryFailed,
     PeerResponded,
-    ProposalReceived,
     QueryPeer,
     ReachabilityChecked,
-    SaveAdoption,
+    SaveAdoptedId,
     SendNodeInfo,
     bootstrap_quorum,
 )
@@ -155,8 +155,8 @@ OWN = AdoptedClusterId(cluster_id="9" * 32, proposer="b")
 def test_a_proposer_gives_its_id_up_for_a_cluster_that_there_is():
     node = blank("a:1", adopted=OWN)
     kept = AdoptedClusterId(cluster_id="1" * 32, proposer="a")
-    assert node.step(0.0, heard("a", cluster="1" * 32)) == [SaveAdoption(kept)]
-    assert isinstance(node.step(0.1, AdoptionSaved(kept))[0], FinishBootstrap)
+    assert node.step(0.0, heard("a", cluster="1" * 32)) == [SaveAdoptedId(kept)]
+    assert isinstance(node.step(0.1, AdoptedIdSaved(kept))[0], FinishBootstrap)
 
 
 def test_of_two_proposers_the_one_with_the_larger_name_gives_up():
@@ -164,58 +164,56 @@ def test_of_two_proposers_the_one_with_the_larger_name_gives_up():
         AdoptedClusterId(cluster_id="1" * 32, proposer="a"),
         AdoptedClusterId(cluster_id="2" * 32, proposer="c"),
     )
-    assert blank("a:1", expect=3, adopted=OWN).step(0.0, heard("a", smaller)) == [SaveAdoption(smaller)]
+    assert blank("a:1", expect=3, adopted=OWN).step(0.0, heard("a", smaller)) == [SaveAdoptedId(smaller)]
     assert not [
-        it for it in blank("c:1", expect=3, adopted=OWN).step(0.0, heard("c", larger)) if isinstance(it, SaveAdoption)
+        it for it in blank("c:1", expect=3, adopted=OWN).step(0.0, heard("c", larger)) if isinstance(it, SaveAdoptedId)
     ]
 
 
 def test_an_id_that_is_founded_with_this_answer_is_not_given_up():
     smaller = AdoptedClusterId(cluster_id="1" * 32, proposer="a")
     node = blank("a:1", "d:1", expect=2, adopted=OWN)
-    assert node.step(0.0, heard("d", OWN)) == [FinishBootstrap(BootstrapResult(BootstrapRole.FOUNDER, "9" * 32))]
-    assert not [it for it in node.step(0.1, heard("a", smaller)) if isinstance(it, SaveAdoption)]
+    assert node.step(0.0, heard("d", OWN)) == [FinishBootstrap(BootstrapResult(FoundOrJoin.FOUNDER, "9" * 32))]
+    assert not [it for it in node.step(0.1, heard("a", smaller)) if isinstance(it, SaveAdoptedId)]
 
 
 def test_whoever_adopted_an_id_that_its_proposer_gave_up_is_free():
     other = AdoptedClusterId(cluster_id="3" * 32, proposer="a")
     node = blank("p:1", adopted=X)
-    assert node.step(0.0, heard("p", other)) == [SaveAdoption(other)]
+    assert node.step(0.0, heard("p", other)) == [SaveAdoptedId(other)]
     joins = blank("p:1", adopted=X)
     assert joins.step(0.0, heard("p", cluster="3" * 32)) == [
-        SaveAdoption(AdoptedClusterId(cluster_id="3" * 32, proposer="p"))
+        SaveAdoptedId(AdoptedClusterId(cluster_id="3" * 32, proposer="p"))
     ]
     silent = blank("p:1", "a:1", adopted=X)
-    assert not [it for it in silent.step(0.0, heard("a", cluster="3" * 32)) if isinstance(it, SaveAdoption)]
+    assert not [it for it in silent.step(0.0, heard("a", cluster="3" * 32)) if isinstance(it, SaveAdoptedId)]
 
 
 def test_who_has_not_heard_all_its_peers_waits_before_it_proposes():
     node = blank("c:1", "a:1")
     node.step(0.0, BootstrapTick())
     node.step(0.1, PeerQueryFailed("a:1", "down"))
-    assert not [it for it in node.step(0.2, heard("c")) if isinstance(it, SaveAdoption)]
+    assert not [it for it in node.step(0.2, heard("c")) if isinstance(it, SaveAdoptedId)]
     node.step(4.0, heard("c"))
-    assert [it for it in node.step(5.3, heard("c")) if isinstance(it, SaveAdoption)]
+    assert [it for it in node.step(5.3, heard("c")) if isinstance(it, SaveAdoptedId)]
 
 
 def test_alone_a_node_founds_at_once_after_its_id_is_kept():
     node = blank(expect=1)
-    assert node.step(0.0, BootstrapTick()) == [SaveAdoption(AdoptedClusterId(cluster_id="9" * 32, proposer="b"))]
+    assert node.step(0.0, BootstrapTick()) == [SaveAdoptedId(AdoptedClusterId(cluster_id="9" * 32, proposer="b"))]
     assert node.step(0.0, BootstrapTick()) == []
     adoption = AdoptedClusterId(cluster_id="9" * 32, proposer="b")
-    assert node.step(0.0, AdoptionSaved(adoption)) == [
-        FinishBootstrap(BootstrapResult(BootstrapRole.FOUNDER, "9" * 32))
-    ]
+    assert node.step(0.0, AdoptedIdSaved(adoption)) == [FinishBootstrap(BootstrapResult(FoundOrJoin.FOUNDER, "9" * 32))]
 
 
 def test_an_id_is_kept_before_it_is_answered_and_the_second_one_is_not_taken():
     node = blank("a:1")
-    assert node.step(0.0, ProposalReceived(X, 1)) == [SaveAdoption(X)]
-    assert node.step(0.0, ProposalReceived(Y, 2)) == []
+    assert node.step(0.0, ClusterIdProposed(X, 1)) == [SaveAdoptedId(X)]
+    assert node.step(0.0, ClusterIdProposed(Y, 2)) == []
     assert node.node_info.adopted is None
-    answers = [it for it in node.step(0.0, AdoptionSaved(X)) if isinstance(it, SendNodeInfo)]
+    answers = [it for it in node.step(0.0, AdoptedIdSaved(X)) if isinstance(it, SendNodeInfo)]
     assert [(it.ticket, it.info.adopted) for it in answers] == [(1, X), (2, X)]
-    assert blank("a:1", adopted=X).step(0.0, ProposalReceived(Y, 3))[0] == SendNodeInfo(
+    assert blank("a:1", adopted=X).step(0.0, ClusterIdProposed(Y, 3))[0] == SendNodeInfo(
         3, blank("a:1", adopted=X).node_info
     )
 
@@ -225,10 +223,10 @@ def test_a_cluster_that_a_peer_is_in_is_joined_and_not_another_one_founded():
     node.step(0.0, BootstrapTick())
     node.step(0.1, PeerQueryFailed("c:1", "down"))
     kept = AdoptedClusterId(cluster_id="1" * 32, proposer="a")
-    assert node.step(0.2, heard("a", cluster="1" * 32)) == [SaveAdoption(kept)]
+    assert node.step(0.2, heard("a", cluster="1" * 32)) == [SaveAdoptedId(kept)]
     contact = NodeContact(node="a", address="a:1")
-    assert node.step(0.3, AdoptionSaved(kept)) == [
-        FinishBootstrap(BootstrapResult(BootstrapRole.FOLLOWER, "1" * 32, (contact,)))
+    assert node.step(0.3, AdoptedIdSaved(kept)) == [
+        FinishBootstrap(BootstrapResult(FoundOrJoin.FOLLOWER, "1" * 32, (contact,)))
     ]
 
 
@@ -250,30 +248,30 @@ def test_a_node_that_nobody_reaches_proposes_in_the_name_of_a_peer_and_tells_it(
     assert node.step(0.1, heard("c")) == [CheckReachability()]
     assert not [it for it in node.step(0.2, BootstrapTick()) if not isinstance(it, QueryPeer)], "it is tried once"
     theirs = AdoptedClusterId(cluster_id="9" * 32, proposer="c")
-    assert node.step(0.3, ReachabilityChecked(reached=False)) == [SaveAdoption(theirs)]
-    node.step(0.4, AdoptionSaved(theirs))
+    assert node.step(0.3, ReachabilityChecked(reached=False)) == [SaveAdoptedId(theirs)]
+    node.step(0.4, AdoptedIdSaved(theirs))
     assert node.step(2.0, BootstrapTick()) == [QueryPeer("c:1", theirs), QueryPeer("d:1")]
 
 
 def test_who_asks_for_the_proposed_id_counts_although_it_is_not_reached():
     node = blank("a:1")
     theirs = AdoptedClusterId(cluster_id="1" * 32, proposer="b")
-    assert node.step(0.0, ProposalReceived(theirs, 1, "a:1")) == [SaveAdoption(theirs)]
-    assert not [it for it in node.step(0.1, AdoptionSaved(theirs)) if isinstance(it, FinishBootstrap)]
+    assert node.step(0.0, ClusterIdProposed(theirs, 1, "a:1")) == [SaveAdoptedId(theirs)]
+    assert not [it for it in node.step(0.1, AdoptedIdSaved(theirs)) if isinstance(it, FinishBootstrap)]
     for address in ("", "x:1"):
         assert not [
-            it for it in node.step(1.0, ProposalReceived(theirs, 2, address)) if isinstance(it, FinishBootstrap)
+            it for it in node.step(1.0, ClusterIdProposed(theirs, 2, address)) if isinstance(it, FinishBootstrap)
         ], "not in the list"
-    assert node.step(1.1, ProposalReceived(theirs, 3, "a:1"))[-1] == FinishBootstrap(
-        BootstrapResult(BootstrapRole.FOUNDER, "1" * 32)
+    assert node.step(1.1, ClusterIdProposed(theirs, 3, "a:1"))[-1] == FinishBootstrap(
+        BootstrapResult(FoundOrJoin.FOUNDER, "1" * 32)
     )
 
 
 def test_nobody_proposes_before_every_peer_has_answered_or_was_missed():
     node = blank("c:1", "d:1")
     node.step(0.0, BootstrapTick())
-    assert not [it for it in node.step(0.1, heard("c")) if isinstance(it, SaveAdoption)]
-    assert [it for it in node.step(0.2, heard("d")) if isinstance(it, SaveAdoption)]
+    assert not [it for it in node.step(0.1, heard("c")) if isinstance(it, SaveAdoptedId)]
+    assert [it for it in node.step(0.2, heard("d")) if isinstance(it, SaveAdoptedId)]
 
 
 def test_what_is_waited_for_is_said():
@@ -297,7 +295,9 @@ def test_a_node_of_the_same_name_is_found_out_and_counts_for_nobody():
     node = blank("x:1", expect=2)
     node.step(0.0, BootstrapTick())
     assert not [
-        it for it in node.step(0.1, PeerResponded("x:1", NodeInfo(node="b", life=LIFE))) if isinstance(it, SaveAdoption)
+        it
+        for it in node.step(0.1, PeerResponded("x:1", NodeInfo(node="b", life=LIFE)))
+        if isinstance(it, SaveAdoptedId)
     ]
     assert node.name_conflict_address == "x:1"
     assert blank("b:1").name_conflict_address is None
@@ -324,12 +324,12 @@ def test_a_majority_of_the_list_and_this_node_is_expected(peers: int, said: int 
 
 def test_a_node_that_expects_zero_joins_a_cluster_but_never_helps_to_found_one():
     worker = blank("p:1", "q:1", node="a", expect=0)
-    events = (heard("p"), heard("q"), ProposalReceived(X, 1), BootstrapTick())
+    events = (heard("p"), heard("q"), ClusterIdProposed(X, 1), BootstrapTick())
     effects = [effect for second in range(60) for event in events for effect in worker.step(second, event)]
     assert {type(effect) for effect in effects} == {QueryPeer, SendNodeInfo}
-    assert worker.step(60, heard("p", cluster=X.cluster_id)) == [SaveAdoption(X)]
-    worker.step(60, AdoptionSaved(X))
-    assert worker.result.kind is BootstrapRole.FOLLOWER
+    assert worker.step(60, heard("p", cluster=X.cluster_id)) == [SaveAdoptedId(X)]
+    worker.step(60, AdoptedIdSaved(X))
+    assert worker.result.kind is FoundOrJoin.FOLLOWER
 
 
 @pytest.mark.parametrize("seed", range(10))

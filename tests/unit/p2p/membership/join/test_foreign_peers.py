@@ -26,10 +26,10 @@ def test_a_peer_of_this_cluster_is_asked_again_after_a_while_and_any_other_at_ea
     peers = Peers(here=OWN, there=OTHER, new=None)
     watch = ForeignPeerMonitor("me", tuple(peers.cluster_ids), SimpleNamespace(state=ClusterState(cluster_id=OWN)))
     for _ in range(SETTLED_POLLS):
-        asyncio.run(watch.check_peers(peers))
-        (remark,) = (condition.summary for condition in watch.conditions)
+        asyncio.run(watch.check_peer_cluster_ids(peers))
+        (remark,) = (condition.summary for condition in watch.health_conditions)
         assert "the peer there (there) is in the cluster bbb" in remark
     assert [peers.asked.count(it) for it in peers.cluster_ids] == [1, SETTLED_POLLS, SETTLED_POLLS]
     peers.cluster_ids["here"] = OTHER
-    asyncio.run(watch.check_peers(peers))
-    assert len(watch.conditions) == 2
+    asyncio.run(watch.check_peer_cluster_ids(peers))
+    assert len(watch.health_conditions) == 2

@@ -6,12 +6,12 @@ import pytest
 
 from managers.log.log_files import FolderInUseError
 from managers.machine.node_folder import NodeFolder
-from managers.state.commands import FoundCluster
+from managers.state.commands import InitClusterId
 from p2p.auth.node_key import decode_base64url, load_or_create_key
 from p2p.membership.join.bootstrap import NodeContact
 from p2p.membership.join.guest_tokens import create_join_token, list_tokens, redeem_join_token
 from p2p.membership.join.stored_membership import CONTACTS_FACT
-from p2p.membership.repair.leave_cluster import prepare_leave
+from p2p.membership.repair.leave_cluster import lock_and_plan_leave
 from p2p.membership.repair.stopped_node import (
     GUEST_FACT,
     NAME_FACT,
@@ -30,7 +30,7 @@ CONTACT = NodeContact(node="a", address="198.51.100.7:8770")
 
 def test_a_token_is_good_for_one_member(tmp_path: Path):
     cluster = StateBuilder()
-    cluster.do(FoundCluster(cluster_id=ID))
+    cluster.do(InitClusterId(cluster_id=ID))
     record, token = create_join_token(cluster.state, [CONTACT], until=cluster.now + 60)
     cluster.do(record)
     assert [(it.node, it.until, it.token) for it in list_tokens(cluster.state).tokens] == [
@@ -46,7 +46,7 @@ def test_a_token_is_good_for_one_member(tmp_path: Path):
     assert list_tokens(cluster.state).tokens == ()
     with pytest.raises(RingriftError, match="has already used this folder"):
         redeem_join_token(tmp_path, token)
-    with prepare_leave(tmp_path) as found:
+    with lock_and_plan_leave(tmp_path) as found:
         assert found.cluster_id == ID
     assert facts[GUEST_FACT]
 

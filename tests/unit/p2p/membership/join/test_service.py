@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from managers.cluster.machine_reports import OWN_VERSIONS, PROTOCOL
-from managers.state.commands import FoundCluster, Join
+from managers.state.commands import InitClusterId, Join
 from p2p.auth.node_key import NodeKey
 from p2p.auth.refusal import Refusal
 from p2p.membership.join.admission import JoinAdmission, JoinRefusedError, JoinRequest, JoinResponse
@@ -15,14 +15,14 @@ from p2p.membership.join.bootstrap import (
     AdoptedClusterId,
     BootstrapInput,
     BootstrapResult,
-    BootstrapRole,
     BootstrapTiming,
     ClusterBootstrap,
+    FoundOrJoin,
     NodeContact,
     NodeInfo,
 )
 from p2p.membership.join.peer_client import PeerError
-from p2p.membership.join.service import RETRY_AFTER_FAILURE_S, JoiningNode, JoinService
+from p2p.membership.join.service import RETRY_AFTER_FAILURE_S, JoinDependencies, JoinService
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.admission import build_admission
@@ -59,7 +59,7 @@ class Net:
     async def propose_cluster_id(self, address: str, adoption: AdoptedClusterId, own: str) -> NodeInfo:
         if address not in self.services or address[:-2] in self.hidden:
             return await self.fetch_node_info(address)
-        return await self.services[address].handle_proposal(adoption, own)
+        return await self.services[address].handle_id_proposal(adoption, own)
 
     async def request_join(self, address: str, form: JoinRequest) -> JoinResponse:
         if address not in self.members:
@@ -74,7 +74,7 @@ class Net:
     def member(self, name: str) -> StateBuilder:
         """A member of a cluster, at its address."""
         cluster = StateBuilder()
-        cluster.do(FoundCluster(cluster_id="c" * 32))
+        cluster.do(InitClusterId(cluster_id="c" * 32))
         cluster.do(Join(node=name, session=1, cores=1, public_key=node_key(name).text, addresses=(f"{name}:1",)))
         self.members[f"{name}:1"] = build_admission(cluster, name, lambda: WALL)
         return cluster
@@ -104,7 +104,7 @@ class Net:
             return name not in self.hidden
 
         nonces = iter(range(1, 1000))
-        newcomer = JoiningNode(
+        newcomer = JoinDependencies(
             key=key,
             build_record=record,
             session=session,
@@ -139,7 +139,7 @@ def test_three_nodes_agree_on_one_id_and_the_first_one_founds():
         net = Net()
         others = [asyncio.ensure_future(net.enter(name, *PEERS)) for name in ("b", "c")]
         entry = await net.enter("a", *PEERS)
-        assert (entry.kind, entry.cluster_id) == (BootstrapRole.FOUNDER, "61" * 16)
+        assert (entry.kind, entry.cluster_id) == (FoundOrJoin.FOUNDER, "61" * 16)
         assert net.disks["a"].cluster_id == entry.cluster_id
         assert any(net.disks[name].cluster_id == entry.cluster_id for name in ("b", "c") if name in net.disks)
         for task in others:
@@ -154,7 +154,7 @@ def test_a_server_founds_the_cluster_with_a_laptop_that_it_does_not_reach():
         net = Net(hidden={"a"})
         laptop = asyncio.ensure_future(net.enter("a", "a:1", "s:1"))
         entry = await net.enter("s", "a:1", "s:1")
-        assert entry.kind is BootstrapRole.FOUNDER
+        assert entry.kind is FoundOrJoin.FOUNDER
         assert net.disks["a"] == net.disks["s"] == AdoptedClusterId(cluster_id=entry.cluster_id, proposer="s")
         laptop.cancel()
         await asyncio.gather(laptop, return_exceptions=True)
@@ -168,7 +168,7 @@ def test_a_node_is_let_in_by_the_cluster_that_it_finds():
         cluster = net.member("m")
         entry = await net.enter("a", "m:1", "x:1")
         contact = NodeContact(node="m", address="m:1")
-        assert entry == BootstrapResult(BootstrapRole.FOLLOWER, "c" * 32, (contact,), 1)
+        assert entry == BootstrapResult(FoundOrJoin.FOLLOWER, "c" * 32, (contact,), 1)
         assert net.disks["a"].cluster_id == "c" * 32
         assert net.admitted["a"] == ((contact,), 1)
         assert cluster.state.members["a"].public_key == node_key("a").text
@@ -192,7 +192,7 @@ def test_what_passes_is_waited_for_and_what_does_not_ends_the_node_with_the_reas
         net = Net()
         net.member("m")
         net.refusals = [Refusal("too_many_wishes", 503, "try again later"), Refusal("clock_off", 401, "60 s apart")]
-        assert (await net.enter("a", "m:1")).kind is BootstrapRole.FOLLOWER
+        assert (await net.enter("a", "m:1")).kind is FoundOrJoin.FOLLOWER
         assert "for a member to admit it: m:1: try again later" in net.said
         net.refusals = [Refusal("other_key", 409, "another node is also called b: --node-id")]
         with pytest.raises(PeerError, match="--node-id"):
@@ -218,9 +218,9 @@ def test_a_proposal_is_answered_when_it_is_on_the_disk():
         await asyncio.sleep(1.0)
         adoption = AdoptedClusterId(cluster_id="d" * 32, proposer="a")
         assert "b" not in net.disks
-        card = await net.services["b:1"].handle_proposal(adoption)
+        card = await net.services["b:1"].handle_id_proposal(adoption)
         assert card.adopted == net.disks["b"] == adoption
-        other = await net.services["b:1"].handle_proposal(AdoptedClusterId(cluster_id="e" * 32, proposer="c"))
+        other = await net.services["b:1"].handle_id_proposal(AdoptedClusterId(cluster_id="e" * 32, proposer="c"))
         assert other.adopted == adoption
         waiting.cancel()
         await asyncio.gather(waiting, return_exceptions=True)
@@ -255,8 +255,8 @@ def test_who_was_let_in_in_vain_says_why_and_waits_before_it_asks_again():
         net.member("m")
         entering = asyncio.ensure_future(net.enter("n", "m:1", hindered="no voter tells the state: m: down"))
         await asyncio.sleep(RETRY_AFTER_FAILURE_S / 2)
-        assert net.said == [net.services["n:1"].waits_for] == ["no voter tells the state: m: down"]
+        assert net.said == [net.services["n:1"].wait_reason] == ["no voter tells the state: m: down"]
         assert net.admitted == {}
-        assert (await entering).kind is BootstrapRole.FOLLOWER
+        assert (await entering).kind is FoundOrJoin.FOLLOWER
 
     run_virtual(run())

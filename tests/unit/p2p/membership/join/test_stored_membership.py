@@ -12,8 +12,8 @@ from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.state.cluster_state import ClusterState
 from p2p.auth.node_key import load_or_create_key
 from p2p.membership.join.stored_membership import CLUSTER_ID_FACT
-from p2p.node.data_folder import open_stopped_state
-from p2p.node.orchestrator import open_node
+from p2p.node.data_folder import open_stopped_node_state
+from p2p.node.orchestrator import run_node_without_http
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
@@ -27,7 +27,7 @@ def life(folder: Path) -> ClusterState:
     """The state of a node that was started and ended."""
 
     async def run() -> ClusterState:
-        async with open_node(settings_of(folder), duty=REQUESTED_PROMOTIONS) as node:
+        async with run_node_without_http(settings_of(folder), duty=REQUESTED_PROMOTIONS) as node:
             return node.pipeline.consensus.state
 
     return asyncio.run(run())
@@ -35,7 +35,7 @@ def life(folder: Path) -> ClusterState:
 
 def recovered(folder: Path) -> ClusterState:
     async def run() -> ClusterState:
-        async with open_stopped_state(settings_of(folder)) as consensus:
+        async with open_stopped_node_state(settings_of(folder)) as consensus:
             return consensus.state
 
     return asyncio.run(run())

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.events.catalog import make_event
+from managers.events.catalog import make_event_by_name
 from managers.events.event_router import EventRouter
 from managers.state.ports import BusyError
 from p2p.membership.liveness.event_broadcast import EVENTS_PER_NODE_MAX, EventBroadcaster
@@ -43,7 +43,7 @@ class Receiver:
 
     def event(self, node: str, number: int = 1, *, source: str = "", at: float = WALL) -> BroadcastEvent:
         """What a node sends that has published an event."""
-        event = make_event("LOOP_HALTED", {"reason": "a test", "by": node}, source or node, at)
+        event = make_event_by_name("LOOP_HALTED", {"reason": "a test", "by": node}, source or node, at)
         return self.seal(node).sign_event(event.model_copy(update={"event_id": f"{node}/1700000000000/{number}"}))
 
     @property
@@ -97,7 +97,7 @@ def test_nobody_speaks_in_the_name_of_another_or_for_another_time():
 
 def test_no_event_has_a_date_that_pages_cannot_show():
     with pytest.raises(RulesError, match="at: Input should be less than"):
-        make_event("LOOP_RESUMED", {}, "a", ENDLESS)
+        make_event_by_name("LOOP_RESUMED", {}, "a", ENDLESS)
 
 
 def test_events_of_nodes_of_an_earlier_version_arrive():

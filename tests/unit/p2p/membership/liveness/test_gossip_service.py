@@ -9,7 +9,7 @@ from functools import partial
 from managers.events.event import Event
 from managers.events.event_router import EventRouter
 from managers.jobs.job_manager import NodeIdentity
-from managers.state.commands import Leave
+from managers.state.commands import RemoveMember
 from p2p.api.peer.heartbeat_and_gossip import gossip_handlers
 from p2p.gossip.member_record import MemberHealth, NodeMetadata
 from p2p.gossip.timing_profile import LAN
@@ -60,7 +60,7 @@ class Node:
     @property
     def heard(self) -> set[str]:
         """Whom it hears."""
-        return {node for node, it in self.gossip.observations().items() if it.is_alive}
+        return {node for node, it in self.gossip.member_observations().items() if it.is_alive}
 
 
 until = partial(waiting.until, limit_s=20.0)
@@ -86,7 +86,9 @@ def test_members_find_each_other_and_hear_what_is_new():
     async def test(one: Node, others: list[Node]) -> None:
         assert all(it.gossip.get_addresses("a") == ("a:8770",) for it in others)
         one.about = replace(one.about, health=MemberHealth.DEGRADED, cause="paused")
-        await until(lambda: all(it.gossip.observations()["a"].health_text == "degraded: paused" for it in others))
+        await until(
+            lambda: all(it.gossip.member_observations()["a"].health_text == "degraded: paused" for it in others)
+        )
 
     run(test)
 
@@ -126,7 +128,7 @@ def test_an_event_that_a_program_publishes_reaches_subscribers_on_all_nodes_once
 def test_who_is_removed_is_left_by_all():
     async def test(one: Node, others: list[Node]) -> None:
         assert one.gossip.connected_peers()
-        one.mesh.cluster.do(Leave(node="a"))
+        one.mesh.cluster.do(RemoveMember(node="a"))
         await until(lambda: not any("a" in it.gossip.connected_peers() for it in others))
 
     run(test)
@@ -135,10 +137,10 @@ def test_who_is_removed_is_left_by_all():
 def test_a_service_that_ends_says_so_and_may_begin_again():
     async def test(one: Node, others: list[Node]) -> None:
         await one.end()
-        await until(lambda: all(it.gossip.observations()["a"].has_left for it in others))
+        await until(lambda: all(it.gossip.member_observations()["a"].has_left for it in others))
         one.begin()
         await until(lambda: all("a" in it.heard for it in others) and len(one.heard) == len(others))
-        assert "NodeDuplicated" not in {condition.type for condition in one.gossip.conditions}
+        assert "NodeDuplicated" not in {condition.type for condition in one.gossip.health_conditions}
 
     run(test)
 

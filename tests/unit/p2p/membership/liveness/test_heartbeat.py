@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from pydantic import ValidationError
 
-from managers.cluster.heartbeats import NodeReport, RunningJob
+from managers.cluster.heartbeats import NodeReport, ReportedRunningJob
 from managers.cluster.leader_summary import LeaderSummary
 from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, MachineReport, NodeGpus
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
@@ -15,12 +15,19 @@ from managers.log.local_consensus import LocalConsensus
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.bounds import OUT_OF_BOUNDS
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.commands import Command, CommandPayload, FoundCluster, Join, TakeRole, encode
+from managers.state.commands import CommandEnvelope, CommandPayload, InitClusterId, Join, TakeRole, encode
 from managers.state.machine import StateMachine
 from managers.state.records.members import LEADER
 from managers.state.records.settings import ClusterSettings
 from p2p.api.peer.heartbeat_and_gossip import heartbeat_handlers
-from p2p.membership.liveness.heartbeat import BAD_BODY, PATH, Clocks, HeartbeatResponse, HeartbeatSender, HeartbeatTimes
+from p2p.membership.liveness.heartbeat import (
+    BAD_BODY,
+    PATH,
+    Clocks,
+    HeartbeatResponse,
+    HeartbeatSender,
+    RoundTripAndSkew,
+)
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from tests.support.nodes.in_process_mesh import WALL, InProcessMesh
 from tests.support.nodes.lone_node import StubNode
@@ -67,7 +74,7 @@ class Cluster:
     async def do(self, *bodies: CommandPayload) -> None:
         for body in bodies:
             self.sequence += 1
-            command = Command(client="a", sequence=self.sequence, at=1000.0, body=body)
+            command = CommandEnvelope(client="a", sequence=self.sequence, at=1000.0, body=body)
             assert (await self.consensus.propose(encode(command), SOON_S)).accepted
 
     async def request(
@@ -108,13 +115,13 @@ def run(test: Callable[[Cluster, HeartbeatSender], Awaitable[None]]) -> None:
         async with LocalConsensus(StateMachine(), None) as consensus:
             cluster, loop = Cluster(consensus), asyncio.get_running_loop()
 
-            def report(measured: HeartbeatTimes) -> NodeReport:
+            def report(measured: RoundTripAndSkew) -> NodeReport:
                 return NodeReport(
                     session=1,
                     versions=OWN_VERSIONS,
                     round_trip_s=measured.round_trip_s,
                     clock_ahead_s=measured.clock_ahead_s,
-                    jobs=(RunningJob(job="j", fence=1, word=MEASURED),),
+                    jobs=(ReportedRunningJob(job="j", fence=1, word=MEASURED),),
                     gpus=GPUS,
                     machine=MACHINE,
                     conditions=(Condition(type=ConditionType.DISK_FILLING, message="soon"),),
@@ -132,7 +139,7 @@ def run(test: Callable[[Cluster, HeartbeatSender], Awaitable[None]]) -> None:
                 is_calm=lambda: cluster.calm,
             )
             await cluster.do(
-                FoundCluster(cluster_id="c" * 32), *(Join(node=it, session=1, cores=1) for it in ("w", "v", "u"))
+                InitClusterId(cluster_id="c" * 32), *(Join(node=it, session=1, cores=1) for it in ("w", "v", "u"))
             )
             await test(cluster, heartbeat)
 

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 import pytest
 
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Leave, SetVoters
-from p2p.membership.liveness.removal_detector import MembershipStatus, RemovalDetector
+from managers.state.commands import RemoveMember, SetVoters
+from p2p.membership.liveness.removal_detector import MembershipStatus, OwnRemovalDetector
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from tests.support.builders.cluster_state import StateBuilder
 
@@ -31,8 +31,8 @@ class Others:
             raise CallRefusedError(node, 401, self.codes[node], "no", {})
         raise UnreachableError(node, "it is down")
 
-    def watch(self, forget_after_s: float = HOUR_S) -> RemovalDetector:
-        return RemovalDetector("n", self, lambda: forget_after_s, lambda: self.now)
+    def watch(self, forget_after_s: float = HOUR_S) -> OwnRemovalDetector:
+        return OwnRemovalDetector("n", self, lambda: forget_after_s, lambda: self.now)
 
 
 def state(*, member: bool = True) -> ClusterState:
@@ -41,11 +41,11 @@ def state(*, member: bool = True) -> ClusterState:
         cluster.join(node)
     cluster.do(SetVoters(voters=("a", "b", "c")))
     if not member:
-        cluster.do(Leave(node="n"))
+        cluster.do(RemoveMember(node="n"))
     return cluster.state
 
 
-def looks(watch: RemovalDetector, found: ClusterState, trouble: str = "") -> MembershipStatus:
+def looks(watch: OwnRemovalDetector, found: ClusterState, trouble: str = "") -> MembershipStatus:
     return asyncio.run(watch.check_membership(found, trouble))
 
 
@@ -65,7 +65,7 @@ def test_the_state_says_that_a_node_was_removed():
 
 def test_a_guest_that_is_removed_before_its_first_check_notices():
     watch = Others().watch()
-    watch.record_contact()
+    watch.mark_known_to_cluster()
     assert looks(watch, state(member=False)) is MembershipStatus.REMOVED
 
 

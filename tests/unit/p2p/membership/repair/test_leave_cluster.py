@@ -11,8 +11,8 @@ from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
 from p2p.cli.node import app
 from p2p.membership.join.bootstrap import AdoptedClusterId
-from p2p.membership.join.stored_membership import CLUSTER_ID_FACT, save_adoption
-from p2p.membership.repair.leave_cluster import lock_pending_adoption
+from p2p.membership.join.stored_membership import CLUSTER_ID_FACT, save_adopted_id
+from p2p.membership.repair.leave_cluster import lock_adopted_id
 from ringrift_core.errors import RingriftError
 
 ADOPTION = AdoptedClusterId(cluster_id="d" * 32, proposer="p")
@@ -24,7 +24,7 @@ def with_id(root: Path, **facts: str) -> NodeFolder:
 
     async def keep() -> None:
         async with StateManager(folder.node_state, time.monotonic) as kept:
-            await save_adoption(kept, ADOPTION)
+            await save_adopted_id(kept, ADOPTION)
             await kept.save_state(facts)
 
     asyncio.run(keep())
@@ -36,7 +36,7 @@ def typed(root: Path, *options: str, text: str | None = None) -> Result:
 
 
 def known(root: Path) -> AdoptedClusterId | None:
-    with lock_pending_adoption(root) as found:
+    with lock_adopted_id(root) as found:
         return None if found is None else found.adoption
 
 

@@ -13,10 +13,10 @@ from managers.log.log_files import DiskFolder, FolderInUseError
 from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
 from managers.state.commands import (
-    Command,
+    CommandEnvelope,
     CommandPayload,
-    FoundCluster,
     HaltAll,
+    InitClusterId,
     ResumeAll,
     SetVoters,
     TakeRole,
@@ -31,8 +31,14 @@ from p2p.consensus.raft.log_codec import NO_OP, encode_payloads
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT
 from p2p.membership.repair import quorum_recovery
-from p2p.membership.repair.leave_cluster import prepare_leave
-from p2p.membership.repair.quorum_recovery import LOST, SEQ_LEAP, prepare_recovery, recover_as_new_cluster, replay_log
+from p2p.membership.repair.leave_cluster import lock_and_plan_leave
+from p2p.membership.repair.quorum_recovery import (
+    LOST,
+    SEQ_LEAP,
+    lock_and_plan_recovery,
+    recover_as_new_cluster,
+    replay_log,
+)
 from p2p.membership.repair.stopped_node import NAME_FACT, NON_VOTER_FACT, read_node_facts, write_node_facts
 from p2p.node.data_folder import ConsensusMode, detect_consensus_mode
 from ringrift_core.errors import RingriftError, StorageError
@@ -46,7 +52,7 @@ NET = digest(7)
 def led() -> StateBuilder:
     """Three voters, one of whom leads, and a champion."""
     cluster = StateBuilder()
-    cluster.do(FoundCluster(cluster_id=OLD))
+    cluster.do(InitClusterId(cluster_id=OLD))
     for node in "abc":
         cluster.join(node)
     cluster.do(SetVoters(voters=("a", "b", "c")))
@@ -109,7 +115,7 @@ LATE = (HaltAll(by="admin", reason="late"), SetVoters(voters=("a", "b", "c")))  
 def test_everything_in_the_log_counts_and_the_old_one_is_kept(tmp_path: Path):
     folder = voter(tmp_path, *LATE, agreed=1)
     before = {path.name: path.read_bytes() for path in folder.group.iterdir()}
-    with prepare_recovery(tmp_path) as found:
+    with lock_and_plan_recovery(tmp_path) as found:
         assert (found.node, found.version, found.uncertain, found.voters) == ("b", 42, 1, ("a", "b", "c"))
         text = "\n".join(found.summary_lines())
         assert f"{GAME} {NET[:10]}" in text
@@ -124,7 +130,7 @@ def test_everything_in_the_log_counts_and_the_old_one_is_kept(tmp_path: Path):
     check_alone(folder, done.cluster_id)
 
 
-@pytest.mark.parametrize("step", ["archive_folder", "write_node_facts", "fsync_folder"])
+@pytest.mark.parametrize("step", ["rename_folder_aside", "write_node_facts", "fsync_folder"])
 def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str
 ):
@@ -133,7 +139,7 @@ def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
     def cut(*_: object) -> None:
         raise StorageError("cut")
 
-    with monkeypatch.context() as patch, prepare_recovery(tmp_path) as found:
+    with monkeypatch.context() as patch, lock_and_plan_recovery(tmp_path) as found:
         patch.setattr(quorum_recovery, step, cut)
         with pytest.raises(StorageError, match="cut"):
             recover_as_new_cluster(found, AT)
@@ -142,7 +148,7 @@ def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
             detect_consensus_mode(folder, read_node_facts(folder))
     else:
         assert detect_consensus_mode(folder, read_node_facts(folder)) is ConsensusMode.VOTER
-    with prepare_recovery(tmp_path) as found:
+    with lock_and_plan_recovery(tmp_path) as found:
         assert found.interrupted == (step == "write_node_facts")
         done = recover_as_new_cluster(found, AT)
     assert f"group.{LOST}-20260131T120005Z" in names(folder)
@@ -155,25 +161,25 @@ def test_the_node_and_its_raft_process_must_have_ended(tmp_path: Path):
     for place in (folder.lock_folder, folder.group):
         files = DiskFolder(place)
         files.lock()
-        with pytest.raises(FolderInUseError), prepare_recovery(tmp_path):
+        with pytest.raises(FolderInUseError), lock_and_plan_recovery(tmp_path):
             pass
         files.unlock()
-    with prepare_recovery(tmp_path):
+    with lock_and_plan_recovery(tmp_path):
         pass
 
 
 def test_who_has_no_state_of_its_own_recovers_nothing(tmp_path: Path):
-    with pytest.raises(RingriftError, match="--data-dir"), prepare_recovery(tmp_path):
+    with pytest.raises(RingriftError, match="--data-dir"), lock_and_plan_recovery(tmp_path):
         pass
     folder = NodeFolder(tmp_path)
     folder.node_state.parent.mkdir()
     write_node_facts(folder, {NON_VOTER_FACT: True})
-    with pytest.raises(RingriftError, match="has no state to recover from"), prepare_recovery(tmp_path):
+    with pytest.raises(RingriftError, match="has no state to recover from"), lock_and_plan_recovery(tmp_path):
         pass
     store = RaftStore(DiskFolder(folder.group))
     store.open()
     store.close()
-    with pytest.raises(RingriftError, match="has no state to recover from"), prepare_recovery(tmp_path):
+    with pytest.raises(RingriftError, match="has no state to recover from"), lock_and_plan_recovery(tmp_path):
         pass
 
 
@@ -190,7 +196,7 @@ def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining:
         store = RaftStore(DiskFolder(folder.group))
         store.open()
         store.close()
-    with prepare_recovery(tmp_path) as found:
+    with lock_and_plan_recovery(tmp_path) as found:
         assert (found.node, found.version, found.voters, found.copied) == ("b", 42, ("a",), True)
         assert "run the recovery there instead" in "\n".join(found.summary_lines())
         done = recover_as_new_cluster(found, AT)
@@ -211,7 +217,7 @@ def test_a_damaged_copy_is_not_used(tmp_path: Path):
     content = bytearray(folder.state_copy.read_bytes())
     content[len(content) // 2] ^= 1
     folder.state_copy.write_bytes(content)
-    with pytest.raises(StorageError, match="damaged"), prepare_recovery(tmp_path):
+    with pytest.raises(StorageError, match="damaged"), lock_and_plan_recovery(tmp_path):
         pass
 
 
@@ -242,7 +248,7 @@ def test_who_leaves_keeps_name_and_log_and_is_in_no_cluster(tmp_path: Path):
         *[None] * 4,
     ]
     assert folder.key.read_text() == "key"
-    with pytest.raises(RingriftError, match="is not in a cluster"), prepare_leave(tmp_path):
+    with pytest.raises(RingriftError, match="is not in a cluster"), lock_and_plan_leave(tmp_path):
         pass
 
 
@@ -258,13 +264,13 @@ def test_a_follower_leaves_too(tmp_path: Path):
 def test_the_last_command_decides_of_a_client_as_it_did_before(tmp_path: Path):
     """What was answered is answered again: nothing takes effect twice in the recovered cluster."""
     folder = voter(tmp_path, *LATE)
-    with prepare_recovery(tmp_path) as found:
+    with lock_and_plan_recovery(tmp_path) as found:
         recover_as_new_cluster(found, AT)
     store = RaftStore(DiskFolder(folder.group))
     store.load_read_only()
     state, _, _ = replay_log(store)
     again, result = StateMachine().apply(
-        state, encode(Command(client="late", sequence=1, at=2e3, body=ResumeAll(by="admin")))
+        state, encode(CommandEnvelope(client="late", sequence=1, at=2e3, body=ResumeAll(by="admin")))
     )
     assert again.halt is not None
     assert "already sent the later command 2" in result.reason

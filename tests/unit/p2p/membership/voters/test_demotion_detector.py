@@ -74,7 +74,7 @@ class Others:
 
     def removal(self, own: VoterReport = C) -> DemotionDetector:
         return DemotionDetector(
-            "c", self, SimpleNamespace(own_report=lambda: own), self.learn_addresses, lambda: self.now
+            "c", self, SimpleNamespace(own_voter_report=lambda: own), self.learn_addresses, lambda: self.now
         )
 
 

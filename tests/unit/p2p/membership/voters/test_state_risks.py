@@ -2,12 +2,12 @@
 
 import pytest
 
-from managers.state.commands import Join, ReportDataCount, SetVoters, TakeRole
-from managers.state.records.learners import DataCount
+from managers.state.commands import Join, ReportSelfplayCount, SetVoters, TakeRole
+from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import LEADER
 from p2p.auth.cluster_tokens import make_view_token
 from p2p.membership.voters import state_risks as state_dangers_module
-from p2p.membership.voters.state_risks import check_state_limits, find_state_risks
+from p2p.membership.voters.state_risks import find_state_risks, state_size_warnings
 from tests.support.builders.cluster_state import GAME, StateBuilder
 
 
@@ -27,7 +27,7 @@ def cluster_of(nodes: str, *, voters: str = "", spot: str = "", hidden: str = ""
 def with_lies() -> StateBuilder:
     """One whose member b has counted 2^60 games."""
     cluster = cluster_of("ab")
-    cluster.do(ReportDataCount(game=GAME, node="b", count=DataCount(games=1 << 60)))
+    cluster.do(ReportSelfplayCount(game=GAME, node="b", count=SelfplayCount(games=1 << 60)))
     return cluster
 
 
@@ -64,10 +64,10 @@ def test_people_learn_early_that_there_will_be_no_room(monkeypatch):
     monkeypatch.setattr(state_dangers_module, "COUNTED_MAX", 10)
     cluster = cluster_of("abcdefghi")
     for node in "abcdefghi":
-        cluster.do(ReportDataCount(game=GAME, node=node, count=DataCount(games=1)))
-    assert not list(check_state_limits(cluster.state))
+        cluster.do(ReportSelfplayCount(game=GAME, node=node, count=SelfplayCount(games=1)))
+    assert not list(state_size_warnings(cluster.state))
     cluster.do(Join(node="j", session=1, cores=1))
-    cluster.do(ReportDataCount(game=GAME, node="j", count=DataCount(games=1)))
-    members, played = check_state_limits(cluster.state)
+    cluster.do(ReportSelfplayCount(game=GAME, node="j", count=SelfplayCount(games=1)))
+    members, played = state_size_warnings(cluster.state)
     assert "the maximum is 10: remove nodes that no longer exist" in members.summary
     assert f"10 machines have played {GAME}" in played.message

@@ -8,7 +8,7 @@ import pytest
 from managers.machine.state_manager import StateManager
 from p2p.api.request_metrics import RequestMetrics
 from p2p.auth.refusal import Refusal
-from p2p.node.monitoring.http_monitor import HttpServerMonitor
+from p2p.node.monitoring.http_monitor import LoopLagAndRefusalMonitor
 from p2p.transport.server.refusal_log import RefusalLog
 from ringrift_core.errors import StorageError
 
@@ -21,7 +21,7 @@ def test_refusals_are_stored_once_and_again_after_a_disk_that_failed(tmp_path: P
             refusals.record(Refusal(code, 401, ""), "GET", "/", "10.0.0.1")
 
         async with StateManager(tmp_path / "n", lambda: 1.9e9) as kept:
-            watch, count = HttpServerMonitor(RequestMetrics({}), refusals, kept), kept.count_refusal
+            watch, count = LoopLagAndRefusalMonitor(RequestMetrics({}), refusals, kept), kept.count_refusal
             for code in ("clock_off", "clock_off", "replayed"):
                 refuse(code)
             await watch.save_refusal_counts()

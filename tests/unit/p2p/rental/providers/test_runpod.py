@@ -7,11 +7,11 @@ import pytest
 
 from managers.rental.provider import (
     AccountBlockedError,
+    MachineLaunchSpec,
     MachineOffer,
-    MachineOrder,
     MachineStatus,
     OfferGoneError,
-    OfferSearch,
+    OfferSearchCriteria,
     OrderRefusedError,
     ProviderError,
 )
@@ -20,7 +20,7 @@ from tests.unit.p2p.rental.providers.scripted_calls import ScriptedCalls
 
 GPU = "NVIDIA GeForce RTX 4090"
 OFFER = MachineOffer("runpod", f"SECURE/EU-RO-1/{GPU}", "RTX 4090", 2, 8, spot=False, dollars_per_hour=1.0, host="x")
-ORDER = MachineOrder("rr-1", "image", 'echo "it\'s"', environment={"A": "b"}, disk_gb=30)
+ORDER = MachineLaunchSpec("rr-1", "image", 'echo "it\'s"', environment={"A": "b"}, disk_gb=30)
 POD = {
     "id": "p1",
     "name": "rr-1",
@@ -186,7 +186,7 @@ def test_there_is_an_offer_for_each_data_center_with_enough_gpus():
     def offers(**wish):
         secure = {"gpus": [{**gpu, "dataCenters": places}, other]}
         provider, _ = runpod((OFFERS, 200, secure), (OFFERS, 200, {"gpus": [gpu, other]}))
-        found = asyncio.run(provider.search_offers(OfferSearch(gpu="rtx 4090", disk_gb=63, **wish)))
+        found = asyncio.run(provider.search_offers(OfferSearchCriteria(gpu="rtx 4090", disk_gb=63, **wish)))
         return [(it.offer_id, round(it.dollars_per_hour, 3), it.host) for it in found]
 
     community, secure = (f"COMMUNITY//{GPU}", 0.41, f"COMMUNITY {GPU}"), f"SECURE/EU-RO-1/{GPU}"

@@ -7,11 +7,11 @@ import pytest
 
 from managers.rental.provider import (
     AccountBlockedError,
+    MachineLaunchSpec,
     MachineOffer,
-    MachineOrder,
     MachineStatus,
     OfferGoneError,
-    OfferSearch,
+    OfferSearchCriteria,
     OrderRefusedError,
     ProviderError,
 )
@@ -20,7 +20,7 @@ from tests.unit.p2p.rental.providers.scripted_calls import ScriptedCalls
 
 OFFER = MachineOffer("vast", "7", "RTX 4090", 1, 16, spot=False, dollars_per_hour=0.4, host="31")
 BID = MachineOffer("vast", "7", "RTX 4090", 1, 16, spot=True, dollars_per_hour=0.23, host="31", bid=0.21)
-ORDER = MachineOrder("rr-1", "image", "echo start", environment={"A": "b"}, disk_gb=30)
+ORDER = MachineLaunchSpec("rr-1", "image", "echo start", environment={"A": "b"}, disk_gb=30)
 RUNNING = {
     "id": 5,
     "label": "rr-1",
@@ -172,7 +172,7 @@ def test_a_machine_that_a_refused_order_leaves_is_destroyed():
 
 def test_a_start_script_that_is_too_long_is_not_sent():
     with pytest.raises(OrderRefusedError):
-        rent(order=MachineOrder("rr-1", "image", random.Random(1).randbytes(4000).hex()))
+        rent(order=MachineLaunchSpec("rr-1", "image", random.Random(1).randbytes(4000).hex()))
 
 
 def test_destroying_what_is_gone_is_no_error():
@@ -208,7 +208,7 @@ def test_offers_are_sorted_and_spot_offers_have_a_bid():
     def offers(**wish):
         calls = ScriptedCalls((OFFERS, 200, {"offers": rows}))
         return asyncio.run(
-            VastProvider(calls).search_offers(OfferSearch(gpu="RTX_4090", dollars_per_hour_max=0.6, **wish))
+            VastProvider(calls).search_offers(OfferSearchCriteria(gpu="RTX_4090", dollars_per_hour_max=0.6, **wish))
         ), calls.body()
 
     found, body = offers()

@@ -28,8 +28,8 @@ async def remark_on(address: str, tls: ssl.SSLContext | None) -> str:
         with pytest.raises(PeerError) as raised:
             await calls.fetch_node_info(address)
         assert raised.value.code in TLS_ERROR_CODES
-        await watch.check_peers(calls)
-    (remark,) = (condition.message for condition in watch.conditions)
+        await watch.check_peer_cluster_ids(calls)
+    (remark,) = (condition.message for condition in watch.health_conditions)
     return remark
 
 

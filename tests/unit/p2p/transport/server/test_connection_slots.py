@@ -58,7 +58,7 @@ def test_a_connection_ends_after_its_credential_but_gets_its_last_answer():
 def test_a_thousand_members_behind_one_address_connect_at_once_and_strangers_displace_none_of_them():
     places = ConnectionSlots(ConnectionLimits(), members=lambda: 1000)
     held = taken(places, *["nat"] * 1000)
-    assert [places.assign_to_member(f"n{number}", it) for number, it in enumerate(held)] == [None] * 1000
+    assert [places.move_to_member_slots(f"n{number}", it) for number, it in enumerate(held)] == [None] * 1000
     strangers = taken(places, *["nat"] * 1032)
     assert places.acquire(ConnectionSlot("nat")) == (True, strangers[0])
     assert len(places) == 2032
@@ -69,8 +69,8 @@ def test_a_member_with_all_its_connections_replaces_its_own():
     other, first, second, third, fourth = taken(places, *"aaaaa")
     first.known = first.busy = second.known = third.known = third.busy = True
     for member, place in (("b", other), ("a", first), ("a", second), ("a", second)):
-        assert places.assign_to_member(member, place) is None
-    assert places.assign_to_member("a", third) is second
-    assert places.assign_to_member("a", fourth) is None
+        assert places.move_to_member_slots(member, place) is None
+    assert places.move_to_member_slots("a", third) is second
+    assert places.move_to_member_slots("a", fourth) is None
     assert (third.member, fourth.member) == (("a", "control"), None), "its own are busy, so it keeps a shared place"
     assert len(places) == 4

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 import pytest
 
 from managers.runtime.condition import Severity
-from managers.state.commands import FoundCluster
+from managers.state.commands import InitClusterId
 from p2p.api.auth_middleware import authenticate_token
 from p2p.api.listener_security import load_listener_security
 from p2p.auth.cluster_tokens import make_view_token
@@ -18,7 +18,7 @@ from p2p.auth.secret_reloader import STALLED_S, SecretReloader
 from p2p.doctor.node_checks import check_tls
 from p2p.doctor.node_probe import probe_host_and_tls
 from p2p.membership.join.guest_tokens import create_join_token
-from p2p.node.monitoring.coordination_log import NAME, hide_secrets, log_to_folder
+from p2p.node.monitoring.coordination_log import NAME, add_log_secrets, log_to_folder
 from p2p.transport.tls.certificate_files import ReloadingTlsContexts
 from p2p.transport.tls.key_pins import SERVER_NAME, unverified_tls_context
 from ringrift_core.config.node_section import NodeSettings
@@ -55,9 +55,9 @@ def presented(access) -> bytes:
 
 
 def settle(access) -> list[str]:
-    access.reloader.poll()
-    access.reloader.poll()
-    return [condition.type for condition in access.conditions("a", datetime.now(UTC).timestamp())]
+    access.reloader.reload_changed()
+    access.reloader.reload_changed()
+    return [condition.type for condition in access.tls_and_reload_problems("a", datetime.now(UTC).timestamp())]
 
 
 def test_a_renewal_is_presented_and_the_pinned_node_key_stays(tmp_path, ca):
@@ -97,10 +97,10 @@ def test_a_renewal_from_the_future_is_loaded_when_its_time_comes(tmp_path, ca):
     reloader, now = SecretReloader(), datetime.now(UTC).timestamp()
     files = ReloadingTlsContexts(reloader, IssuedCertificate("node", ca).mount(tmp_path), wall=lambda: now)
     (new := IssuedCertificate("node", ca, days=200, begins_days=1)).mount(tmp_path)
-    reloader.poll(force=True)
+    reloader.reload_changed(force=True)
     assert files.chain[0].not_after < new.expires.timestamp()
     now += 2 * DAY_S
-    reloader.poll()
+    reloader.reload_changed()
     assert files.chain[0].not_after == new.expires.timestamp()
 
 
@@ -167,7 +167,7 @@ def test_a_new_token_ends_the_sessions_of_the_old_one(tmp_path, setting):
     mount_secret(tmp_path, {"token": ""})
     assert settle(access) == ["ReloadFailed"]
     mount_secret(tmp_path, {"token": NEW[:17]})
-    access.reloader.poll()  # in the middle of a write
+    access.reloader.reload_changed()  # in the middle of a write
     assert grant.is_valid()
     mount_secret(tmp_path, {"token": NEW})
     assert settle(access) == []
@@ -177,7 +177,7 @@ def test_a_new_token_ends_the_sessions_of_the_old_one(tmp_path, setting):
 
 def test_a_renewed_token_stays_out_of_the_log(tmp_path):
     with log_to_folder(tmp_path, debug=False, secrets=[OLD]):
-        hide_secrets([NEW])
+        add_log_secrets([NEW])
         logging.getLogger("test").info("%s %s", OLD, NEW)
     assert "*** ***" in (tmp_path / NAME).read_text()
 
@@ -188,11 +188,11 @@ def test_a_reload_that_hangs_is_reported(tmp_path):
 
     def hang() -> None:
         clock[0] += STALLED_S + 1
-        reasons.extend(condition.reason for condition in reloader.conditions())
+        reasons.extend(condition.reason for condition in reloader.failure_conditions())
 
     reloader.watch_files("token file", [tmp_path], hang)
-    reloader.poll(force=True)
-    assert (reasons, list(reloader.conditions())) == (["TimedOut"], [])
+    reloader.reload_changed(force=True)
+    assert (reasons, list(reloader.failure_conditions())) == (["TimedOut"], [])
 
 
 @pytest.mark.parametrize(
@@ -204,7 +204,7 @@ def test_a_reload_that_hangs_is_reported(tmp_path):
 )  # fmt: skip
 def test_only_long_lived_tokens_are_announced_and_all_in_one_condition(kind, days, left_days, severities):
     cluster = StateBuilder()
-    cluster.do(FoundCluster(cluster_id="c" * 32))
+    cluster.do(InitClusterId(cluster_id="c" * 32))
     until = cluster.now + days * DAY_S
     for _ in range(3):
         command, _ = (
