@@ -17,7 +17,7 @@ import numpy as np
 from scipy.optimize import brentq
 
 from ringrift_core.evaluation.elo_conversion import ELO_SCALE
-from ringrift_core.evaluation.matches.match import play_match
+from ringrift_core.evaluation.matches.batched_match_runner import play_match
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.difficulty_levels import LEVEL_NAMES, LEVEL_PREFIX, LEVELS

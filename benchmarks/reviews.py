@@ -22,11 +22,11 @@ import torch
 from ringrift_core.commands.play import ComputerPlayerAdapter
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.play import puzzles
-from ringrift_core.play.engine import PlayEngine, PositionSnapshot
+from ringrift_core.play import puzzle_finder
 from ringrift_core.play.game_review import game_after_plies, list_unforced_plies, review_game
+from ringrift_core.play.move_search_engine import PlayEngine, PositionSnapshot
 from ringrift_core.players.factory import load_agent
-from ringrift_core.players.player import Player
+from ringrift_core.players.protocol_and_baselines import Player
 
 KEY = ConfigKey("hex8", 2)
 PLAYER = "level:intermediate"  # samples its moves, so that games differ
@@ -99,11 +99,11 @@ def measure_puzzles(wanted: int, player: Player, rng: np.random.Generator) -> bo
     for games in count(1):
         plies = played_on(Game.start(KEY), player)
         begun = process_time()
-        found = puzzles.find_puzzles(str(KEY), plies, thinker, lambda _: None).puzzles
+        found = puzzle_finder.find_puzzles(str(KEY), plies, thinker, lambda _: None).puzzles
         finding_s += process_time() - begun
         for puzzle in found[: wanted - len(levels)]:
-            chances = puzzles.win_chance_by_ply(
-                game_after_plies(Game.start(KEY), plies[: puzzle.ply]), thinker, DEEPER * puzzles.SIMS
+            chances = puzzle_finder.win_chance_by_ply(
+                game_after_plies(Game.start(KEY), plies[: puzzle.ply]), thinker, DEEPER * puzzle_finder.SIMS
             )
             solved = chances.pop(puzzle.solution)
             holding += solved > max(chances.values())

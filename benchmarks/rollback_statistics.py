@@ -18,7 +18,13 @@ import numpy.typing as npt
 from scipy.stats import beta
 
 from ringrift_core.evaluation.elo_conversion import win_rate_after_drop
-from ringrift_core.registry.betting_test import STAKES, FloatArray, log_capital_factors, log_e_value, mean_lower_bound
+from ringrift_core.registry.anytime_valid_mean_bounds import (
+    STAKES,
+    FloatArray,
+    log_capital_factors,
+    log_e_value,
+    mean_lower_bound,
+)
 from ringrift_core.registry.rollback_policy import (
     ALPHA_BASELINES,
     ERROR_BUDGET,

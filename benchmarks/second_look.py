@@ -21,13 +21,13 @@ import numpy as np
 import torch
 
 from benchmarks.audited_players import PRECISIONS, CheatingPlayer, evaluator_in, perturbed
-from ringrift_core.audit import shard_search
-from ringrift_core.audit.match_decisions import recompute_decisions
-from ringrift_core.audit.shard_verdict import AuditCounts, CheatingTest
-from ringrift_core.evaluation.matches.match import play_match
+from ringrift_core.audit import repeat_selfplay_searches
+from ringrift_core.audit.cheat_detection_tests import AuditCounts, CheatingTest
+from ringrift_core.audit.recompute_match_moves import recompute_decisions
+from ringrift_core.evaluation.matches.batched_match_runner import play_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.gauntlet_verification import make_decision_checker
+from ringrift_core.jobs.guest_gauntlet_verification import make_decision_checker
 from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
@@ -38,7 +38,7 @@ from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
 from ringrift_core.selfplay.game_loop import Selfplay
 from ringrift_core.selfplay.played_game import PlayedGame
-from ringrift_core.selfplay.shard import read_shard, write_shard
+from ringrift_core.selfplay.shard_io import read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 
 CHANGE, LARGE_CHANGE = 0.05, 0.3  # standard deviation of the factors by which weights are changed
@@ -104,13 +104,17 @@ def audit(
     totals, rng = defaultdict[str, AuditCounts](AuditCounts), np.random.default_rng(spec.seed)
     for turn, games in finished.items():
         shard, auditor = read_shard(write_shard(spec.out / label, games, head)), nets[turn][1]
-        totals[label] += shard_search.audit_by_repeat_search(shard, 0, len(shard), auditor, rng)
+        totals[label] += repeat_selfplay_searches.audit_by_repeat_search(shard, 0, len(shard), auditor, rng)
         if nets[1:]:
             shard = replace(shard, manifest=replace(shard.manifest, takeovers=None))
-            totals["  without takeovers"] += shard_search.audit_by_repeat_search(shard, 0, len(shard), auditor, rng)
+            totals["  without takeovers"] += repeat_selfplay_searches.audit_by_repeat_search(
+                shard, 0, len(shard), auditor, rng
+            )
         else:
-            with patch.object(shard_search, "CONTROL_NOISE", 0.0):
-                totals["  without noise"] += shard_search.audit_by_repeat_search(shard, 0, len(shard), auditor, rng)
+            with patch.object(repeat_selfplay_searches, "CONTROL_NOISE", 0.0):
+                totals["  without noise"] += repeat_selfplay_searches.audit_by_repeat_search(
+                    shard, 0, len(shard), auditor, rng
+                )
     for name, total in totals.items():
         print(f"{name}: {total}; {extrapolate(total)}", flush=True)
 

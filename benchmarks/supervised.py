@@ -20,14 +20,14 @@ from pydantic import BaseModel
 
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.backends.cpu_training import CpuTrainingNet
+from ringrift_core.nn.backends.cpu_kernel_training import CpuTrainingNet
 from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.weight_transfer import upgrade_net_version
-from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.training.loading.batch_builder import BatchTensorBuilder
-from ringrift_core.training.loading.sample_stream import (
+from ringrift_core.selfplay.shard_io import read_shard
+from ringrift_core.training.loading.device_tensor_builder import BatchTensorBuilder
+from ringrift_core.training.loading.resumable_batch_stream import (
     TrainingSamples,
     add_training_targets,
     concatenate_samples,

@@ -16,12 +16,12 @@ from pathlib import Path
 from time import process_time
 
 from benchmarks.many_shards import KEY, MONTH, ShardMaker
-from ringrift_core.selfplay.shard import read_manifest
-from ringrift_core.selfplay.shard_folder import list_shard_paths
+from ringrift_core.selfplay.list_shard_files import list_shard_paths
+from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from ringrift_core.storage import make_folder
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
-from ringrift_core.training.replay_window.window import ShardReader, build_replay_window
+from ringrift_core.training.replay_window.window_builder import ShardReader, build_replay_window
 
 SAMPLES = 300 * 256  # that the training draws
 

@@ -1,4 +1,4 @@
 """What this node knows of the other nodes: their versions, machines, jobs, and last contact.
 
-Open first: membership.py, heartbeats.py.
+Open first: live_member_view.py, leader_heartbeat_table.py.
 """

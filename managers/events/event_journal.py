@@ -4,7 +4,7 @@ A cursor is (seq, number): the replicated transition that an event stems from, o
 index among the events of that seq. As text it is `seq.number`; `seq` alone is the position after all events of that
 seq. The events of transitions are derived again when the log is read back, so cursors survive a restart. Events that
 only this node publishes (its services, the progress of its jobs) do not, except for incidents: those are retained
-when routine events push them out, and incident_history.py saves them.
+when routine events push them out, and incident_persistence.py saves them.
 
 `after` and `latest` may be called on any thread, the other methods on the event loop's only, except `read_back` before
 the loop uses the journal.
@@ -23,8 +23,8 @@ from operator import attrgetter
 
 from pydantic import ValidationError
 
-from managers.events.catalog import INCIDENT_TYPES
-from managers.events.event import DataEventType, Event, EventType
+from managers.events.builtin_event_classes import INCIDENT_TYPES
+from managers.events.event_base_classes import DataEventType, Event, EventType
 from managers.events.event_text import describe_event, event_importance
 from managers.events.transition_events import derive_events
 from managers.events.transition_text import Importance

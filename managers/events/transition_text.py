@@ -9,11 +9,11 @@ from typing import Literal
 
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.printable_line import Line
-from managers.state.reason_text import describe_job_end_reason
+from managers.state.reason_code_messages import describe_job_end_reason
 from managers.state.records.base import StateRecord, Time
+from managers.state.records.cluster_settings_revisions import SettingsChangeSource, SettingsRevision
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.learners import Learner
-from managers.state.records.settings import SettingsChangeSource, SettingsRevision
 from managers.state.records.tasks import (
     GauntletOutcome,
     GauntletTask,

@@ -1,4 +1,4 @@
 """What this node knows of the files in its own folders, above all of its shards. No network.
 
-Open first: shard_table.py.
+Open first: local_shard_inventory.py.
 """

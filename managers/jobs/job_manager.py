@@ -3,7 +3,7 @@
 Level-triggered: on every state change it starts assigned jobs that do not run and stops jobs that it should no longer
 run (released, cancelled, reassigned, halted). Each running job has one task, which reads its reports and proposes
 its outcome at the end; if the state refuses a completion, the job has failed. Selfplay continues with the next net of
-its configuration (selfplay_net_updater.py), and runs one process per core (selfplay_team.py). After a restart the node
+its configuration (selfplay_net_updater.py), and runs one process per core (multiprocess_selfplay_job.py). After a restart the node
 first runs a sweep that stops leftover processes; training and gauntlets then resume from their folders.
 """
 
@@ -18,8 +18,8 @@ from itertools import count
 
 from pydantic import ValidationError
 
-from managers.deciders.scheduling.job_resources import uses_gpu
-from managers.deciders.scheduling.selfplay_job_size import is_open_ended
+from managers.deciders.scheduling.cores_per_selfplay_job import is_open_ended
+from managers.deciders.scheduling.job_gpu_and_memory_needs import uses_gpu
 from managers.jobs.gpu.allocator import (
     CPU,
     POLL_S,
@@ -29,14 +29,19 @@ from managers.jobs.gpu.allocator import (
     describe_device_mismatch,
     reported_device,
 )
-from managers.jobs.gpu.selfplay_pool import SelfplayGpuPool
-from managers.jobs.job_outcome import build_complete_command
-from managers.jobs.job_progress import ProgressMetrics
-from managers.jobs.lost_training_data import GamesLostError
+from managers.jobs.gpu.selfplay_process_scaler import SelfplayGpuPool
+from managers.jobs.lost_games_detection import GamesLostError
 from managers.jobs.memory_budget import job_memory_budget
+from managers.jobs.multiprocess_selfplay_job import (
+    PROCESS_KEY,
+    PROCESS_SEPARATOR,
+    MultiprocessSelfplayJob,
+    split_into_processes,
+)
+from managers.jobs.outcome_parser import build_complete_command
 from managers.jobs.progress_estimator import ProgressEstimator
+from managers.jobs.progress_summary import ProgressMetrics
 from managers.jobs.selfplay_net_updater import NetSymlink, SelfplayNetUpdater, initial_net_symlink, repoint_symlink
-from managers.jobs.selfplay_team import PROCESS_KEY, PROCESS_SEPARATOR, MultiprocessSelfplayJob, split_into_processes
 from managers.jobs.spec_builder import build_job_spec, ddp_group_options, recorded_bytes_max, shard_writing_options
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
@@ -56,10 +61,10 @@ from managers.state.ports import (
     LaunchRequest,
 )
 from managers.state.printable_line import one_line
-from managers.state.proposer import PROPOSE_S, Proposer
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, ReportedCause
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import CanaryTask, TrainingTask, effective_task, is_child_task
+from managers.state.retrying_command_proposer import PROPOSE_S, Proposer
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvariantError, RingriftError, StorageError

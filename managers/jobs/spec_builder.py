@@ -3,19 +3,19 @@
 from contextlib import suppress
 from typing import Literal
 
-from managers.deciders.sync_strategy import needs_urgent_game_copies
+from managers.deciders.choose_sync_strategy import needs_urgent_game_copies
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.state.ports import LaunchError
 from managers.state.records import tasks
 from managers.state.records.jobs import Job
-from managers.state.reducers.apply import derive_seed
+from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs import spec
-from ringrift_core.jobs.ddp.network_interface import find_interface
-from ringrift_core.play.game_file import KINDS
-from ringrift_core.training.run_files.folder import CANDIDATE_FILE
+from ringrift_core.jobs.ddp.trusted_interface_binding import find_interface
+from ringrift_core.play.recorded_game_file import KINDS
+from ringrift_core.training.run_files.folder_layout_and_lock import CANDIDATE_FILE
 
 SPOT_SHARD_S = 1.0  # between two shards of a job on an own machine that may be gone at any time
 SPOOL_S = 15.0  # between two writes of a job to its machine's spool

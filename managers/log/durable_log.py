@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise
 
-from managers.log.log_files import LogFileProtocol, LogFolderProtocol
+from managers.log.disk_io_layer import LogFileProtocol, LogFolderProtocol
 from managers.log.log_format import (
     HEADER_BYTES,
     LOG_BYTES_MAX,

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
-from managers.log.log_files import LogFolderProtocol
+from managers.log.disk_io_layer import LogFolderProtocol
 from managers.log.log_format import (
     LOG_BYTES_MAX,
     REPAIR_HINT,

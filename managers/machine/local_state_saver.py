@@ -6,10 +6,10 @@ Nothing depends on it: when the file cannot be written, this is a condition, and
 import logging
 from collections.abc import Callable, Iterator
 
-from managers.machine.local_machine import LocalMachine
-from managers.machine.node_store import ResourceSample
+from managers.machine.disk_and_refusal_warnings import LOOK_BACK_S, find_disk_and_refusal_trends
+from managers.machine.local_machine_status import LocalMachine
+from managers.machine.local_sqlite_store import ResourceSample
 from managers.machine.state_manager import StateManager
-from managers.machine.trend_conditions import LOOK_BACK_S, find_disk_and_refusal_trends
 from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every

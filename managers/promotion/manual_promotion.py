@@ -11,11 +11,9 @@ from collections.abc import Callable
 from itertools import islice
 
 from managers.deciders.learning.promotion_controller import PromotionController, build_promotion_context, passed_nets
-from managers.promotion.model_installer import ModelInstaller
+from managers.promotion.champion_file_installer import ModelInstaller
 from managers.promotion.net_importer import NetImporter
-from managers.promotion.request_log import RequestLog
-from managers.promotion.result import PromotionResult, last_evaluation, manual_gauntlet_options
-from managers.promotion.tickets import (
+from managers.promotion.request_tickets import (
     PromotionRequest,
     PromotionTicket,
     TicketStatus,
@@ -23,19 +21,21 @@ from managers.promotion.tickets import (
     find_ticket_net,
     ticket_number,
 )
+from managers.promotion.results_and_gauntlet_plans import PromotionResult, last_evaluation, manual_gauntlet_options
+from managers.promotion.stored_request_log import RequestLog
 from managers.runtime.service import Beat
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import AddNet, Promote, QueueGauntlet
 from managers.state.ports import BusyError, Consensus
-from managers.state.proposer import Proposer
 from managers.state.records.base import truncate
 from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.tasks import GauntletTask, is_dry_run_gauntlet
-from managers.state.reducers.apply import derive_seed
+from managers.state.reducers.apply_command import derive_seed
+from managers.state.retrying_command_proposer import Proposer
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import PromotionPolicy
-from ringrift_core.registry.net_admission import AdmittedNet
+from ringrift_core.registry.import_user_checkpoint import AdmittedNet
 
 REQUESTS_MAX = 8  # that are not done
 REFUSED_MAX = 100  # that are remembered

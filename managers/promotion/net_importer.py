@@ -14,17 +14,17 @@ from typing import TypeVar
 
 from pydantic import ValidationError
 
-from managers.deciders.learning.net_growth import require_known_size
+from managers.deciders.learning.net_size_growth_policy import require_known_size
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import NO_INPUTS, JobInputs
 from managers.state.schema import require_schema
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.formats.file_detection import needs_conversion, read_net_version
+from ringrift_core.nn.formats.file_type_detection import needs_conversion, read_net_version
 from ringrift_core.players.names import EXPERT, expert_net_path
+from ringrift_core.registry.import_user_checkpoint import ADAPT, RECHECK, AdmittedNet, register_verified_net
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
-from ringrift_core.registry.net_admission import ADAPT, RECHECK, AdmittedNet, register_verified_net
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.registry")
 VERSION = re.compile("versions/([0-9a-f]{64})[.]pth")  # a net of the registry, below `models/`

@@ -3,16 +3,16 @@
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from managers.cluster.gpu_efficiency import GpuEfficiency
-from managers.cluster.heartbeats import NodeReport
-from managers.deciders.scheduling.job_resources import uses_gpu
+from managers.cluster.leader_heartbeat_table import NodeReport
+from managers.cluster.rented_gpu_waste_meter import GpuEfficiency
+from managers.deciders.scheduling.job_gpu_and_memory_needs import uses_gpu
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
-from managers.rental.demand import count_node_games, find_demand_limit, game_counting_delay_s
 from managers.rental.traffic_costs import TrafficReading
+from managers.rental.useful_machine_limit import count_node_games, find_demand_limit, game_counting_delay_s
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.members import Member
-from managers.state.records.ratings import search_adjusted_elo
+from managers.state.records.rating_lookups import search_adjusted_elo
 from ringrift_core.config.schema import Settings
 
 FIRST_ELO = 1200.0  # of what plays before there is a champion

@@ -12,13 +12,13 @@ from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import StateSource
 from managers.state.records.members import LEADER
-from ringrift_core.config.cluster_scope import (
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.setting_scopes import (
     MACHINE_OVERRIDES,
     apply_cluster_values,
     explicit_cluster_values,
     split_valid_values,
 )
-from ringrift_core.config.schema import Settings
 
 PLAYED_RECENTLY_S = 3600.0
 

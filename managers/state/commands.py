@@ -22,18 +22,18 @@ from managers.state.records.base import (
     Text,
     Time,
 )
+from managers.state.records.cluster_settings_revisions import KEYS_MAX, SettingKey, SettingsChangeSource, SettingValues
 from managers.state.records.experiments import ExperimentPlan, ExperimentStatus
+from managers.state.records.invitations_and_access_tokens import Expiry, GuestName, GuestOrigin, TokenDigest
 from managers.state.records.jobs import ReportedCause, SoloTrainingTime
 from managers.state.records.learners import SelfplayCount, UserEloBaseline
 from managers.state.records.members import MEMBERS_MAX, NodeTrustOrigin
-from managers.state.records.net_labels import NetName, NetNote
-from managers.state.records.run_history import LossCurve
-from managers.state.records.settings import KEYS_MAX, SettingKey, SettingsChangeSource, SettingValues
+from managers.state.records.net_names_and_notes import NetName, NetNote
 from managers.state.records.tasks import GauntletOptions, JobOutcome, Task
-from managers.state.records.tokens import Expiry, GuestName, GuestOrigin, TokenDigest
+from managers.state.records.training_run_history import LossCurve
 from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
 from ringrift_core.config.field_types import NetSize
-from ringrift_core.config.sections import SyncStrategyName
+from ringrift_core.config.settings_sections import SyncStrategyName
 
 VERSION = 1  # of a command that names none; a version is that of the schema in which the command is encoded
 AT_MAX = 1e11  # unix seconds; deadlines are computed from it and must still fit a `Time` (below 1e12)
@@ -489,7 +489,7 @@ _COMMAND = TypeAdapter(CommandEnvelope)
 
 
 def encode(command: CommandEnvelope) -> bytes:
-    """Encode a command as JSON, as it is; codec.py converts between versions."""
+    """Encode a command as JSON, as it is; versioned_codec.py converts between versions."""
     return command.model_dump_json().encode()
 
 

@@ -8,7 +8,7 @@ import orjson
 from pydantic import BaseModel, ValidationError
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaMode, models_json_schema
 
-from p2p.api.route import QueryParam, Route
+from p2p.api.route_spec import QueryParam, Route
 from p2p.api.routes import ROUTES
 from p2p.api.schemas.published_names import published_schema_name
 from p2p.api.schemas.responses import OpenApiResponse

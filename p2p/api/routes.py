@@ -11,7 +11,7 @@ from functools import cache, lru_cache
 from p2p.api.admin.routes import ADMIN_ROUTES
 from p2p.api.peer.routes import PEER_ROUTES
 from p2p.api.public.routes import PUBLIC_ROUTES
-from p2p.api.route import Route
+from p2p.api.route_spec import Route
 from p2p.auth.principals import Principal
 
 SEGMENT = "[A-Za-z0-9._~-]{1,128}"  # what a {name} in a path matches; no characters that need escaping

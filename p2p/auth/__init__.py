@@ -1,5 +1,5 @@
 """Authentication and authorization: node keys, request signatures, tokens, browser sessions, principals and their
 rights. Opens no sockets and never imports p2p/transport.
 
-Open first: envelope.py.
+Open first: request_signatures.py.
 """

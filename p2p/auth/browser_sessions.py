@@ -8,8 +8,8 @@ import hashlib
 from collections import OrderedDict
 from dataclasses import dataclass
 
-from p2p.auth.credentials import AccessGrant
 from p2p.auth.node_key import decode_base64url, encode_base64url
+from p2p.auth.token_credentials import AccessGrant
 
 SESSIONS_MAX = 64  # of each principal, so that observers cannot push out the sessions of admins
 TTL_S = 12 * 3600.0

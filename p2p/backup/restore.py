@@ -9,23 +9,23 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from managers.log.disk_io_layer import DiskFolder
 from managers.log.durable_log import DurableLog
-from managers.log.log_files import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import copy_spending_if_newer
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandEnvelope, RemoveMember
-from managers.state.machine import StateMachine
+from managers.state.peek_schema_version import read_snapshot_schema
 from managers.state.records.learners import Learner
-from managers.state.reducers.apply import apply
-from managers.state.schema_detection import read_snapshot_schema
-from p2p.backup.data_files import DataFile, list_backup_subfolders
+from managers.state.reducers.apply_command import apply
+from managers.state.replicated_state_machine import StateMachine
+from p2p.backup.backed_up_files import DataFile, list_backup_subfolders
 from p2p.backup.header import read_backup_header
 from p2p.backup.verify import PREVIOUS, read_verified_contents
 from p2p.membership.repair.quorum_recovery import ID_BYTES, SEQ_LEAP, read_earlier_cluster_ids, write_lineage
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_errors import ShardError
+from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.selfplay.shard_merge import find_contained_shards
 from ringrift_core.storage import exists, fsync_folder, list_folder, make_folder, make_writable_folder
 

@@ -9,11 +9,11 @@ from pydantic import BaseModel, ValidationError
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from managers.state.machine import StateMachine
-from p2p.backup.data_files import DataFile, list_files
+from managers.state.replicated_state_machine import StateMachine
+from p2p.backup.backed_up_files import DataFile, list_files
 from p2p.backup.header import HEADER, STATE, BackupHeader, read_backup_header
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.selfplay.shard import read_manifest
+from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.storage import exists, read_bounded
 
 INVENTORY = "inventory.json"

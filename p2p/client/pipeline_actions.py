@@ -13,9 +13,9 @@ from typing import Generic, TypeVar
 
 from pydantic import ValidationError
 
-from managers.promotion.result import PromotionResult
+from managers.promotion.results_and_gauntlet_plans import PromotionResult
 from managers.state.records.jobs import JobStatus
-from p2p.api.schemas.manual_steps import ExportResponse
+from p2p.api.schemas.pipeline_triggers import ExportResponse
 from p2p.api.schemas.responses import JobResponse, QueuedJobResponse, SyncResponse
 from p2p.client.attached import get_in_process_node
 from p2p.client.node_http import node_http

@@ -19,7 +19,7 @@ from p2p.api.schemas.responses import (
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.transport.client.errors import NodeRefusal
-from ringrift_core.config.sections import RollbackSettings
+from ringrift_core.config.settings_sections import RollbackSettings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, RollbackThresholds

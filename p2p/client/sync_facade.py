@@ -4,8 +4,8 @@ import asyncio
 from enum import StrEnum
 from typing import Self
 
+from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigChangeResult
 from p2p.api.schemas.responses import ChampionInstallsResponse, SyncPlanResponse, SyncResponse
-from p2p.api.schemas.settings import ClusterConfig, ConfigChangeResult
 from p2p.client.cluster_status import parse_champion_filename
 from p2p.client.node_http import node_http
 from ringrift_core.errors import InvalidArgumentError

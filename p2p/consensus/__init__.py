@@ -3,10 +3,10 @@
 raft/ is PySyncObj without I/O, driven by ticks: it does not interpret payloads or snapshots, opens no socket and reads
 no clock of its own (raft/pysyncobj_patch.py installs the clock and the source of randomness). A log starts from its
 base snapshot, `base` in names: the state with the log position that it covers. process/ runs raft/ in the raft process;
-raft_consensus.py applies its results in the control process. nonvoter/ copies the state from a voter. engine_switch.py
+voter_replica.py applies its results in the control process. nonvoter/ copies the state from a voter. engine_switch.py
 switches a node between kinds of consensus.
 
-Open first: raft/node.py, raft/effects.py, raft_consensus.py.
+Open first: raft/node.py, raft/effects.py, voter_replica.py.
 """
 
 import _socket

@@ -40,7 +40,7 @@ def probe_torch() -> dict[str, object]:
     try:
         import torch  # noqa: PLC0415 - what is tried here
 
-        from p2p.doctor.cuda_probe import probe_torch_gpu_support  # noqa: PLC0415
+        from p2p.doctor.torch_gpu_support_probe import probe_torch_gpu_support  # noqa: PLC0415
 
         return {"torch": str(torch.__version__), **probe_torch_gpu_support()}
     except TORCH_FAILURES as error:
@@ -53,7 +53,7 @@ def probe_numba_kernels() -> dict[str, object]:
         import numba  # noqa: PLC0415 - what is tried here
 
         from ringrift_core import kernel_cache  # noqa: PLC0415
-        from ringrift_core.game.rules_digest import RULES_DIGEST  # noqa: PLC0415
+        from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST  # noqa: PLC0415
     except TORCH_FAILURES as error:
         return {"numba_trouble": f"{type(error).__name__}: {error}"}
     return {
@@ -104,10 +104,10 @@ def read_stopped_node_state(paths: "NodeFolder") -> "tuple[ClusterState, int, tu
     It comes from the log of a cluster of one, from that of a voter, or from the copy of a non-voter.
     StorageError if it is unreadable.
     """
-    from managers.log.log_files import DiskFolder  # noqa: PLC0415
+    from managers.log.disk_io_layer import DiskFolder  # noqa: PLC0415
     from managers.log.log_recovery import read_log_folder  # noqa: PLC0415
-    from managers.state.machine import StateMachine  # noqa: PLC0415
-    from p2p.consensus.nonvoter.state_copy import read_state_copy  # noqa: PLC0415
+    from managers.state.replicated_state_machine import StateMachine  # noqa: PLC0415
+    from p2p.consensus.nonvoter.state_backup_file import read_state_copy  # noqa: PLC0415
     from p2p.consensus.raft.log_store import RaftStore  # noqa: PLC0415
     from p2p.membership.repair.quorum_recovery import replay_log  # noqa: PLC0415
 
@@ -133,7 +133,7 @@ def verify_model_registry(path: Path, *, held: bool) -> tuple[tuple[Condition, .
     """
     from ringrift_core.game.config_key import CONFIG_KEYS  # noqa: PLC0415
     from ringrift_core.registry.model_registry import ModelRegistry  # noqa: PLC0415
-    from ringrift_core.registry.model_version import Fault  # noqa: PLC0415
+    from ringrift_core.registry.record_types import Fault  # noqa: PLC0415
 
     critical = {Fault.MISSING_BLOB, Fault.DAMAGED_BLOB, Fault.UNEXPECTED_CANONICAL, Fault.DAMAGED_INDEX}
     transient = {Fault.LEFTOVER, Fault.UNFINISHED_INSTALL, Fault.UNKNOWN_BLOB, Fault.MISSING_CANONICAL}

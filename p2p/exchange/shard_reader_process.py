@@ -11,12 +11,12 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from managers.jobs.local.environment import DEVICE_ORDER_VAR, DEVICES_VAR, THREAD_VARS
+from managers.jobs.local.job_env_variables import DEVICE_ORDER_VAR, DEVICES_VAR, THREAD_VARS
 from managers.jobs.local.process_group import OOM_SCORE
 from managers.runtime.service import Beat, Service
 from ringrift_core.config.environment import SECRETS, copy_environment
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reader_protocol import ShardCheckRequest, ShardCheckResponse
+from ringrift_core.selfplay.shard_reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.storage import UnreadableError
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay.reader")

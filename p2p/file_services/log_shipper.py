@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
 
-from managers.jobs.job_log import read_log_tail
 from managers.jobs.log_tail_store import LINES_MAX, UPLOAD_BYTES_MAX, LogTail, LogTailStore, LogTailUpload
+from managers.jobs.rotating_job_log import read_log_tail
 from managers.local_node import LocalNode
 from managers.runtime.every import periodic_service
 from managers.runtime.redaction import redact_lines
@@ -18,7 +18,7 @@ from managers.runtime.service import Service
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
 from managers.state.records.members import LEADER
-from p2p.consensus.nonvoter.replica import SignedRequestSender
+from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import StorageError

@@ -5,7 +5,6 @@ Each ping and each ack has a digest over all members. If it differs from a node'
 lacks.
 """
 
-from p2p.gossip.connections import GossipLink, GossipLinks
 from p2p.gossip.messages import (
     BucketDigests,
     MemberVersion,
@@ -13,6 +12,7 @@ from p2p.gossip.messages import (
     encode_bucket_digests,
     encode_versions,
 )
+from p2p.gossip.neighbour_links import GossipLink, GossipLinks
 
 
 class AntiEntropy:

@@ -11,8 +11,8 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from p2p.gossip.connections import GossipLinks
 from p2p.gossip.messages import Ack, Ping, PingReq, PingReqResult, encode_flat_message
+from p2p.gossip.neighbour_links import GossipLinks
 
 PROBES_MAX = 256  # under way; further requests of other members are dropped
 NACK_SHARE = 0.8  # of the time that a helper has: then it reports that it got no ack

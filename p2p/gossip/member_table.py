@@ -8,10 +8,10 @@ from hashlib import blake2b
 from itertools import groupby
 from typing import NamedTuple
 
-from p2p.gossip.hash_rings import POSITION_MAX, HashRings, first_ring_position
-from p2p.gossip.member_record import MemberStatus, RecordVersion, SignedRecord
 from p2p.gossip.messages import BUCKET_BYTES, BUCKETS, MemberUpdate, MemberVersion
-from p2p.gossip.suspicion import SuspicionTimer
+from p2p.gossip.neighbour_rings import POSITION_MAX, HashRings, first_ring_position
+from p2p.gossip.signed_member_record import MemberStatus, RecordVersion, SignedRecord
+from p2p.gossip.suspicion_timer import SuspicionTimer
 
 MEMBERS_MAX = 10_000
 RETENTION_S = {MemberStatus.DEAD: 24 * 3600.0, MemberStatus.LEFT: 3600.0}  # how long such members are remembered

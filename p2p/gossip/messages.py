@@ -8,8 +8,8 @@ from typing import NamedTuple, TypeAlias
 
 import msgpack
 
-from p2p.gossip.hash_rings import POSITION_MAX, first_ring_position
-from p2p.gossip.member_record import (
+from p2p.gossip.neighbour_rings import POSITION_MAX, first_ring_position
+from p2p.gossip.signed_member_record import (
     NODE_BYTES_MAX,
     RECORD_BYTES_MAX,
     FrameError,

@@ -12,10 +12,11 @@ from types import MappingProxyType
 
 from p2p.gossip import events, messages
 from p2p.gossip.anti_entropy import AntiEntropy
-from p2p.gossip.connections import GossipLink, GossipLinks
 from p2p.gossip.failure_detector import IsolationDetector, Prober
-from p2p.gossip.hash_rings import first_ring_position
-from p2p.gossip.member_record import (
+from p2p.gossip.member_table import MEMBERS_MAX, RETENTION_S, MemberState, MemberTable
+from p2p.gossip.neighbour_links import GossipLink, GossipLinks
+from p2p.gossip.neighbour_rings import first_ring_position
+from p2p.gossip.signed_member_record import (
     FrameError,
     MemberStatus,
     NodeMetadata,
@@ -27,8 +28,7 @@ from p2p.gossip.member_record import (
     parse_record,
     sign_record,
 )
-from p2p.gossip.member_table import MEMBERS_MAX, RETENTION_S, MemberState, MemberTable
-from p2p.gossip.suspicion import SuspicionTimer
+from p2p.gossip.suspicion_timer import SuspicionTimer
 from p2p.gossip.timer_queue import TimerQueue
 from p2p.gossip.timing_profile import LAN, GossipProfile
 from ringrift_core.backoff import backoff_s

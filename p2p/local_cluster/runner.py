@@ -22,14 +22,14 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus
 from managers.runtime.supervisor import Supervisor
 from p2p.local_cluster.child_process import LoggedChildProcess, ProcessExitedError, describe_exit_code
-from p2p.local_cluster.cluster_view import (
+from p2p.local_cluster.node_launch_plan import NodeLaunchPlan
+from p2p.local_cluster.status_poller import POLL_S, TIMEOUT_S, StatusPoller
+from p2p.local_cluster.status_snapshot import (
     ActivityLineDeduplicator,
     LocalClusterSnapshot,
     LocalNodeSnapshot,
     describe_missing_champions,
 )
-from p2p.local_cluster.plan import NodeLaunchPlan
-from p2p.local_cluster.status_poller import POLL_S, TIMEOUT_S, StatusPoller
 from p2p.node.shutdown_signals import ShutdownState, handle_stop_signals
 from p2p.transport.client.http_client import HttpClient
 

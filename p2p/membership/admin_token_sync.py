@@ -1,4 +1,4 @@
-"""AdminTokenSync: keeps the digest of the cluster's one admin token in the state (p2p/auth/cluster_tokens.py).
+"""AdminTokenSync: keeps the digest of the cluster's one admin token in the state (p2p/auth/view_and_admin_tokens.py).
 
 The first leader with an admin token sets it, as soon as there is another node. The state also names its holder:
 a node that has this token, preferably the leader. When the nodes get a new token one by one, the cluster's
@@ -13,8 +13,8 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, RevokeAdminToken, SetAdminToken
-from p2p.auth.cluster_tokens import ClusterTokenVerifier
-from p2p.membership.voters.monitor import VoterMonitor
+from p2p.auth.view_and_admin_tokens import ClusterTokenVerifier
+from p2p.membership.voters.voter_status_monitor import VoterMonitor
 from ringrift_core.errors import StorageError
 
 POLL_S = 2.0

@@ -14,32 +14,32 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
-from managers.cluster.machine_reports import OWN_VERSIONS
-from managers.cluster.self_report import OwnMemberFields, build_join_command
+from managers.cluster.hardware_report_records import OWN_VERSIONS
+from managers.cluster.join_and_heartbeat_builders import OwnMemberFields, build_join_command
 from managers.machine.gpu_probe import create_gpu_probe
 from managers.machine.resource_monitor import ResourceMonitor
 from managers.machine.state_manager import StateManager
 from managers.state.commands import Join
 from managers.state.records.members import NodeTrustOrigin
-from p2p.api.admin.upgrade import schema_version_handlers
-from p2p.api.listener_security import ListenerSecurity
+from p2p.api.admin.schema_upgrade import schema_version_handlers
 from p2p.api.liveness_and_readiness import livez_readyz_handlers
-from p2p.api.peer.join import reachability_handlers
+from p2p.api.peer.join_and_reachability import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, serve_on_listeners
-from p2p.auth.envelope import NONCE_BYTES
+from p2p.api.tls_and_token_setup import ListenerSecurity
 from p2p.auth.node_key import NodeKey
-from p2p.consensus.nonvoter.replica import NoVoterReachedError
+from p2p.auth.request_signatures import NONCE_BYTES
+from p2p.consensus.nonvoter.polling_replica import NoVoterReachedError
 from p2p.membership.addresses import advertised
-from p2p.membership.addresses.monitor import unreachable_condition
-from p2p.membership.addresses.reachability import DialBackRequest, DialBackService, merge_dial_back_results
-from p2p.membership.join import bootstrap, stored_membership
-from p2p.membership.join.peer_client import KeyProofClient, PreJoinClient
-from p2p.membership.join.service import JoinDependencies, JoinService
-from p2p.membership.liveness.removal_detector import UNKNOWN, describe_removed_guest
-from p2p.membership.repair.stopped_node import NON_VOTER_FACT
-from p2p.node.cluster_link import ClusterEngine, ClusterLink
-from p2p.node.data_folder import ConsensusMode, NodeStartupContext, has_single_node_log
+from p2p.membership.addresses.dial_back_proofs import DialBackRequest, DialBackService, merge_dial_back_results
+from p2p.membership.addresses.own_address_monitor import unreachable_condition
+from p2p.membership.join import found_or_join_decision, stored_membership
+from p2p.membership.join.bootstrap_runner import JoinDependencies, JoinService
+from p2p.membership.join.pre_join_client import KeyProofClient, PreJoinClient
+from p2p.membership.liveness.own_removal_detector import UNKNOWN, describe_removed_guest
+from p2p.membership.repair.stopped_node_folder import NON_VOTER_FACT
+from p2p.node.consensus_and_peer_calls import ClusterEngine, ClusterLink
+from p2p.node.data_folder_startup import ConsensusMode, NodeStartupContext, has_single_node_log
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 
@@ -47,7 +47,8 @@ PEERS_QUERIED_MAX = 8  # peers that are queried for the addresses at which they 
 PAUSES_S = (0.0, 0.5, 1.0)  # before each round of queries; the first success ends it
 ID_BYTES = 16  # of the random id of a new cluster
 JoinCluster = Callable[
-    [NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[bootstrap.BootstrapResult]
+    [NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str],
+    Awaitable[found_or_join_decision.BootstrapResult],
 ]
 ENGINE_FACTORIES: dict[ConsensusMode, Callable[[ClusterLink], ClusterEngine]] = {
     ConsensusMode.ALONE: ClusterLink.create_single_node_engine,
@@ -86,7 +87,11 @@ async def connect_to_cluster(
             pending_join = join if await asyncio.to_thread(must_join, basics, kind, cluster_id) else None
             if pending_join is not None:
                 entry = await _join_and_save_membership(basics, pending_join, last_failure)
-                kind = ConsensusMode.ALONE if entry.kind is bootstrap.FoundOrJoin.FOUNDER else ConsensusMode.FOLLOWER
+                kind = (
+                    ConsensusMode.ALONE
+                    if entry.kind is found_or_join_decision.FoundOrJoin.FOUNDER
+                    else ConsensusMode.FOLLOWER
+                )
                 cluster_id, contacts = entry.cluster_id, entry.contacts
             if basics.settings.node.non_voter and kind is not ConsensusMode.FOLLOWER:
                 raise ConfigError(
@@ -119,7 +124,7 @@ def must_join(basics: NodeStartupContext, kind: ConsensusMode, cluster_id: str) 
 
 async def _join_and_save_membership(
     basics: NodeStartupContext, join: JoinCluster, last_failure: str
-) -> bootstrap.BootstrapResult:
+) -> found_or_join_decision.BootstrapResult:
     settings, store = basics.settings, basics.store
     resources = ResourceMonitor(settings, basics.folder.root, create_gpu_probe())
 
@@ -129,7 +134,7 @@ async def _join_and_save_membership(
         )
 
     entry = await join(settings.node, store, basics.key, record, last_failure)
-    if entry.kind is not bootstrap.FoundOrJoin.FOUNDER:
+    if entry.kind is not found_or_join_decision.FoundOrJoin.FOUNDER:
         await store.save_state({stored_membership.CLUSTER_ID_FACT: entry.cluster_id, NON_VOTER_FACT: True})
     return entry
 
@@ -152,7 +157,9 @@ async def build_own_member_record(
     )
 
 
-async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None]) -> bootstrap.BootstrapResult:
+async def join_or_found_cluster(
+    arrival: JoinContext, note: Callable[[str], None]
+) -> found_or_join_decision.BootstrapResult:
     """Wait until the node has joined or founded a cluster; `note` is called with what it waits for.
 
     A node without peers, and without contacts from an earlier run, founds a single-node cluster at once. Raises what
@@ -164,7 +171,7 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
     metrics = RequestMetrics(auth.refusals.counts)
     async with PreJoinClient(access.credentials, arrival.tls) as peers:
         callbacks = await _build_join_callbacks(arrival, peers, note)
-        protocol = bootstrap.ClusterBootstrap(inputs, await stored_membership.load_adopted_id(facts))
+        protocol = found_or_join_decision.ClusterBootstrap(inputs, await stored_membership.load_adopted_id(facts))
         service = JoinService(protocol, peers, callbacks, arrival.last_failure)
         if not (inputs.peers or inputs.contacts):
             return await service.run()
@@ -178,16 +185,18 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
         dependencies = ServerDependencies(handlers, access, auth, metrics)
         async with serve_on_listeners(dependencies, node, note, must_listen=arrival.must_listen):
             entry = await service.run()
-    note(f"{'founded' if entry.kind is bootstrap.FoundOrJoin.FOUNDER else 'joined'} the cluster {entry.cluster_id}")
+    note(
+        f"{'founded' if entry.kind is found_or_join_decision.FoundOrJoin.FOUNDER else 'joined'} the cluster {entry.cluster_id}"
+    )
     return entry
 
 
-async def _build_bootstrap_input(context: JoinContext) -> bootstrap.BootstrapInput:
+async def _build_bootstrap_input(context: JoinContext) -> found_or_join_decision.BootstrapInput:
     node, contacts = context.node, await stored_membership.load_contacts(context.facts)
     own = advertised.own_address_aliases(node)
-    return bootstrap.BootstrapInput(
+    return found_or_join_decision.BootstrapInput(
         node=node.node_id,
-        process_id=secrets.token_hex(bootstrap.PROCESS_ID_BYTES),
+        process_id=secrets.token_hex(found_or_join_decision.PROCESS_ID_BYTES),
         peers=tuple(advertised.exclude_own_addresses(node.peers, own)),
         expect=0 if node.non_voter else node.bootstrap_expect,
         new_id=secrets.token_hex(ID_BYTES),
@@ -202,10 +211,10 @@ async def _build_join_callbacks(
 ) -> JoinDependencies:
     node, facts, key = context.node, context.facts, context.key
 
-    async def save_adoption(adoption: bootstrap.AdoptedClusterId) -> None:
+    async def save_adoption(adoption: found_or_join_decision.AdoptedClusterId) -> None:
         await stored_membership.save_adopted_id(facts, adoption)
 
-    async def save_admission(found: tuple[bootstrap.NodeContact, ...], session: int) -> None:
+    async def save_admission(found: tuple[found_or_join_decision.NodeContact, ...], session: int) -> None:
         await stored_membership.save_contacts(facts, found, session)
 
     async def check_reachability(own: Iterable[str], responsive: Sequence[str]) -> bool:

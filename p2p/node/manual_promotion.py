@@ -16,15 +16,20 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from managers.events.transition_text import describe_transitions
-from managers.jobs.job_outcome import parse_outcome
+from managers.jobs.outcome_parser import parse_outcome
 from managers.jobs.spec_builder import build_job_spec
 from managers.local_node import LocalNode
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import EVALUATION, REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_importer import model_path_for_digest
-from managers.promotion.result import DryRunGauntletPlan, PromotionResult, dry_run_result, plan_gauntlet
-from managers.promotion.tickets import PromotionRequest
+from managers.promotion.request_tickets import PromotionRequest
+from managers.promotion.results_and_gauntlet_plans import (
+    DryRunGauntletPlan,
+    PromotionResult,
+    dry_run_result,
+    plan_gauntlet,
+)
 from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.ports import JobMessage
@@ -32,17 +37,17 @@ from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.node_http import NodeHttp
 from p2p.client.promotion_client import PromotionClient, ShowMessage, make_promotion_client
-from p2p.node.data_folder import open_stopped_node_state
+from p2p.node.data_folder_startup import open_stopped_node_state
 from p2p.node.monitoring.coordination_log import log_to_folder
-from p2p.node.node_server import log_outcome
+from p2p.node.node_http_server import log_outcome
 from p2p.node.orchestrator import run_node_without_http
 from p2p.transport.client.errors import NodeRefusal
-from p2p.transport.client.local_node import NodeNotRunningError
+from p2p.transport.client.unix_socket_client import NodeNotRunningError
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import EXPERT, expert_net_path, normalize_player_name, require_net_file
-from ringrift_core.registry.net_admission import admit_net, register_verified_net
+from ringrift_core.registry.import_user_checkpoint import admit_net, register_verified_net
 from ringrift_core.storage import make_folder
 
 CONFLICT = "conflict"  # error code for a request to distribute a net that is not champion

@@ -1,10 +1,10 @@
 """Puts a node together. Read it top down: each part is built from those above it.
 
-1. NodeStartupContext (data_folder.py): the data folder, locked for this process, with the node's key and stored facts.
-2. ClusterLink (cluster_link.py): the replicated state, and calls to other nodes. A node without a state joins first.
+1. NodeStartupContext (data_folder_startup.py): the data folder, locked for this process, with the node's key and stored facts.
+2. ClusterLink (consensus_and_peer_calls.py): the replicated state, and calls to other nodes. A node without a state joins first.
 3. Node: all parts that work in the cluster, and their services.
 
-node_server.py serves a Node over HTTP and keeps its status; running.py runs both until a signal or a limit.
+node_http_server.py serves a Node over HTTP and keeps its status; running.py runs both until a signal or a limit.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from functools import partial
 
-from managers.deciders.audit.trust import is_trusted_net
+from managers.deciders.audit.job_trust_and_quarantine import is_trusted_net
 from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import LocalLauncher, WatchdogAndLogSettings, job_command
 from managers.local_node import LocalNode, NodeSession
@@ -27,57 +27,57 @@ from managers.promotion.net_importer import NetImporter
 from managers.runtime.condition import Condition
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
+from managers.runtime.monotonic_wall_clock import SteadyClock
 from managers.runtime.service import Beat, Service
-from managers.runtime.steady_clock import SteadyClock
-from managers.state.machine import StateMachine
 from managers.state.ports import Launcher
-from managers.state.proposer import Clock, Proposer
 from managers.state.records.members import EXTERNAL_SYNC_LEADER, next_session
+from managers.state.replicated_state_machine import StateMachine
+from managers.state.retrying_command_proposer import Clock, Proposer
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.node_key import load_or_create_key
-from p2p.backup.scheduler import BackupScheduler
+from p2p.backup.external_drive_scheduler import BackupScheduler
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.membership.addresses.advertised import exclude_own_addresses, own_address_aliases
-from p2p.membership.addresses.clone_check import last_run_addresses, require_no_running_clone
-from p2p.membership.addresses.monitor import POLL_S, POLL_TIMEOUT_S, OwnAddressMonitor
+from p2p.membership.addresses.cloned_node_check import last_run_addresses, require_no_running_clone
+from p2p.membership.addresses.own_address_monitor import POLL_S, POLL_TIMEOUT_S, OwnAddressMonitor
+from p2p.membership.drain_pause_remove import MemberAdmin
 from p2p.membership.join.admission import JoinAdmission
-from p2p.membership.join.bootstrap import NodeContact, list_voter_contacts
-from p2p.membership.join.foreign_peers import ForeignPeerMonitor
+from p2p.membership.join.found_or_join_decision import NodeContact, list_voter_contacts
 from p2p.membership.join.guest_tokens import collect_contact_keys
-from p2p.membership.join.peer_client import KeyProofClient
+from p2p.membership.join.other_cluster_warning import ForeignPeerMonitor
+from p2p.membership.join.pre_join_client import KeyProofClient
 from p2p.membership.join.stored_membership import (
     CLUSTER_ID_FACT,
     add_own_addresses,
     load_or_create_cluster_id,
     save_contacts,
 )
-from p2p.membership.liveness.event_broadcast import EventBroadcaster
 from p2p.membership.liveness.event_signing import EventSigner
-from p2p.membership.liveness.heartbeat import Clocks, HeartbeatSender
-from p2p.membership.liveness.removal_detector import require_not_removed
-from p2p.membership.member_admin import MemberAdmin
-from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT, SCHEMA_FACT
-from p2p.membership.upgrade import SchemaUpgrade
-from p2p.membership.voters.demotion_detector import DemotionDetector
-from p2p.membership.voters.divergence_check import DivergenceChecker
-from p2p.membership.voters.monitor import VoterMonitor
-from p2p.membership.voters.state_risks import find_state_risks
-from p2p.node import data_folder
-from p2p.node.cluster_link import ClusterLink, wall_clock
+from p2p.membership.liveness.heartbeat_sender import Clocks, HeartbeatSender
+from p2p.membership.liveness.own_removal_detector import require_not_removed
+from p2p.membership.liveness.user_event_broadcast import EventBroadcaster
+from p2p.membership.repair.stopped_node_folder import GUEST_FACT, NAME_FACT, SCHEMA_FACT
+from p2p.membership.schema_upgrade import SchemaUpgrade
+from p2p.membership.voters.own_demotion_detector import DemotionDetector
+from p2p.membership.voters.state_divergence_check import DivergenceChecker
+from p2p.membership.voters.state_risk_warnings import find_state_risks
+from p2p.membership.voters.voter_status_monitor import VoterMonitor
+from p2p.node import data_folder_startup
+from p2p.node.consensus_and_peer_calls import ClusterLink, wall_clock
 from p2p.node.joining import ID_BYTES, JoinCluster, build_own_member_record, connect_to_cluster
-from p2p.node.member_lifecycle import MemberLifecycle
+from p2p.node.monitoring.heartbeat_and_gossip_payload import SelfReporter
 from p2p.node.monitoring.path_mtu import PathMtuMonitor
-from p2p.node.monitoring.self_report import SelfReporter
+from p2p.node.pause_drain_and_leave import MemberLifecycle
+from p2p.node.push_settings_to_cluster import SettingsSync
 from p2p.node.settings_conflicts import SettingsConflictMonitor
-from p2p.node.settings_sync import SettingsSync
-from p2p.node.voter_health import VoterHealthMonitor
+from p2p.node.voter_health_and_stepdown import VoterHealthMonitor
 from p2p.node.voter_reconciler import VoterReconciler
 from p2p.rental.orphan_shutdown import orphan_watchdog_services
 from p2p.rental.providers.api_keys import read_api_keys
-from p2p.rental.rental_service import RentalService
+from p2p.rental.renter_role_services import RentalService
 from p2p.transport.tls.key_pins import KeyPin
 from p2p.transport.tls.pin_file import load_pins, save_pins
-from ringrift_core.config.cluster_patch import explicitly_set_values
+from ringrift_core.config.cluster_settings_patch import explicitly_set_values
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
@@ -121,23 +121,28 @@ async def run_node_without_http(
 @asynccontextmanager
 async def open_data_folder(
     settings: Settings, duty: frozenset[str], tls: ssl.SSLContext | None
-) -> AsyncIterator[tuple[data_folder.NodeStartupContext, data_folder.ConsensusMode, str]]:
+) -> AsyncIterator[tuple[data_folder_startup.NodeStartupContext, data_folder_startup.ConsensusMode, str]]:
     """Lock the data folder until the block ends; also yields how the node last took part, and in which cluster."""
     folder = NodeFolder(settings.node.data_dir.absolute())
     await asyncio.to_thread(make_writable_folder, folder.root)
-    async with data_folder.lock_data_folder(folder), StateManager(folder.node_state, SteadyClock()) as state_manager:
+    async with (
+        data_folder_startup.lock_data_folder(folder),
+        StateManager(folder.node_state, SteadyClock()) as state_manager,
+    ):
         known = await state_manager.load_state()
         require_not_removed(known, folder.root)
-        kind = await asyncio.to_thread(data_folder.detect_consensus_mode, folder, known)
-        if kind is not data_folder.ConsensusMode.ALONE and duty != EVERYTHING:
-            raise StorageError(f"{folder.root}: {data_folder.NEEDS_RUNNING_NODE}")
-        settings = data_folder.apply_stored_node_id(settings, known.get(NAME_FACT))
+        kind = await asyncio.to_thread(data_folder_startup.detect_consensus_mode, folder, known)
+        if kind is not data_folder_startup.ConsensusMode.ALONE and duty != EVERYTHING:
+            raise StorageError(f"{folder.root}: {data_folder_startup.NEEDS_RUNNING_NODE}")
+        settings = data_folder_startup.apply_stored_node_id(settings, known.get(NAME_FACT))
         key, is_guest = await asyncio.to_thread(load_or_create_key, folder.root), bool(known.get(GUEST_FACT))
         prover = KeyProofClient(tls, find_pin=KeyPin)
         await require_no_running_clone(last_run_addresses(known), key.text, prover, folder.root)
         pins = await asyncio.to_thread(load_pins, folder.root)
         schema = stored if isinstance(stored := known.get(SCHEMA_FACT), int) else 1
-        basics = data_folder.NodeStartupContext(settings, folder, state_manager, key, tls, is_guest, pins, schema)
+        basics = data_folder_startup.NodeStartupContext(
+            settings, folder, state_manager, key, tls, is_guest, pins, schema
+        )
         yield basics, kind, str(known.get(CLUSTER_ID_FACT) or "")
 
 

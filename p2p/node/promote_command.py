@@ -10,8 +10,8 @@ from pathlib import Path
 import typer
 
 from managers.promotion.net_importer import model_path_for_digest
-from managers.promotion.result import PromotionResult
-from managers.promotion.tickets import PromotionRequest
+from managers.promotion.request_tickets import PromotionRequest
+from managers.promotion.results_and_gauntlet_plans import PromotionResult
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
@@ -24,10 +24,10 @@ from p2p.node.manual_promotion import (
     run_or_watch_promotions,
     wait_for_champion_install,
 )
-from ringrift_core.commands.progress import progress_display
+from ringrift_core.commands.progress_line import progress_display
 from ringrift_core.config.loading import load_settings
-from ringrift_core.config.readers.node_conf import NODE_CONF
-from ringrift_core.config.readers.yaml_file import Plain
+from ringrift_core.config.readers.node_env_file import NODE_CONF
+from ringrift_core.config.readers.strict_yaml import Plain
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey

@@ -18,27 +18,27 @@ from managers.local_node import LocalNode
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.state.commands import Join
 from managers.state.ports import JobProcess
-from managers.state.reducers.lifetime_counts import count_promotions
-from p2p.api.listener_security import load_listener_security
+from managers.state.reducers.lifetime_event_counters import count_promotions
+from p2p.api.tls_and_token_setup import load_listener_security
 from p2p.auth.node_key import NodeKey
 from p2p.membership.addresses.advertised import exclude_own_addresses, own_address_aliases
-from p2p.membership.join.bootstrap import BootstrapResult
+from p2p.membership.join.found_or_join_decision import BootstrapResult
 from p2p.membership.join.stored_membership import NodeFactStore, load_contacts
-from p2p.node.cluster_link import wall_clock
-from p2p.node.data_folder import raise_when_folder_lost
+from p2p.node.consensus_and_peer_calls import wall_clock
+from p2p.node.data_folder_startup import raise_when_folder_lost
 from p2p.node.display import NodeDisplay, NullDisplay
 from p2p.node.joining import JoinContext, join_or_found_cluster
 from p2p.node.monitoring.coordination_log import add_log_secrets
 from p2p.node.monitoring.path_mtu import PathMtuMonitor
-from p2p.node.node_server import NodeHttpServer
+from p2p.node.node_http_server import NodeHttpServer
 from p2p.node.orchestrator import Node, run_node_without_http
 from p2p.node.shutdown_signals import ShutdownState, handle_stop_signals, preemption_signals
 from p2p.node.systemd import report_to_systemd
-from ringrift_core.config.catalog import all_settings, get_setting
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.loading import DEFAULT
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_catalog import all_settings, get_setting
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 

@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
-from managers.report.diagnostics.incidents import IncidentTracker, TrackerContext
-from managers.report.diagnostics.notifications import (
+from managers.report.diagnostics.incident_debouncing import IncidentTracker, TrackerContext
+from managers.report.diagnostics.notification_planning import (
     NOTIFY_AFTER_S,
     Notification,
     NotificationKind,

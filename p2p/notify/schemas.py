@@ -4,7 +4,7 @@ from typing import Annotated
 
 from pydantic import ConfigDict, Field
 
-from managers.report.diagnostics.notifications import NotificationLog
+from managers.report.diagnostics.notification_planning import NotificationLog
 from managers.state.printable_line import Line
 from managers.state.records.base import Name, StateRecord
 

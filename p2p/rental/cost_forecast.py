@@ -8,22 +8,22 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from managers.audit.verification_budget import DUTY
-from managers.deciders.audit.schedule import OWN_DUTY
-from managers.deciders.learning.transfer_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
+from managers.audit.verification_time_budget import DUTY
+from managers.deciders.audit.guest_audit_schedule import OWN_DUTY
+from managers.deciders.learning.rental_traffic_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
 from managers.rental.auto_scaling import AutoScaler, MatchedOffer
-from managers.rental.budget_limits import MINUTE_S, shutdown_reserve_s
 from managers.rental.cost_report import CostReport
-from managers.rental.ledger import HOUR_S, AccountStatus, Ledger, RentalPhase
+from managers.rental.over_budget_release import MINUTE_S, shutdown_reserve_s
 from managers.rental.provider import MachineOffer, ProviderError
+from managers.rental.rented_machine_ledger import HOUR_S, AccountStatus, Ledger, RentalPhase
 from managers.rental.traffic_costs import FREE, GB, TrafficPrice
-from managers.runtime.steady_clock import SteadyClock
+from managers.runtime.monotonic_wall_clock import SteadyClock
 from managers.state.records.base import StateRecord
-from p2p.auth.credentials import SecretToken
-from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
+from p2p.auth.token_credentials import SecretToken
+from p2p.exchange.audits.guest_shard_fetching import ARCHIVE_BYTES_S
 from p2p.rental.providers import runpod, vast
-from p2p.rental.providers.accounts import open_provider_client
-from p2p.rental.renter import fetch_offers
+from p2p.rental.providers.provider_factory import open_provider_client
+from p2p.rental.rent_and_destroy_machines import fetch_offers
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 
 OFFERS_S = 20.0  # for the offers of one entry

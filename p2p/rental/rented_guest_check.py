@@ -6,9 +6,9 @@ The result can be stored once the upgrade is finalized. Until then it takes effe
 import logging
 from collections.abc import Collection
 
-from managers.deciders.audit.trust import TrustPolicy
+from managers.deciders.audit.job_trust_and_quarantine import TrustPolicy
 from managers.local_node import LocalNode
-from managers.rental.ledger import Ledger
+from managers.rental.rented_machine_ledger import Ledger
 from managers.state.commands import ConfirmRentals
 from managers.state.records.members import RENTER, NodeTrustOrigin
 from managers.state.schema import FINALIZE_COMMAND

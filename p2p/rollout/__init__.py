@@ -1,4 +1,4 @@
 """Installs and upgrades the nodes of a cluster over SSH: one first, then groups, the leader last, with rollback.
 
-Open first: rollout.py. On each machine `deploy/release.sh` does the work.
+Open first: rolling_upgrade.py. On each machine `deploy/release.sh` does the work.
 """

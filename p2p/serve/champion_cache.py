@@ -15,8 +15,8 @@ from typing import Literal
 from pydantic import BaseModel, ValidationError
 
 from managers.runtime.condition import Condition, ConditionType
-from managers.serving.move_workers import ChampionCheckpoint, MoveWorkerPool
-from p2p.api.public.moves import LoadedChampion, unwrap_worker_response
+from managers.serving.move_worker_pool import ChampionCheckpoint, MoveWorkerPool
+from p2p.api.public.ai_move_and_analysis import LoadedChampion, unwrap_worker_response
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey

@@ -10,19 +10,24 @@ from typing import TypeVar
 import msgspec
 from aiohttp import web
 
-from managers.serving.move_workers import MoveWorkerPool
+from managers.serving.move_worker_pool import MoveWorkerPool
 from managers.state.ports import BusyError
-from p2p.api.public.moves import ChampionProvider, LoadedChampion, cancel_on_disconnect, unwrap_worker_response
-from p2p.api.route import GAME_BYTES_MAX
+from p2p.api.public.ai_move_and_analysis import (
+    ChampionProvider,
+    LoadedChampion,
+    cancel_on_disconnect,
+    unwrap_worker_response,
+)
+from p2p.api.route_spec import GAME_BYTES_MAX
 from p2p.serve.metrics import ServeMetrics
-from p2p.transport.server.acceptor import enlarge_read_buffer
+from p2p.transport.server.connection_acceptor import enlarge_read_buffer
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, raw_json_response, read_body
 from p2p.transport.server.refusal_log import RateLimitBucket
 from ringrift_core.errors import InvalidArgumentError, RulesError
-from ringrift_core.serving.web_game import messages, responses
+from ringrift_core.serving.web_game import request_schemas, responses
 from ringrift_core.serving.web_game.difficulty_ladder import EVALUATION_TIER, LADDER, DifficultyTier
-from ringrift_core.serving.web_game.messages import BODY_BYTES_MAX, GameState
+from ringrift_core.serving.web_game.request_schemas import BODY_BYTES_MAX, GameState
 from ringrift_core.serving.web_game.worker_protocol import (
     ChooseMove,
     EvaluatePosition,
@@ -72,7 +77,7 @@ class WebGameApi:
 
     async def _handle_move(self, request: web.Request) -> web.Response:
         """An unplayable position gets a null move: five errors in a row would stop the requests of all games."""
-        start, body = time.monotonic(), await self._parse_body(request, messages.WebMoveRequest)
+        start, body = time.monotonic(), await self._parse_body(request, request_schemas.WebMoveRequest)
         tier, champion, detail = LADDER[body.difficulty], None, None
         try:
             champion = await self._find_champion(tier, body.game_state)
@@ -87,29 +92,29 @@ class WebGameApi:
         return _json_response(response | {"detail": detail})
 
     async def _evaluate_position(self, request: web.Request) -> web.Response:
-        state = (await self._parse_body(request, messages.WebPositionRequest)).game_state
+        state = (await self._parse_body(request, request_schemas.WebPositionRequest)).game_state
         result, champion = await self._evaluate(request, state)
         player = champion and champion.player
         return _json_response(responses.build_evaluation_response(state, result, player, self._now_iso()))
 
     async def _evaluate_seat(self, request: web.Request) -> web.Response:
-        body = await self._parse_body(request, messages.SeatScoreRequest)
+        body = await self._parse_body(request, request_schemas.SeatScoreRequest)
         result, _ = await self._evaluate(request, body.game_state)
         return _json_response(responses.build_score_response(body, result))
 
     async def _validate_move(self, request: web.Request) -> web.Response:
-        body = await self._parse_body(request, messages.MoveValidationRequest)
+        body = await self._parse_body(request, request_schemas.MoveValidationRequest)
         result = await self._run_on_worker(request, ValidateMove(body), body.game_state, None)
         return _json_response(responses.build_validation_response(result))
 
     async def _handle_player_choice(self, name: str, request: web.Request) -> web.Response:
-        body = await self._parse_body(request, messages.ChoiceRequest, GAME_BYTES_MAX)
+        body = await self._parse_body(request, request_schemas.ChoiceRequest, GAME_BYTES_MAX)
         return _json_response(responses.build_choice_response(name, body))
 
     async def _handle_ai_tier_health(self, request: web.Request) -> web.Response:
         filters = {name: value for name, value in request.query.items() if value}
         try:
-            query = msgspec.convert(filters, messages.LadderHealthQuery, strict=False)
+            query = msgspec.convert(filters, request_schemas.LadderHealthQuery, strict=False)
         except msgspec.ValidationError as error:
             raise RequestError("the query is invalid", details=(str(error),)) from None
         response = responses.build_ladder_health(query, self._champions.get_champion_info, self._now_iso())

@@ -1,4 +1,4 @@
 """Training across nodes: DiLoCo rounds, DDP groups, and the copies from which a run resumes on another node.
 
-Open first: shared_runs.py.
+Open first: multi_node_run_coordinator.py.
 """

@@ -9,17 +9,17 @@ from managers.files.file_ref import SIZE_MAX
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
-from p2p.exchange.messages import RunCopyRef
+from p2p.exchange.file_manifest_messages import RunCopyRef
 from p2p.exchange.transfer.download_installer import RUN_COPY, destination_path
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import TEMP_PREFIX, make_folder, move_atomic
-from ringrift_core.training.run_files.archive import (
+from ringrift_core.training.run_files.folder_layout_and_lock import read_saved_step
+from ringrift_core.training.run_files.migration_archive import (
     RunArchiveHeader,
     estimate_archive_bytes_max,
     pack_run,
     read_archive_header,
 )
-from ringrift_core.training.run_files.folder import read_saved_step
 
 UNKNOWN_S = 86_400.0  # how long a copy stays whose job the state does not know: it may be an old one, as after a start
 

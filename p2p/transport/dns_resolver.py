@@ -16,7 +16,7 @@ from concurrent.futures import Future
 from aiohttp import AddrInfoType
 from aiohttp.abc import AbstractResolver, ResolveResult
 
-from p2p.transport.peer_address import is_ip_address
+from p2p.transport.request_source import is_ip_address
 
 STALE_AFTER_S = 1.0  # wait for a lookup before the last addresses are used; less than every connect timeout
 NAMES_MAX = 1024  # pending lookups, and names whose last addresses are stored

@@ -2,7 +2,7 @@
 
 Such a node opens connections to this one and leaves them here, parked. When another member requests one, this node
 copies bytes between the two and does nothing else: over TLS it cannot read them, and it cannot forge signed calls.
-Both connections begin as HTTP requests with `Upgrade` (p2p/api/peer/relay.py); relay_client.py has the other two sides.
+Both connections begin as HTTP requests with `Upgrade` (p2p/api/peer/connection_relay.py); relay_client.py has the other two sides.
 """
 
 import asyncio
@@ -15,9 +15,9 @@ from dataclasses import dataclass, field
 
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import BusyError
-from p2p.auth.traffic_lanes import Lane
+from p2p.auth.control_and_file_lanes import Lane
 from p2p.transport.server.error_responses import RequestError
-from p2p.transport.tcp_sockets import TcpOption, set_tcp_option
+from p2p.transport.tcp_options_and_timing import TcpOption, set_tcp_option
 
 NOT_PARKED = "not_parked"  # error code
 READY = b"\n"  # a node sends it after the 101 response, when it reads the connection itself

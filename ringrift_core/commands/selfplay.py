@@ -11,7 +11,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from ringrift_core.commands.progress import progress_display
+from ringrift_core.commands.progress_line import progress_display
 from ringrift_core.commands.worker_processes import CUDA_DEVICE, SIGNAL_EXIT_BASE, WorkerProcesses, worker_gpus
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
@@ -19,7 +19,7 @@ from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, format_validatio
 from ringrift_core.players.factory import load_evaluator
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.storage import make_writable_folder
-from ringrift_core.system.capacity import usable_cores
+from ringrift_core.system.usable_cpu_memory import usable_cores
 
 SEED_BITS = 48
 SUMMED_FIELDS = (

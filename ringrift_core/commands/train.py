@@ -8,14 +8,14 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from ringrift_core.commands.progress import progress_display
+from ringrift_core.commands.progress_line import progress_display
 from ringrift_core.commands.worker_processes import JOB_ARGUMENTS, SIGNAL_EXIT_BASE, WorkerProcesses
 from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.config.loading import parse_override
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.jobs.spec import TrainingSpec, format_validation_error
-from ringrift_core.system.capacity import usable_cores
-from ringrift_core.training.run_files.folder import RUN_FILE, read_run_settings
+from ringrift_core.system.usable_cpu_memory import usable_cores
+from ringrift_core.training.run_files.folder_layout_and_lock import RUN_FILE, read_run_settings
 
 SEED_BITS = 48
 THREADS_MAX = 256  # of a spec

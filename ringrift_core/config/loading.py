@@ -14,17 +14,9 @@ from types import MappingProxyType
 from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 
-from ringrift_core.config.addresses import NODE_PORT
-from ringrift_core.config.catalog import (
-    SettingInfo,
-    all_sections,
-    all_settings,
-    format_yaml_value,
-    get_setting,
-    unknown_setting_error,
-)
+from ringrift_core.config.address_parsing import NODE_PORT
 from ringrift_core.config.compat.migration_report import MigrationReport
-from ringrift_core.config.compat.yaml_settings import translate_settings
+from ringrift_core.config.compat.yaml_translation import translate_settings
 from ringrift_core.config.environment import (
     ConfigError,
     catch_config_error,
@@ -35,9 +27,17 @@ from ringrift_core.config.environment import (
     raise_collected_errors,
 )
 from ringrift_core.config.input_coercion import coerce_fields
-from ringrift_core.config.readers.node_conf import EMPTY_CONF, parse_node_conf
-from ringrift_core.config.readers.yaml_file import ConfigEntry, Plain, parse_yaml, read_yaml
+from ringrift_core.config.readers.node_env_file import EMPTY_CONF, parse_node_conf
+from ringrift_core.config.readers.strict_yaml import ConfigEntry, Plain, parse_yaml, read_yaml
 from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, GameConfigEntry, Settings
+from ringrift_core.config.settings_catalog import (
+    SettingInfo,
+    all_sections,
+    all_settings,
+    format_yaml_value,
+    get_setting,
+    unknown_setting_error,
+)
 from ringrift_core.config.yaml_coercion import coerce_entry
 
 PROFILES = Path(__file__).parents[2] / "config" / "profiles"
@@ -79,7 +79,7 @@ def load_settings(
     """Load the settings of a node; ConfigError when a source cannot be read or has an invalid value.
 
     `overrides` and `profile` come from the command line; `overrides` has dotted paths. `environment` replaces that of
-    this process. `node_conf` is the file with this machine's variables, such as NODE_CONF (readers/node_conf.py).
+    this process. `node_conf` is the file with this machine's variables, such as NODE_CONF (readers/node_env_file.py).
     """
     variables = copy_environment() if environment is None else environment
     errors: list[str] = []

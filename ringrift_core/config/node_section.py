@@ -8,7 +8,7 @@ from typing import Annotated, Self
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, model_validator
 from pydantic.config import JsonDict
 
-from ringrift_core.config.addresses import (
+from ringrift_core.config.address_parsing import (
     NODE_PORT,
     parse_address,
     parse_listen_host,

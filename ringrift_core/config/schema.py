@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
-from ringrift_core.config import sections
+from ringrift_core.config import settings_sections
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.rental_section import RentalSettings
 from ringrift_core.config.section_base import SettingsSection, parse_list
@@ -89,20 +89,20 @@ class Settings(SettingsSection):
         default="auto", description="where jobs run: on this machine or through Slurm; auto: follow slurm.enabled"
     )
     node: NodeSettings = Field(default_factory=NodeSettings)
-    selfplay: sections.SelfplaySettings = sections.SelfplaySettings()
-    training: sections.TrainingSettings = sections.TrainingSettings()
-    evaluation: sections.EvaluationSettings = sections.EvaluationSettings()
-    promotion: sections.PromotionSettings = sections.PromotionSettings()
-    rollback: sections.RollbackSettings = sections.RollbackSettings()
-    curriculum: sections.CurriculumSettings = sections.CurriculumSettings()
-    scheduler: sections.SchedulerSettings = sections.SchedulerSettings()
-    jobs: sections.JobSettings = sections.JobSettings()
-    slurm: sections.SlurmSettings = sections.SlurmSettings()
-    safety: sections.SafetySettings = sections.SafetySettings()
-    exchange: sections.FileExchangeSettings = sections.FileExchangeSettings()
-    log: sections.StateLogSettings = sections.StateLogSettings()
-    notify: sections.NotifySettings = sections.NotifySettings()
-    monitoring: sections.MonitoringSettings = sections.MonitoringSettings()
+    selfplay: settings_sections.SelfplaySettings = settings_sections.SelfplaySettings()
+    training: settings_sections.TrainingSettings = settings_sections.TrainingSettings()
+    evaluation: settings_sections.EvaluationSettings = settings_sections.EvaluationSettings()
+    promotion: settings_sections.PromotionSettings = settings_sections.PromotionSettings()
+    rollback: settings_sections.RollbackSettings = settings_sections.RollbackSettings()
+    curriculum: settings_sections.CurriculumSettings = settings_sections.CurriculumSettings()
+    scheduler: settings_sections.SchedulerSettings = settings_sections.SchedulerSettings()
+    jobs: settings_sections.JobSettings = settings_sections.JobSettings()
+    slurm: settings_sections.SlurmSettings = settings_sections.SlurmSettings()
+    safety: settings_sections.SafetySettings = settings_sections.SafetySettings()
+    exchange: settings_sections.FileExchangeSettings = settings_sections.FileExchangeSettings()
+    log: settings_sections.StateLogSettings = settings_sections.StateLogSettings()
+    notify: settings_sections.NotifySettings = settings_sections.NotifySettings()
+    monitoring: settings_sections.MonitoringSettings = settings_sections.MonitoringSettings()
     rental: RentalSettings = RentalSettings()
 
     @property

@@ -2,8 +2,8 @@
 
 from pydantic import BaseModel, ConfigDict
 
-from ringrift_core.config.addresses import split_list
-from ringrift_core.config.auto_number import serialize_auto
+from ringrift_core.config.address_parsing import split_list
+from ringrift_core.config.auto_setting_value import serialize_auto
 
 DAY_S = 86_400
 

@@ -9,9 +9,9 @@ from dataclasses import replace
 from unicodedata import normalize
 
 from ringrift_core.config import input_coercion
-from ringrift_core.config.catalog import SettingInfo
 from ringrift_core.config.environment import ConfigError, format_for_message
-from ringrift_core.config.readers.yaml_file import NUMBER_CHARS_MAX, ConfigEntry, Plain, parse_yaml
+from ringrift_core.config.readers.strict_yaml import NUMBER_CHARS_MAX, ConfigEntry, Plain, parse_yaml
+from ringrift_core.config.settings_catalog import SettingInfo
 
 TYPE_NAMES = {bool: "true or false", int: "a number", float: "a number"}  # names of types in error messages
 LEADING_ZERO = re.compile("[-+]?0[0-9_]+")  # octal in YAML, decimal for people

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Collection
 
 from ringrift_core.errors import RulesError
-from ringrift_core.game.notation import Position
+from ringrift_core.game.legal_ply_notation import Position
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import PHASE_NAMES, rings_at
 

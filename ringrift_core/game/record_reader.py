@@ -16,7 +16,12 @@ from typing import Any
 from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.original_service_data import GAMES, format_rejection_message, is_original_game, reject_original_data
+from ringrift_core.incompatible_data_detection import (
+    GAMES,
+    format_rejection_message,
+    is_original_game,
+    reject_original_data,
+)
 from ringrift_core.text_normalization import normalize_keyword
 
 GameRecord = dict[str, Any]

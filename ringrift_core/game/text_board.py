@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from ringrift_core.game.game_view import GameView
+from ringrift_core.game.outcome_and_view_records import GameView
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import rings_at, seat_values
 

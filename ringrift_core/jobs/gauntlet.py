@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
+from ringrift_core.evaluation.gate.distributed_matchup import NO_HELPERS, ChunkStarted, FileChunkSource, HelperHooks
 from ringrift_core.evaluation.gate.gauntlet import (
     CHUNK_GAMES,
     GameGauntlet,
@@ -21,19 +22,18 @@ from ringrift_core.evaluation.gate.gauntlet import (
     validate_opponents,
 )
 from ringrift_core.evaluation.gate.gauntlet_result import MatchupResult
-from ringrift_core.evaluation.gate.split_matchup import NO_HELPERS, ChunkStarted, FileChunkSource, HelperHooks
-from ringrift_core.evaluation.matches.chunk_journal import ChunkJournal
-from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
-from ringrift_core.evaluation.matches.stored_match import write_match
+from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries, SeriesHooks
+from ringrift_core.evaluation.matches.crash_recovery_journal import ChunkJournal
+from ringrift_core.evaluation.matches.match_file_format import write_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
-from ringrift_core.evaluation.ratings.elo import AnchorConnectivity, fit_ratings
-from ringrift_core.evaluation.ratings.tally import GameTally
+from ringrift_core.evaluation.ratings.game_outcome_counts import GameTally
+from ringrift_core.evaluation.ratings.joint_elo_fit import AnchorConnectivity, fit_ratings
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.latest_ratings import LINK_SIMS, compute_rating_dicts, tally_recent_matches
-from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
-from ringrift_core.jobs.runtime.game_recording import open_game_recorder
-from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_raise_if_stopped
+from ringrift_core.jobs.rate_recent_matches import LINK_SIMS, compute_rating_dicts, tally_recent_matches
+from ringrift_core.jobs.runtime.actual_device_reporter import DeviceReporter
+from ringrift_core.jobs.runtime.optional_game_recorder import open_game_recorder
+from ringrift_core.jobs.runtime.stop_signals_and_reports import EmitReport, JobStopped, make_raise_if_stopped
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.storage import make_writable_folder

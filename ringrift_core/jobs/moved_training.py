@@ -14,7 +14,7 @@ from ringrift_core.jobs.training import TrainingSession
 from ringrift_core.storage import TEMP_PREFIX, fsync_folder
 from ringrift_core.system.cpu_priority import lower_priority
 from ringrift_core.training.process_rank import Rank
-from ringrift_core.training.run_files.archive import unpack_run
+from ringrift_core.training.run_files.migration_archive import unpack_run
 
 
 def restore_run_archive(spec: TrainingSpec, copy: Path) -> None:

@@ -25,8 +25,13 @@ import psutil
 
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.ddp.network_interface import LOOPBACK, NetworkInterface, require_interface, serve_tcp_store
-from ringrift_core.jobs.runtime.job_control import EmitReport, JobControl, exit_with_parent
+from ringrift_core.jobs.ddp.trusted_interface_binding import (
+    LOOPBACK,
+    NetworkInterface,
+    require_interface,
+    serve_tcp_store,
+)
+from ringrift_core.jobs.runtime.stop_signals_and_reports import EmitReport, JobControl, exit_with_parent
 from ringrift_core.jobs.spec import AnySpec, TrainingSpec
 
 PYTHON_M = (sys.executable, "-P", "-m")

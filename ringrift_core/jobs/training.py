@@ -24,44 +24,44 @@ from ringrift_core.errors import DivergedError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.ddp.process_group import CollectiveStopVote, broadcast_file, join_process_group, rank_device
-from ringrift_core.jobs.ddp.step_rate import StepRateReporter
+from ringrift_core.jobs.ddp.step_rate_reporter import StepRateReporter
 from ringrift_core.jobs.diloco_coordinator import DilocoCoordinator
-from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease, pause_other_gpu_jobs
-from ringrift_core.jobs.runtime.job_control import EmitReport
+from ringrift_core.jobs.runtime.stop_signals_and_reports import EmitReport
+from ringrift_core.jobs.runtime.training_gpu_priority import GpuPriorityLease, pause_other_gpu_jobs
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
+from ringrift_core.nn.finite_output_check import require_finite_outputs
 from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, round_to_bfloat16, save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, count_parameters
-from ringrift_core.nn.overflow_check import require_finite_outputs
+from ringrift_core.nn.parameter_and_flop_counts import ROUNDED_WEIGHTS_MIN, count_parameters
 from ringrift_core.nn.weight_transfer import grow_net, upgrade_net_version
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, remove_temporary_files, write_atomic
-from ringrift_core.training.autotune import (
+from ringrift_core.training.loading.device_tensor_builder import Batch, BatchTensorBuilder
+from ringrift_core.training.loading.multiprocess_batch_feed import choose_loader_count, open_batch_feed
+from ringrift_core.training.loading.resumable_batch_stream import SampleStream
+from ringrift_core.training.losses import Losses
+from ringrift_core.training.precision_thread_autotune import (
     ThreadTuner,
     TrainingStepBenchmark,
     TuningOptions,
     make_benchmark_source,
     tune_training_settings,
 )
-from ringrift_core.training.loading.batch_builder import Batch, BatchTensorBuilder
-from ringrift_core.training.loading.batch_feed import choose_loader_count, open_batch_feed
-from ringrift_core.training.loading.sample_stream import SampleStream
-from ringrift_core.training.losses import Losses
 from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
-from ringrift_core.training.replay_window.window import (
+from ringrift_core.training.replay_window.window_builder import (
     GeneratedDataTotals,
     ReplayWindow,
     ShardReader,
     build_replay_window,
     read_window,
 )
-from ringrift_core.training.run_files import folder
+from ringrift_core.training.run_files import folder_layout_and_lock
 from ringrift_core.training.run_files.metrics_writer import MetricsWriter
 from ringrift_core.training.run_files.train_state import TrainState, read_train_state, write_train_state
-from ringrift_core.training.step_budget import plan_training_steps, spent_sample_budget
+from ringrift_core.training.sample_reuse_step_limit import plan_training_steps, spent_sample_budget
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
 LOG_EVERY = 50  # steps
@@ -81,7 +81,7 @@ def train_on_rank(
 ) -> None:
     """Do this rank's part of a run; if a window is `given`, a new run learns from it instead of the newest games."""
     run = TrainingSession(spec, rank, emit, given)
-    with folder.lock_run_folder(spec.out) if rank.is_main else nullcontext():
+    with folder_layout_and_lock.lock_run_folder(spec.out) if rank.is_main else nullcontext():
         run.prepare()
         run.train_to_end(stopped)
 
@@ -120,8 +120,8 @@ class TrainingSession:
             loss_weight=rank.loss_weight(spec.batch),
         )
         if rank.local is not None:
-            broadcast_file(spec.out / folder.STATE_FILE, rank)
-        if exists(spec.out / folder.STATE_FILE):
+            broadcast_file(spec.out / folder_layout_and_lock.STATE_FILE, rank)
+        if exists(spec.out / folder_layout_and_lock.STATE_FILE):
             self._load_state()
 
     def check_resumable(self) -> None:
@@ -132,7 +132,7 @@ class TrainingSession:
         self.trainer = Trainer(self._net, TrainerSettings(steps=self._steps), self._device)
         self._load_state()
         if self.trainer.step_number > self._steps or not self.trainer.has_finite_weights():
-            raise StorageError(f"{self._spec.out / folder.STATE_FILE}: not a resumable training state")
+            raise StorageError(f"{self._spec.out / folder_layout_and_lock.STATE_FILE}: not a resumable training state")
 
     def _tune_precision_threads(self) -> TunedSettings:
         """The fastest precision and number of threads here; one rank per machine measures while the others wait."""
@@ -144,7 +144,9 @@ class TrainingSession:
             self._net, self._device, spec.batch // rank.world_size, sample, pause_other_gpu_jobs
         )
         threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
-        tuned = tune_training_settings(steps, TuningOptions(spec.precision, threads), spec.out / folder.TUNED_FILE)
+        tuned = tune_training_settings(
+            steps, TuningOptions(spec.precision, threads), spec.out / folder_layout_and_lock.TUNED_FILE
+        )
         if rank.is_main:
             self._barrier()
         return tuned
@@ -152,8 +154,8 @@ class TrainingSession:
     def train_to_end(self, stopped: Callable[[], bool]) -> None:
         """Make the remaining steps, then write the candidate."""
         out = self._spec.out
-        if self.trainer.step_number >= self._steps and (out / folder.CANDIDATE_FILE).exists():
-            candidate = load_checkpoint(out / folder.CANDIDATE_FILE, self._key)
+        if self.trainer.step_number >= self._steps and (out / folder_layout_and_lock.CANDIDATE_FILE).exists():
+            candidate = load_checkpoint(out / folder_layout_and_lock.CANDIDATE_FILE, self._key)
             self._register_candidate(candidate.head, candidate.net.arch.name, candidate.sha256)
             return
         metrics = MetricsWriter(out, self.trainer.step_number) if self._rank.is_main else None
@@ -227,14 +229,14 @@ class TrainingSession:
         if validation:
             metrics.write(self._steps, "validation", validation)
         net, metadata = self.trainer.average, self._candidate_metadata(validation)
-        sha256 = save_checkpoint(self._spec.out / folder.CANDIDATE_FILE, net, metadata)
+        sha256 = save_checkpoint(self._spec.out / folder_layout_and_lock.CANDIDATE_FILE, net, metadata)
         self._register_candidate(metadata, net.arch.name, sha256)
 
     def _register_candidate(self, metadata: CheckpointMetadata, arch: str, sha256: str) -> None:
         """Register the finished candidate if the spec names a registry, then report it."""
         if not self._rank.is_main:
             return
-        path = self._spec.out / folder.CANDIDATE_FILE
+        path = self._spec.out / folder_layout_and_lock.CANDIDATE_FILE
         if self._spec.registry is not None:
             ModelRegistry(self._spec.registry).register(path, datetime.now(UTC))
         self.report(
@@ -276,7 +278,7 @@ class TrainingSession:
     def _raise_if_diverged(self, losses: dict[str, float]) -> None:
         if all(map(isfinite, losses.values())) and self.trainer.has_finite_weights():
             return
-        has_state = (self._spec.out / folder.STATE_FILE).exists()
+        has_state = (self._spec.out / folder_layout_and_lock.STATE_FILE).exists()
         saved = "the last good state is saved" if has_state else "no state was saved"
         advice = "start again with a lower learning rate, and check the training data (`ringrift shards check`)"
         if self._spec.parent is not None:
@@ -290,8 +292,8 @@ class TrainingSession:
 
     def _load_or_create_window(self, given: ReplayWindow | None) -> ReplayWindow:
         """The window in the run's folder, or a new one, which is written only if it has enough samples."""
-        path = self._spec.out / folder.WINDOW_FILE
-        if self._rank.is_main and not exists(self._spec.out / folder.RUN_FILE):
+        path = self._spec.out / folder_layout_and_lock.WINDOW_FILE
+        if self._rank.is_main and not exists(self._spec.out / folder_layout_and_lock.RUN_FILE):
             hours, selector = self._spec.max_age_hours, ShardSelector.from_run(self._spec)
             age_max = timedelta(hours=hours) if hours > 0 else None
             past, cores, now = parent_data_totals(self._parent), self._spec.threads, datetime.now(UTC)
@@ -337,7 +339,9 @@ class TrainingSession:
 
     def _write_or_check_run_json(self) -> str:
         """Write `run.json`, or compare it with this run; returns its digest. StorageError when it is another run."""
-        settings = self._spec.model_dump(mode="json", exclude={*folder.CHANGEABLE_FIELDS, "net_version"})
+        settings = self._spec.model_dump(
+            mode="json", exclude={*folder_layout_and_lock.CHANGEABLE_FIELDS, "net_version"}
+        )
         if self._net.arch.version > 1:  # earlier releases can continue a run without this field
             settings["net_version"] = self._net.arch.version
         fields = {
@@ -346,14 +350,16 @@ class TrainingSession:
             "parent": None if self._parent is None else self._parent.sha256,
             "window": self._window.sha256,
         }
-        path = self._spec.out / folder.RUN_FILE
+        path = self._spec.out / folder_layout_and_lock.RUN_FILE
         content = (json.dumps(fields, indent=1) + "\n").encode()
         if self._rank.is_main and not path.exists():
             write_atomic(path, content)
             fsync_folder(path.parent)
         self._barrier()
-        stored = read_bounded(path, folder.RUN_BYTES_MAX)
-        if folder.parse_immutable_settings(stored) != folder.parse_immutable_settings(content):
+        stored = read_bounded(path, folder_layout_and_lock.RUN_BYTES_MAX)
+        if folder_layout_and_lock.parse_immutable_settings(stored) != folder_layout_and_lock.parse_immutable_settings(
+            content
+        ):
             raise StorageError(
                 f"{path}: the run in this folder has different settings, a different parent or a different data "
                 "window; continue with the command that started it, or choose another folder"
@@ -365,12 +371,12 @@ class TrainingSession:
     def _save_state(self) -> None:
         if self._rank.is_main:
             state = TrainState(self._identity, self._stream.cursor, self.trainer.state_dict())
-            write_train_state(self._spec.out / folder.STATE_FILE, state)
-            folder.write_saved_step(self._spec.out, self.trainer.step_number)
+            write_train_state(self._spec.out / folder_layout_and_lock.STATE_FILE, state)
+            folder_layout_and_lock.write_saved_step(self._spec.out, self.trainer.step_number)
             self.report("saved")
 
     def _load_state(self) -> None:
-        path = self._spec.out / folder.STATE_FILE
+        path = self._spec.out / folder_layout_and_lock.STATE_FILE
         state = read_train_state(path)
         if self._rank.is_main and state.run != self._identity:
             raise StorageError(f"{path} belongs to another run; choose another folder")
@@ -387,7 +393,7 @@ class TrainingSession:
     def _build_initial_net(self) -> Net:
         """The parent's net, in the spec's size and version, or a new one; the same on all ranks and after a stop."""
         size, parent = self._spec.size, self._parent
-        version = self._spec.net_version or folder.run_or_newest_net_version(self._spec.out)
+        version = self._spec.net_version or folder_layout_and_lock.run_or_newest_net_version(self._spec.out)
         with torch.random.fork_rng(devices=[]):
             torch.manual_seed(self._spec.seed)
             if parent is None:

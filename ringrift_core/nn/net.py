@@ -20,7 +20,7 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.nn import input_features
-from ringrift_core.nn.architecture import DISTANCES, FINISH_ROUNDS, LEAKY_SLOPE, POOL_EVERY, RAY_WIDTH, NetArch
+from ringrift_core.nn.architecture_presets import DISTANCES, FINISH_ROUNDS, LEAKY_SLOPE, POOL_EVERY, RAY_WIDTH, NetArch
 
 TrunkFn = Callable[[Tensor], tuple[Tensor, Tensor]]  # as `Net.trunk`
 

@@ -19,7 +19,7 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn import input_features
-from ringrift_core.nn.architecture import LEAKY_SLOPE, NetArch
+from ringrift_core.nn.architecture_presets import LEAKY_SLOPE, NetArch
 from ringrift_core.nn.net import Net, ResidualBlock
 
 SEAT_VALUES = (  # features that hold a seat, counted from 1

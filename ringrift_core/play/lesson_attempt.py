@@ -8,10 +8,16 @@ from ringrift_core.errors import PreconditionError
 from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.state_vector import initial_state
-from ringrift_core.play.api_records import LessonState, LessonVerdict
+from ringrift_core.play.annotated_replay import (
+    GameReplay,
+    build_board_shape,
+    changed_cells,
+    game_rule_thresholds,
+    seat_scores,
+)
+from ringrift_core.play.http_api_models import LessonState, LessonVerdict
 from ringrift_core.play.lessons import GAME, Lesson
 from ringrift_core.play.play_sessions import build_legal_ply
-from ringrift_core.play.replay import GameReplay, build_board_shape, changed_cells, game_rule_thresholds, seat_scores
 
 
 class LessonAttempt:

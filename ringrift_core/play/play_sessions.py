@@ -14,12 +14,10 @@ from typing import NamedTuple
 from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageError
 from ringrift_core.game import Board
 from ringrift_core.game.ply_descriptions import describe_ply, turn_prompt
-from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
 from ringrift_core.game.state_vector import StateVector
-from ringrift_core.play import api_records
-from ringrift_core.play.engine import PlayEngine, PositionSnapshot, compute_hint
-from ringrift_core.play.game_file import GAME_FORMAT, game_file_path, new_game_id, prune_oldest_games, write_game
-from ringrift_core.play.replay import (
+from ringrift_core.play import http_api_models
+from ringrift_core.play.annotated_replay import (
     PHASES,
     GameReplay,
     build_board_shape,
@@ -28,11 +26,19 @@ from ringrift_core.play.replay import (
     parse_ply_cells,
     seat_scores,
 )
+from ringrift_core.play.move_search_engine import PlayEngine, PositionSnapshot, compute_hint
+from ringrift_core.play.recorded_game_file import (
+    GAME_FORMAT,
+    game_file_path,
+    new_game_id,
+    prune_oldest_games,
+    write_game,
+)
 
 SESSIONS_MAX = 32
 IDLE_TIMEOUT_S = 1800.0  # without a request after which a game may be ended for a new one
 PERSON = "person"
-PLY_KINDS: dict[str, api_records.PlyKind] = {
+PLY_KINDS: dict[str, http_api_models.PlyKind] = {
     "P": "place",
     "SW": "swap",
     "M": "move",
@@ -61,7 +67,7 @@ class SessionPlayer(NamedTuple):
     """Who plays for an agent."""
 
     who: str  # PERSON, a built-in player, or the path of a net
-    info: api_records.SeatInfo
+    info: http_api_models.SeatInfo
 
 
 @dataclass(slots=True)
@@ -76,7 +82,7 @@ class PlaySession:
     chosen: list[int] = field(default_factory=list)  # numbers of the plies that people have chosen
     changes: int = 0  # number of changes to the game so far
     error: str = ""  # why a computer player cannot continue
-    saved: api_records.GameRow | None = None
+    saved: http_api_models.GameRow | None = None
     resigned: int | None = None  # the seat that gave up
 
     @property
@@ -87,7 +93,7 @@ class PlaySession:
             return None if (outcome := game.outcome) is None else (outcome.winner, outcome.reason)
         counts = {seat: (it.territory, it.eliminated) for seat, it in enumerate(seat_scores(game.row), 1)}
         del counts[self.resigned]
-        return max(counts, key=counts.__getitem__), api_records.RESIGNED
+        return max(counts, key=counts.__getitem__), http_api_models.RESIGNED
 
     @property
     def player_to_move(self) -> SessionPlayer:
@@ -129,7 +135,7 @@ class PlaySessions:
 
     def start_game(
         self, game: str, agents: Sequence[SessionPlayer], plies: Sequence[str], hints_by: str
-    ) -> api_records.PlayState:
+    ) -> http_api_models.PlayState:
         """Start a game, after the given plies if it continues a recorded one; `agents` by seat in the position then."""
         replay = GameReplay(game)
         if len(agents) != replay.game.variant.players:
@@ -145,12 +151,12 @@ class PlaySessions:
             self._sessions[session.id] = session
             return self._queue_move_and_get_state(session, 0)
 
-    def state(self, session_id: str, first: int) -> api_records.PlayState:
+    def state(self, session_id: str, first: int) -> http_api_models.PlayState:
         """The game now, with its plies from `first` on."""
         with self._lock:
             return self._build_play_state(self._get_session(session_id), first)
 
-    def play(self, session_id: str, text: str) -> api_records.PlayState:
+    def play(self, session_id: str, text: str) -> http_api_models.PlayState:
         """Play a person's ply, and the forced ones after it."""
         with self._lock:
             session = self._require_human_turn(session_id)
@@ -160,7 +166,7 @@ class PlaySessions:
             session.chosen.append(number)
             return self._queue_move_and_get_state(session, number)
 
-    def undo_last_choice(self, session_id: str) -> api_records.PlayState:
+    def undo_last_choice(self, session_id: str) -> http_api_models.PlayState:
         """Undo a person's last choice in this turn, and everything that followed."""
         with self._lock:
             session = self._get_session(session_id)
@@ -170,7 +176,7 @@ class PlaySessions:
             session.replay.rewind_to_ply(number)
             return self._queue_move_and_get_state(session, number)
 
-    def undo_last_turn(self, session_id: str) -> api_records.PlayState:
+    def undo_last_turn(self, session_id: str) -> http_api_models.PlayState:
         """Undo all choices of the latest turn in which a person made one, and everything that followed."""
         with self._lock:
             session = self._get_session(session_id)
@@ -182,21 +188,21 @@ class PlaySessions:
             session.replay.rewind_to_ply(number)
             return self._queue_move_and_get_state(session, number)
 
-    def resign(self, session_id: str) -> api_records.PlayState:
+    def resign(self, session_id: str) -> http_api_models.PlayState:
         """End the game as a loss for the person to move."""
         with self._lock:
             session = self._require_human_turn(session_id)
             session.resigned = session.replay.game.player
             return self._queue_move_and_get_state(session, len(session.replay.plies))
 
-    def hint(self, session_id: str) -> api_records.HintResponse:
+    def hint(self, session_id: str) -> http_api_models.HintResponse:
         """What a search finds in the present position."""
         with self._lock:
             session = self._require_human_turn(session_id)
             game = GameReplay(session.replay.game).game
         return compute_hint(game, self._engine, session.hints_by)
 
-    def save_finished_game(self, session_id: str) -> api_records.GameRow:
+    def save_finished_game(self, session_id: str) -> http_api_models.GameRow:
         """Save a finished game among the recorded ones; once saved, it stays the same one."""
         with self._lock:
             session = self._get_session(session_id)
@@ -208,7 +214,7 @@ class PlaySessions:
                 write_game(path, session_to_game_file(session))
                 prune_oldest_games(path.parent, self._bytes_max)
                 meta = self._build_metadata(session).model_copy(update={"id": f"{name}~{self._node}"})
-                session.saved = api_records.GameRow(**dict(meta), plies=len(session.replay.plies))
+                session.saved = http_api_models.GameRow(**dict(meta), plies=len(session.replay.plies))
             return session.saved
 
     def discard_session(self, session_id: str) -> bool:
@@ -268,7 +274,7 @@ class PlaySessions:
             raise PlayBusyError(f"this node has reached its limit of {SESSIONS_MAX} games; use another node")
         del self._sessions[oldest.id]
 
-    def _queue_move_and_get_state(self, session: PlaySession, first: int) -> api_records.PlayState:
+    def _queue_move_and_get_state(self, session: PlaySession, first: int) -> http_api_models.PlayState:
         self._queue_computer_move(session)
         return self._build_play_state(session, first)
 
@@ -277,13 +283,13 @@ class PlaySessions:
         if session.is_computer_turn:
             self._waiting.put(session)
 
-    def _build_play_state(self, session: PlaySession, first: int) -> api_records.PlayState:
+    def _build_play_state(self, session: PlaySession, first: int) -> http_api_models.PlayState:
         game = session.replay.game
         is_thinking = session.is_computer_turn
         end = session.result
         legal = [] if end or is_thinking else game.legal_plies()
         state = game.row
-        return api_records.PlayState(
+        return http_api_models.PlayState(
             **dict(self._build_metadata(session)),
             board=build_board_shape(game.board),
             limits=game_rule_thresholds(game),
@@ -300,10 +306,10 @@ class PlaySessions:
             changes=session.changes,
         )
 
-    def _build_metadata(self, session: PlaySession) -> api_records.GameMetadata:
+    def _build_metadata(self, session: PlaySession) -> http_api_models.GameMetadata:
         game = session.replay.game
         winner, reason = session.result or (None, None)
-        return api_records.GameMetadata(
+        return http_api_models.GameMetadata(
             id=session.id,
             game=str(game.config_key),
             kind="person",
@@ -334,7 +340,7 @@ def session_to_game_file(session: PlaySession) -> dict[str, object]:
     }
 
 
-def build_legal_ply(board: Board, state: StateVector, text: str) -> api_records.LegalPly:
+def build_legal_ply(board: Board, state: StateVector, text: str) -> http_api_models.LegalPly:
     """A legal ply with its cells by what they are for."""
     cells = parse_ply_cells(board, text)
     kind = PLY_KINDS.get(text.partition(" ")[0], "pass")
@@ -353,4 +359,4 @@ def build_legal_ply(board: Board, state: StateVector, text: str) -> api_records.
         case "line" | "region":
             fields["cells"] = cells
     says = describe_ply(board, state, text)
-    return api_records.LegalPly.model_validate({"text": text, "says": says, "kind": kind, **fields})
+    return http_api_models.LegalPly.model_validate({"text": text, "says": says, "kind": kind, **fields})

@@ -15,11 +15,10 @@ from pathlib import Path
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.matches.stored_match import MatchAgent
+from ringrift_core.evaluation.matches.match_file_format import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
-from ringrift_core.players.heuristic import HeuristicEvaluator
-from ringrift_core.players.level_player import create_level_player
+from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.players.names import (
     BUILT_IN_PLAYERS,
     EXPERT_V1,
@@ -36,7 +35,8 @@ from ringrift_core.players.names import (
 )
 from ringrift_core.players.names import SECONDS_MAX as SECONDS_MAX  # noqa: PLC0414 - released under this module
 from ringrift_core.players.names import SIMS_MAX as SIMS_MAX  # noqa: PLC0414
-from ringrift_core.players.player import (
+from ringrift_core.players.policy_sampling_player import create_level_player
+from ringrift_core.players.protocol_and_baselines import (
     ArgmaxPolicyPlayer,
     EpsilonGreedyPlayer,
     GreedyPlayer,
@@ -106,7 +106,7 @@ def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", determini
         )
     if name not in EXPERTS:
         require_net_file(path)
-    from ringrift_core.nn.autotune.inference import choose_device, make_evaluator  # noqa: PLC0415
+    from ringrift_core.nn.autotune.inference_settings import choose_device, make_evaluator  # noqa: PLC0415
     from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
 
     checkpoint = load_checkpoint(path, key)

@@ -11,7 +11,13 @@ from pathlib import Path
 
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.net_admission import ADAPT, RECHECK, adapt_and_register, admit_net, recheck_and_register
+from ringrift_core.registry.import_user_checkpoint import (
+    ADAPT,
+    RECHECK,
+    adapt_and_register,
+    admit_net,
+    recheck_and_register,
+)
 
 NO_TORCH = "PyTorch is not installed; nets cannot be read without it"
 NICE = 10  # as jobs: the node and its consensus come first

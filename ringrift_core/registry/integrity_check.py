@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.registry.index import RegistryIndex
 from ringrift_core.registry.model_files import ModelFiles, file_sha256
-from ringrift_core.registry.model_version import Fault, Finding, Stage
+from ringrift_core.registry.record_types import Fault, Finding, Stage
+from ringrift_core.registry.sqlite_tables import RegistryIndex
 
 
 def find_faults(files: ModelFiles, index: RegistryIndex) -> tuple[Finding, ...]:

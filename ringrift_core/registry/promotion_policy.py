@@ -11,8 +11,7 @@ from enum import Enum
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation.elo_conversion import PLAYERS
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, MatchupResult
-from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import (
+from ringrift_core.evaluation.gate.required_win_rates import (
     BETA,
     DEFAULT_THRESHOLDS,
     GateThresholds,
@@ -22,6 +21,7 @@ from ringrift_core.evaluation.gate.thresholds import (
     alpha_for_nth_candidate,
     matchup_rules,
 )
+from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
 

@@ -6,7 +6,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.search.evaluator import Float32Array
-from ringrift_core.search.kernels import tree
+from ringrift_core.search.kernels import tree_arrays
 
 
 class RootBranch(NamedTuple):
@@ -21,8 +21,13 @@ def extract_branches(
     node: npt.NDArray[np.int32], stat: Float32Array, ids: list[int], players: int
 ) -> dict[int, RootBranch]:
     """The branches by decision, from the arrays of `GumbelSearch.nodes` and the legal ids of the root."""
-    agents, parents, decisions, visits = node[:, [tree.AGENT, tree.PARENT, tree.DECISION, tree.VISITS]].T.tolist()
-    values = (stat[:, tree.VALUE_SUM : tree.VALUE_SUM + players] / np.maximum(node[:, tree.VISITS, None], 1)).tolist()
+    agents, parents, decisions, visits = node[
+        :, [tree_arrays.AGENT, tree_arrays.PARENT, tree_arrays.DECISION, tree_arrays.VISITS]
+    ].T.tolist()
+    values = (
+        stat[:, tree_arrays.VALUE_SUM : tree_arrays.VALUE_SUM + players]
+        / np.maximum(node[:, tree_arrays.VISITS, None], 1)
+    ).tolist()
     followed: dict[int, tuple[int, float, int]] = {}  # by node: visits, value and number of its most visited child
     for child, parent in enumerate(parents[1:], 1):
         rank = visits[child], values[child][agents[parent]], child

@@ -14,16 +14,16 @@ from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
-from ringrift_core.search.batched import BatchedSearch, RootResults, allocate_cache
+from ringrift_core.search.batched_search_base import BatchedSearch, RootResults, allocate_cache
 from ringrift_core.search.evaluator import Float32Array
-from ringrift_core.search.kernels import graph as gr
-from ringrift_core.search.kernels import tree
-from ringrift_core.search.kernels.graph_batches import PREFETCH_MAX, collect_leaves, feed_leaves
-from ringrift_core.search.kernels.graph_proofs import EFFORT_MAX, MID_TURN_FACTOR, CrossSlotArrays
+from ringrift_core.search.immediate_win_finder import allocate_solver
+from ringrift_core.search.kernels import graph_nodes_and_edges as gr
+from ringrift_core.search.kernels import tree_arrays
+from ringrift_core.search.kernels.graph_leaf_batching import PREFETCH_MAX, collect_leaves, feed_leaves
 from ringrift_core.search.kernels.graph_results import read_results
+from ringrift_core.search.kernels.graph_win_proving import EFFORT_MAX, MID_TURN_FACTOR, CrossSlotArrays
 from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.search.settings import PuctSettings
-from ringrift_core.search.turn_solver import allocate_solver
 
 DESCENTS_PER_SIMULATION = 8  # at most: those that end at a proven result need no evaluation
 CHOICES_PER_CELL = 3  # of a node, on average at most: a cell has up to three placements
@@ -35,7 +35,7 @@ CACHED_NODES_MIN, CACHED_NODES_MAX = 1 << 10, 1 << 16
 
 
 class PuctSearch(BatchedSearch):
-    """PUCT search with proofs; batched.py shows the calls. It may stop early, or run on to respond to a threat."""
+    """PUCT search with proofs; batched_search_base.py shows the calls. It may stop early, or run on to respond to a threat."""
 
     def __init__(
         self, board: Board, players: int, slots: int, settings: PuctSettings, *, parallel_leaves: bool = False
@@ -52,11 +52,11 @@ class PuctSearch(BatchedSearch):
     def stop(self, slots: IntArray) -> None:
         """End searches with the simulations that they have made; call it after `feed_evaluation`, when none waits."""
         self._slot[slots, gr.DESCENTS_LEFT] = 0
-        self._slot[slots, gr.IS_FINISHED] = self._slot[slots, tree.NODES] > 0
+        self._slot[slots, gr.IS_FINISHED] = self._slot[slots, tree_arrays.NODES] > 0
 
     def finished(self, slots: IntArray) -> IntArray:
         """Those of `slots` whose searches are over."""
-        ready: IntArray = slots[self._slot[slots, gr.IS_FINISHED] > self._slot[slots, tree.WAITING]]
+        ready: IntArray = slots[self._slot[slots, gr.IS_FINISHED] > self._slot[slots, tree_arrays.WAITING]]
         return ready
 
     def roots(self, slots: IntArray) -> RootResults:
@@ -67,11 +67,11 @@ class PuctSearch(BatchedSearch):
         np.cumsum(self._trees["node"][slots, gr.ROOT, gr.FIRST_CHOICE], out=offsets[1:])
         ids = np.zeros(offsets[-1], np.uint16)
         target, visits = np.zeros(len(ids), np.float32), np.zeros(len(ids), np.int64)
-        values, surprise = np.zeros((k, tree.AGENTS_MAX), np.float32), np.zeros(k, np.float32)
+        values, surprise = np.zeros((k, tree_arrays.AGENTS_MAX), np.float32), np.zeros(k, np.float32)
         best, drawn = np.zeros(k, np.int64), np.zeros(k, np.int64)
         arrays = (slots, offsets, ids, target, visits, values, surprise, best, drawn)
         read_results(self._graphs, self._parameters, *(jit.as_kernel_arg(array) for array in arrays))
-        distinct = self._slot[slots, tree.NODES].astype(np.int64) - gr.ROOT
+        distinct = self._slot[slots, tree_arrays.NODES].astype(np.int64) - gr.ROOT
         by_agent = values[:, : self.players].copy()
         return RootResults(RaggedIds(ids, offsets), target, by_agent, surprise, best, drawn, distinct, visits)
 
@@ -109,7 +109,7 @@ class PuctSearch(BatchedSearch):
         self._slot[slots] = rows
 
     def _collect_leaves(self, slots: IntArray) -> int:
-        running = slots[self._slot[slots, gr.IS_FINISHED] <= self._slot[slots, tree.WAITING]]
+        running = slots[self._slot[slots, gr.IS_FINISHED] <= self._slot[slots, tree_arrays.WAITING]]
         prefetch = PREFETCH_MAX if len(running) <= self._prefetch_slots_max else 0
         arrays = (jit.as_kernel_arg(array) for array in (running, self._ids, self._leaves, self._offsets))
         return int(collect_leaves(self._g, self._graphs, self._shared, self._parameters, prefetch, *arrays))

@@ -7,14 +7,19 @@ from pathlib import Path
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.autotune.inference import choose_device, load_net_into_evaluator, make_evaluator, random_positions
+from ringrift_core.nn.autotune.inference_settings import (
+    choose_device,
+    load_net_into_evaluator,
+    make_evaluator,
+    random_positions,
+)
 from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.formats.checkpoint import parse_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, all_finite
 from ringrift_core.players.difficulty_levels import CHAMPION
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
-from ringrift_core.serving.move_spec import ResolvedMoveRequest
+from ringrift_core.serving.resolve_move_request import ResolvedMoveRequest
 from ringrift_core.serving.schemas import ServedPlayer
 
 TRIAL_POSITIONS = 16

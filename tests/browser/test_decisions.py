@@ -5,7 +5,7 @@ import re
 
 import numpy as np
 
-from ringrift_core.play.replay import GameReplay
+from ringrift_core.play.annotated_replay import GameReplay
 from tests.browser.chromium import Page
 from tests.browser.fake_game_routes import recorded
 from tests.browser.game_input import PLY

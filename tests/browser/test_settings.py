@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from p2p.api.schemas.settings import ClusterConfig, ConfigHistory
+from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigHistory
 from tests.browser.test_dashboard import STRANGER, TOO_FAINT, WIDTHS, browse, go
 from tests.support.nodes.process_cluster import ProcessCluster
 

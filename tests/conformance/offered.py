@@ -18,18 +18,18 @@ import typer
 import managers
 import p2p
 import ringrift_core
-from managers.events.catalog import EVENTS
-from managers.events.event import DataEventType
-from managers.report.status import StatusInputs, build_node_status
-from managers.state.machine import StateMachine
+from managers.events.builtin_event_classes import EVENTS
+from managers.events.event_base_classes import DataEventType
+from managers.report.node_status_builder import StatusInputs, build_node_status
+from managers.state.replicated_state_machine import StateMachine
 from p2p import client
-from p2p.api.node_metrics import render_metrics
 from p2p.api.openapi import build_openapi
+from p2p.api.prometheus_collector import render_metrics
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
-from ringrift_core.config.catalog import all_settings
 from ringrift_core.config.environment import VARIABLES
 from ringrift_core.config.loading import load_settings
+from ringrift_core.config.settings_catalog import all_settings
 
 Tree: TypeAlias = Mapping[str, "Tree"]
 PACKAGES = (ringrift_core, managers, p2p)
@@ -37,9 +37,9 @@ PAGE = Path(p2p.__file__).parents[1] / "docs" / "reference" / "python.md"
 MIGRATION_GUIDE = PAGE.parents[1] / "guide" / "migration.md"  # lists the names of p2p.client
 GENERATED = "<!-- generated"  # before 0.4.0, that list follows this marker in PAGE
 INTERNAL = (  # modules with names that the reference uses for other things
-    "managers.promotion.result", "managers.deciders.learning.shadow_tournament", "managers.state.records.jobs",
-    "p2p.cli", "p2p.consensus.raft.log_codec", "p2p.consensus.process.pipe_messages", "p2p.consensus.process.runner",
-    "p2p.consensus.raft.pysyncobj_patch", "p2p.consensus.nonvoter.watch_codec", "p2p.consensus.raft.messages",
+    "managers.promotion.results_and_gauntlet_plans", "managers.deciders.learning.shadow_tournament", "managers.state.records.jobs",
+    "p2p.cli", "p2p.consensus.raft.log_codec", "p2p.consensus.process.pipe_messages", "p2p.consensus.process.raft_process_loop",
+    "p2p.consensus.raft.pysyncobj_patch", "p2p.consensus.nonvoter.poll_response_codec", "p2p.consensus.raft.messages",
     "p2p.exchange", "p2p.local_cluster", "ringrift_core.commands", "ringrift_core.game.rules",
     "ringrift_core.jobs.experiment_trial",
 )  # fmt: skip

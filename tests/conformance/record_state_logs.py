@@ -16,8 +16,9 @@ from importlib import import_module
 from pathlib import Path
 from random import Random
 
-from managers.state.commands import decode, encode
 from managers.state.machine import StateMachine
+
+from managers.state.commands import decode, encode
 
 STEPS = 700
 LIMITS = {

@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from p2p.auth.browser_sessions import TTL_S
-from p2p.auth.envelope import ENVELOPE_HEADER
 from p2p.auth.principals import Principal
+from p2p.auth.request_signatures import ENVELOPE_HEADER
 from tests.support.nodes.guarded_node import (
     ADMIN_TOKEN,
     BODY_BYTES_MAX,

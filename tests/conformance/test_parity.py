@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from ringrift_core.commands.verify.traces import RAW, verify_file, verify_game, verify_traces
-from ringrift_core.commands.verify.vectors import verify_vectors
+from ringrift_core.commands.verify.replay_game_traces import RAW, verify_file, verify_game, verify_traces
+from ringrift_core.commands.verify.rules_test_vectors import verify_vectors
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game.record_reader import read_records
 

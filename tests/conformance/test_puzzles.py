@@ -13,7 +13,7 @@ import pytest
 
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.players.heuristic import HeuristicEvaluator
+from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings, RootResults
 from tests.support.builders.forced_wins import winning_decisions

@@ -14,13 +14,13 @@ from typing import get_args
 import pytest
 
 from managers.state.cluster_state import CommandResult
-from managers.state.codec import decode_command, decode_result, encode_command, encode_result
+from managers.state.command_refusal_codes import RefusalCode
 from managers.state.commands import CommandEnvelope, CommandPayload, FinalizeUpgrade, ResumeAll
-from managers.state.machine import StateMachine
 from managers.state.records import jobs, learners, members
-from managers.state.reducers import apply
-from managers.state.refusal import RefusalCode
-from managers.state.schema1.refusals import SENTENCES
+from managers.state.reducers import apply_command
+from managers.state.replicated_state_machine import StateMachine
+from managers.state.schema1.refusal_text_migration import SENTENCES
+from managers.state.versioned_codec import decode_command, decode_result, encode_command, encode_result
 
 FIXTURE = Path(__file__).parents[1] / "released" / "state_logs.json.xz"
 RECORDING = json.loads(lzma.decompress(Path(os.environ.get("STATE_LOGS", FIXTURE)).read_bytes()))
@@ -29,7 +29,12 @@ OLD_COMMAND = CommandEnvelope(version=1, client="old", sequence=1, at=0, body=Re
 FINALIZE = encode_command(
     CommandEnvelope(client="new", sequence=1, at=0, body=FinalizeUpgrade(schema_version=2)), MACHINE.initial()
 )
-LIMIT_MODULES = {"apply": apply, "jobs": jobs, "learners": learners, "members": members}  # by their names in 0.3.0
+LIMIT_MODULES = {
+    "apply": apply_command,
+    "jobs": jobs,
+    "learners": learners,
+    "members": members,
+}  # by their names in 0.3.0
 FINALIZE_EVERY = 50  # commands
 IN_FLIGHT = 15  # commands of version 1 that follow a finalization
 ENCODINGS = {  # how a snapshot shows each fact in schema 1 (None: only by inference) and in schema 2

@@ -9,7 +9,7 @@ from p2p.api.routes import ROUTES, find_route
 from p2p.auth.principals import NODES
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
-from p2p.serve.server import ROUTES as SERVE_ROUTES
+from p2p.serve.move_server import ROUTES as SERVE_ROUTES
 from tests.contract.accepted import ACCEPTED, NOT_COVERED
 from tests.contract.differences import find_problems
 from tests.contract.releases import RELEASED, ROOT, read_recording, recorded_releases

@@ -5,7 +5,7 @@ import re
 from itertools import combinations
 from typing import Any
 
-from p2p.api.node_metrics import PROBLEM_KINDS
+from p2p.api.prometheus_collector import PROBLEM_KINDS
 from tests.tidy import ROOT
 
 TEXT = (ROOT / "deploy" / "grafana" / "unified-ai-loop-dashboard.json").read_text()

@@ -18,11 +18,11 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from managers.runtime.condition import Condition, ConditionType, Severity
-from p2p.api.node_metrics import render_metrics
+from p2p.api.prometheus_collector import render_metrics
 from tests.deploy.prometheus_server import JOB, Prometheus, prometheus, recorded_targets, rules_of
 from tests.support.builders.rented_fleet import MeteredFleet
 from tests.tidy import ROOT
-from tests.unit.p2p.api.test_node_metrics import DOCUMENTED
+from tests.unit.p2p.api.test_prometheus_collector import DOCUMENTED
 
 GRAFANA = ROOT / "deploy" / "grafana"
 RECORDED = Path(__file__).with_name("recorded")

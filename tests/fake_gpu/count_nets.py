@@ -9,8 +9,8 @@ from torch.utils._pytree import tree_leaves
 from torch.utils.flop_counter import FlopCounterMode
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.architecture import ARCHS
-from ringrift_core.nn.autotune.inference import random_positions
+from ringrift_core.nn.architecture_presets import ARCHS
+from ringrift_core.nn.autotune.inference_settings import random_positions
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from tests.fake_gpu.cost_model import SEARCH_S, TABLE, NetCost

@@ -16,10 +16,10 @@ def plug_in(kind: str, exact_max: int = 0) -> None:
 
         install(drivers, exact_max=exact_max)
         time.perf_counter = clock = drivers[0].clock
-        from ringrift_core.jobs.runtime import gpu_priority
+        from ringrift_core.jobs.runtime import training_gpu_priority
 
         # in real time, a lease would expire while the simulation waits for a loaded host
-        vars(gpu_priority).update(time=clock, monotonic=clock, perf_counter=clock, sleep=drivers[0].sleep)
+        vars(training_gpu_priority).update(time=clock, monotonic=clock, perf_counter=clock, sleep=drivers[0].sleep)
 
 
 def main() -> None:

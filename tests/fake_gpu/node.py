@@ -17,7 +17,7 @@ from managers.pipeline import Pipeline
 from managers.state.commands import AddNet, Promote
 from ringrift_core.config.environment import cache_dir, copy_environment
 from ringrift_core.config.loading import load_settings
-from ringrift_core.config.readers.yaml_file import Plain
+from ringrift_core.config.readers.strict_yaml import Plain
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from tests.e2e.faults.test_loop_faults import LoopFaults, node

@@ -8,8 +8,8 @@ import pynvml
 import pytest
 import torch
 
-from ringrift_core.nn.architecture import ARCHS
-from ringrift_core.nn.autotune.inference import load_net_into_evaluator, random_positions
+from ringrift_core.nn.architecture_presets import ARCHS
+from ringrift_core.nn.autotune.inference_settings import load_net_into_evaluator, random_positions
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from tests.fake_gpu import fake_torch
 from tests.fake_gpu.cost_model import CONTEXT_BYTES, NETS, SEARCH_S, activation_bytes, process_bytes, time_shares

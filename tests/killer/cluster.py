@@ -27,7 +27,7 @@ from dataclasses import asdict, dataclass
 from time import monotonic, sleep
 from typing import Any
 
-from ringrift_core.config.readers.yaml_file import Plain
+from ringrift_core.config.readers.strict_yaml import Plain
 from ringrift_core.registry.model_files import file_sha256
 from tests.e2e.programs.loop_process import GAME, TINY
 from tests.killer import Line, say

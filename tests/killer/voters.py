@@ -24,8 +24,8 @@ from pathlib import Path
 from statistics import median
 from time import monotonic
 
-from p2p.consensus.process import child_process
-from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
+from p2p.consensus.process import raft_child_handle
+from p2p.consensus.voter_replica import RaftConsensus, VoterConfig
 from ringrift_core.errors import StorageError
 from tests.killer import Line, say
 from tests.support.nodes.raft_group import CLUSTER, RaftGroup
@@ -208,6 +208,6 @@ def options(parser: argparse.ArgumentParser) -> None:
 def run(asked: argparse.Namespace) -> Line:
     """All the kills."""
     if asked.planted:
-        setattr(child_process, "COMMAND", LATE_VOTER)  # noqa: B010 - mypy refuses to assign to a Final
+        setattr(raft_child_handle, "COMMAND", LATE_VOTER)  # noqa: B010 - mypy refuses to assign to a Final
     logging.disable(logging.ERROR)  # raft processes that were killed are told of
     return asyncio.run(all_rounds(asked.folder, asked.kills, asked.writes, asked.seed))

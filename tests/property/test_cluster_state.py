@@ -17,8 +17,6 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
 from managers.state import commands as asked
-from managers.state.codec import encode_command
-from managers.state.machine import StateMachine
 from managers.state.records import jobs, learners, members
 from managers.state.records.base import append_bounded
 from managers.state.records.jobs import ASSIGNED, Job
@@ -34,8 +32,10 @@ from managers.state.records.tasks import (
     TrainingHelperTask,
     TrainingOutcome,
 )
-from managers.state.reducers import apply as reducer
+from managers.state.reducers import apply_command as reducer
+from managers.state.replicated_state_machine import StateMachine
 from managers.state.schema import SCHEMA_NEWEST
+from managers.state.versioned_codec import encode_command
 from tests.property import SCALE
 from tests.property.state_model.invariants import check_log, check_round_trip, check_step
 from tests.property.state_model.plain_cluster import GAMES, LEAST, PlainCluster, view_of, view_of_plain

@@ -8,19 +8,6 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from p2p.gossip.events import FrameReceived, FrameRejected
-from p2p.gossip.hash_rings import POSITION_MAX, first_ring_position
-from p2p.gossip.member_record import (
-    NUMBER_MAX,
-    RECORD_BYTES_MAX,
-    Dialability,
-    FrameError,
-    MemberHealth,
-    MemberStatus,
-    NodeMetadata,
-    RecordVersion,
-    parse_record,
-    sign_record,
-)
 from p2p.gossip.messages import (
     FRAME_BYTES_MAX,
     Ack,
@@ -37,6 +24,19 @@ from p2p.gossip.messages import (
     encode_flat_message,
     encode_updates,
     encode_versions,
+)
+from p2p.gossip.neighbour_rings import POSITION_MAX, first_ring_position
+from p2p.gossip.signed_member_record import (
+    NUMBER_MAX,
+    RECORD_BYTES_MAX,
+    Dialability,
+    FrameError,
+    MemberHealth,
+    MemberStatus,
+    NodeMetadata,
+    RecordVersion,
+    parse_record,
+    sign_record,
 )
 from tests.property import SCALE
 from tests.unit.gossip.scripted_peers import GossipHarness

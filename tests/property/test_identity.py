@@ -6,7 +6,9 @@ from dataclasses import fields, replace
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from p2p.auth.envelope import (
+from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url
+from p2p.auth.principals import Principal
+from p2p.auth.request_signatures import (
     MemberIdentity,
     NonceCacheLimits,
     Recipient,
@@ -16,8 +18,6 @@ from p2p.auth.envelope import (
     parse_envelope_header,
     sign_request,
 )
-from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url
-from p2p.auth.principals import Principal
 from p2p.transport.server.json_io import is_nested_too_deep
 from tests.property import SCALE
 from tests.property.fuzzing.hostile_bytes import decode_all, depth_of, soak

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from ringrift_core.selfplay.shard import write_shard
+from ringrift_core.selfplay.shard_io import write_shard
 from tests.property.programs.shard_samples import SPOILT, digests
 from tests.support.builders.played_games import played_games, shard_metadata
 from tests.tidy import ROOT

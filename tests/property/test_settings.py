@@ -8,9 +8,9 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ringrift_core.config.catalog import all_sections, all_settings, get_setting
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import LoadedSettings, load_settings
+from ringrift_core.config.settings_catalog import all_sections, all_settings, get_setting
 from tests.property import SCALE
 
 LAYERS = ("default", "file", "variable", "command line")

@@ -12,9 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ringrift_core.evaluation.gate import gauntlet as gauntlets
-from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletSettings, gauntlet_opponents
-from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
-from ringrift_core.evaluation.gate.split_matchup import (
+from ringrift_core.evaluation.gate.distributed_matchup import (
     PART_PURPOSE,
     TIMEOUT_FACTOR,
     UNMEASURED_S,
@@ -22,10 +20,12 @@ from ringrift_core.evaluation.gate.split_matchup import (
     FileChunkSource,
     HelperHooks,
 )
-from ringrift_core.evaluation.gate.thresholds import GateThresholds
-from ringrift_core.evaluation.matches.match import MatchGameRecord
-from ringrift_core.evaluation.matches.series import MatchSeries
-from ringrift_core.evaluation.matches.stored_match import StoredMatch, read_rated_matches, write_match
+from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletSettings, gauntlet_opponents
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
+from ringrift_core.evaluation.gate.required_win_rates import GateThresholds
+from ringrift_core.evaluation.matches.batched_match_runner import MatchGameRecord
+from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries
+from ringrift_core.evaluation.matches.match_file_format import StoredMatch, read_rated_matches, write_match
 from ringrift_core.game.config_key import ConfigKey
 from tests.property import SCALE
 from tests.unit.evaluation.match_fixtures import NOW, strong, weak

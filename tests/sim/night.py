@@ -16,11 +16,11 @@ from dataclasses import dataclass, field, fields, replace
 from math import inf
 from time import process_time
 
-from managers.rental import demand
+from managers.rental import useful_machine_limit
 from managers.rental.traffic_costs import GB, TrafficPrice
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.config.schema import Settings
-from ringrift_core.config.sections import TrainingSettings
+from ringrift_core.config.settings_sections import TrainingSettings
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, MODERN, Host, Market, MarketTimings
@@ -173,7 +173,7 @@ def main() -> int:
     parser.add_argument("--no-depth-limit", action="store_true", help="keep renting however deep the searches get")
     options, missed = parser.parse_args(), 0
     if options.no_depth_limit:
-        demand.SIMS_USEFUL = sys.maxsize
+        useful_machine_limit.SIMS_USEFUL = sys.maxsize
     logging.disable()
     gc.disable()  # a collection would visit all simulated machines, and count as the owner's time
     chosen = Scenario(*(getattr(options, option.name) for option in fields(Scenario)))

@@ -3,9 +3,9 @@
 import pytest
 
 from benchmarks.gossip_world import GossipSim
-from p2p.consensus.raft import timing
+from p2p.consensus.raft import timeouts
 from p2p.consensus.raft.messages import PreVote
-from p2p.gossip.member_record import MemberStatus
+from p2p.gossip.signed_member_record import MemberStatus
 from p2p.gossip.timing_profile import INTERNET, LAN
 from tests.unit.p2p.consensus.raft.scripted_peers import RaftHarness
 
@@ -23,11 +23,11 @@ def test_gossip_changes_its_profile_with_the_round_trips(nodes: int):
         }
 
 
-@pytest.mark.parametrize(("chosen", "campaigns"), [(timing.LAN, True), (timing.WAN, False)])
-def test_a_follower_with_wan_timeouts_waits_longer_for_its_leader(chosen: timing.RaftTiming, *, campaigns: bool):
+@pytest.mark.parametrize(("chosen", "campaigns"), [(timeouts.LAN, True), (timeouts.WAN, False)])
+def test_a_follower_with_wan_timeouts_waits_longer_for_its_leader(chosen: timeouts.RaftTiming, *, campaigns: bool):
     voter = RaftHarness()
     voter.raft.set_timeouts(chosen)
     voter.append(1, (3, 0))
     voter.effects.clear()
-    voter.tick(timing.LAN.timeout_max_s)
+    voter.tick(timeouts.LAN.timeout_max_s)
     assert any(isinstance(message, PreVote) for message in voter.sent()) == campaigns

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from managers.deciders.audit import trust
+from managers.deciders.audit import job_trust_and_quarantine
 from managers.deciders.decision import Decision
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.rental import cluster_view_builder
-from managers.rental.demand import UsefulMachineLimit
+from managers.rental.useful_machine_limit import UsefulMachineLimit
 from tests.sim.cluster.night_figures import NET_WAIT, OWNER_CORES, REACHED, RENTED, list_figures
 from tests.sim.night import NightResult, Scenario, simulate
 
@@ -27,7 +27,7 @@ def test_a_night_meets_its_targets(size):
 
 
 def test_games_are_wasted_if_the_owner_must_verify_them_all(monkeypatch):
-    monkeypatch.setattr(trust, "is_guest_audited_later", lambda _state, _node, _least: False)
+    monkeypatch.setattr(job_trust_and_quarantine, "is_guest_audited_later", lambda _state, _node, _least: False)
     assert REACHED in missed(simulate(SHORT))
 
 

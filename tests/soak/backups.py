@@ -19,7 +19,7 @@ from p2p.backup.restore import restore
 from p2p.backup.verify import verify_backup
 from p2p.backup.writer import write_backup
 from p2p.exchange.retention import shard_retention
-from ringrift_core.selfplay.shard import read_shard
+from ringrift_core.selfplay.shard_io import read_shard
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
 from tests.support.builders.played_games import played_games

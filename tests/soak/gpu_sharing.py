@@ -24,9 +24,9 @@ from managers.machine.node_folder import NodeFolder
 from managers.pipeline import Pipeline
 from managers.state.records import learners
 from managers.state.records.jobs import JobStatus
-from ringrift_core.config.readers.yaml_file import Plain
-from ringrift_core.nn.architecture import ARCHS
-from ringrift_core.selfplay.shard import write_shard
+from ringrift_core.config.readers.strict_yaml import Plain
+from ringrift_core.nn.architecture_presets import ARCHS
+from ringrift_core.selfplay.shard_io import write_shard
 from tests.e2e.faults.test_loop_faults import jobs
 from tests.fake_gpu.node import add_net, playing_node
 from tests.fake_gpu.simulated_gpu import SimulatedGpu

@@ -19,7 +19,7 @@ import psutil
 
 from benchmarks.many_shards import MIB, MONTH, ShardMaker
 from managers.machine.node_folder import NodeFolder
-from p2p.exchange.replication.placement import LiveNodes, choose_replica_nodes
+from p2p.exchange.replication.shard_replica_placement import LiveNodes, choose_replica_nodes
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, PARTS_MAX
 from ringrift_core.storage import make_folder
 from tests.soak.servers import GAME, ServerCluster, hindered, is_converged, servers

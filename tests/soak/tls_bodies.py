@@ -21,7 +21,7 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from p2p.transport.server.acceptor import ConnectionAcceptor, create_limited_runner
+from p2p.transport.server.connection_acceptor import ConnectionAcceptor, create_limited_runner
 from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.refusal_log import RefusalLog
 from p2p.transport.tls.contexts import create_server_context

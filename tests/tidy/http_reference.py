@@ -6,19 +6,19 @@ from typing import Any
 from pydantic import BaseModel
 
 from managers.events.event_journal import EventRow
-from managers.report.condition_rows import SlowdownCause
+from managers.report.conditions_as_status_lists import SlowdownCause
 from managers.report.diagnostics.advice_records import AdviceRow, Headline, RemedyButton
-from managers.report.learning.model_history import GateMatchup, NetAncestor
-from managers.report.learning.model_rows import EloRow
+from managers.report.learning.gate_results_and_lineage import GateMatchup, NetAncestor
+from managers.report.learning.model_and_elo_listings import EloRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
 from managers.runtime.condition import Condition
 from p2p.api.openapi import StableNameSchemaGenerator
-from p2p.api.route import Route
+from p2p.api.route_spec import Route
 from p2p.api.routes import ROUTES
 from p2p.api.schemas.published_names import published_schema_name
 from p2p.api.schemas.responses import OpenApiResponse
 from p2p.auth.principals import Principal
-from ringrift_core.play import api_records as play
+from ringrift_core.play import http_api_models as play
 from ringrift_core.registry import RollbackEvent
 from ringrift_core.serving import schemas as serving
 from tests.tidy import ROOT

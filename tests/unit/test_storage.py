@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from ringrift_core import storage
-from ringrift_core.database import connect
 from ringrift_core.errors import StorageError
+from ringrift_core.sqlite_database import connect
 
 F_FULLFSYNC = 51  # on macOS
 

@@ -1,9 +1,9 @@
-"""Finds out-of-bounds values that members have written to the state; versions before bounds.py accepted them."""
+"""Finds out-of-bounds values that members have written to the state; versions before field_plausibility_bounds.py accepted them."""
 
 from collections.abc import Mapping
 
-from managers.state.bounds import describe_out_of_bounds
 from managers.state.cluster_state import ClusterState
+from managers.state.field_plausibility_bounds import describe_out_of_bounds
 
 
 def find_implausible_records(state: ClusterState) -> Mapping[str, str]:

@@ -7,15 +7,15 @@ share of the time. Gauntlets that ended without a verdict or met a former champi
 from collections.abc import Callable, Iterator
 
 from managers.deciders.decision import Decision, backoff_condition, wait_condition
-from managers.deciders.learning.pace import gauntlet_cooldown_s, gauntlet_time_share
+from managers.deciders.learning.auto_steps_and_sims import gauntlet_cooldown_s, gauntlet_time_share
 from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, QueueGauntlet
-from managers.state.reason_text import net_status_reason
+from managers.state.reason_code_messages import net_status_reason
 from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.tasks import GauntletTask
-from managers.state.reducers.apply import derive_seed
+from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
 
 
@@ -25,7 +25,7 @@ class FeedbackLoopController:
     def __init__(
         self, settings: Settings, is_refuted: Callable[[Learner, NetRecord], bool] = lambda _learner, _net: False
     ) -> None:
-        """`is_refuted`: whether the verdict on a net failed verification (managers/audit/gauntlet_verifier.py)."""
+        """`is_refuted`: whether the verdict on a net failed verification (managers/audit/guest_gauntlet_verifier.py)."""
         self._settings = settings
         self._is_refuted = is_refuted
 

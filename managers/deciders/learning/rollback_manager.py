@@ -10,14 +10,14 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
 
-from managers.deciders.audit.canary_cross_check import GetWithdrawn, exclude_guest_games, leave_one_guest_out
-from managers.deciders.audit.trust import TrustPolicy
+from managers.deciders.audit.exclude_guest_canary_games import GetWithdrawn, exclude_guest_games, leave_one_guest_out
+from managers.deciders.audit.job_trust_and_quarantine import TrustPolicy
 from managers.deciders.decision import Decision, wait_condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import RollBack, SuspendAutoRollbacks
 from managers.state.records.learners import Learner
 from managers.state.records.learners import RollbackRecord as StateRollback
-from managers.state.records.ratings import elo_at_promotion
+from managers.state.records.rating_lookups import elo_at_promotion
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import (

@@ -6,13 +6,13 @@ one does not wait for them. When the results of a guest are withdrawn, the champ
 plays the first batch again.
 """
 
-from managers.deciders.audit.canary_cross_check import GetWithdrawn
+from managers.deciders.audit.exclude_guest_canary_games import GetWithdrawn
 from managers.deciders.decision import Decision, backoff_condition, wait_condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import CanaryTask
-from managers.state.reducers.apply import derive_seed
+from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 

@@ -4,7 +4,7 @@ Selfplay jobs run until they are cancelled: when their time is up and another co
 the first net is ready, when their settings change, or when another job needs the core. Their node gives them each new
 net while they run. Nodes of older versions do not, so a job also ends when its first net has long been outdated.
 
-In a large cluster a job has many cores (selfplay_job_size.py). Such a team is sized for a machine's free capacity; if
+In a large cluster a job has many cores (cores_per_selfplay_job.py). Such a team is sized for a machine's free capacity; if
 that capacity is gone before the team starts, it is cancelled. Rented machines have teams too, and play only the
 configurations that are assigned to them (selfplay_scheduler.py).
 """
@@ -14,10 +14,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import ceil
 
 from managers.deciders.decision import Decision, wait_condition
-from managers.deciders.scheduling.capacity import ReportedCapacity, free_memory_bytes, usable_gpus
-from managers.deciders.scheduling.dispatcher import NO_HEARTBEATS, NO_UNFIT
-from managers.deciders.scheduling.job_resources import process_memory_bytes
-from managers.deciders.scheduling.selfplay_job_size import (
+from managers.deciders.scheduling.cores_per_selfplay_job import (
     TEAM_MAX,
     cores_per_job_max,
     is_open_ended,
@@ -25,6 +22,9 @@ from managers.deciders.scheduling.selfplay_job_size import (
     process_count,
     split_cores,
 )
+from managers.deciders.scheduling.job_dispatcher import NO_HEARTBEATS, NO_UNFIT
+from managers.deciders.scheduling.job_gpu_and_memory_needs import process_memory_bytes
+from managers.deciders.scheduling.node_free_capacity import ReportedCapacity, free_memory_bytes, usable_gpus
 from managers.deciders.scheduling.selfplay_scheduler import (
     BOOTSTRAPPED,
     GameAssignment,

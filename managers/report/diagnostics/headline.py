@@ -4,9 +4,9 @@ from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Literal
 
-from managers.cluster.learning_watchdog import DUTY_OF_JOB
+from managers.cluster.learning_loop_watchdog import DUTY_OF_JOB
 from managers.report.diagnostics.advice_records import AdviceRow, Headline
-from managers.report.diagnostics.status_conditions import RECENT_S, champion_label, unpaused_games
+from managers.report.diagnostics.problems_from_status import RECENT_S, champion_label, unpaused_games
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.report.text_format import (
     DAY_S,

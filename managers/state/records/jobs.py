@@ -14,9 +14,9 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from managers.state.command_refusal_codes import CommandRefused, RefusalCode
 from managers.state.records import tasks
 from managers.state.records.base import Count, Name, StateRecord, Text, Time, append_bounded
-from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.schema import field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 
@@ -39,7 +39,7 @@ class JobStatus(StrEnum):
 
 
 class JobEndCause(StrEnum):
-    """The causes of an attempt's end that the state or a decider knows; reason_text.py has the text for people."""
+    """The causes of an attempt's end that the state or a decider knows; reason_code_messages.py has the text for people."""
 
     OUT_OF_MEMORY = "out_of_memory"
     LEASE_EXPIRED = "lease_expired"

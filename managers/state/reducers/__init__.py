@@ -1,4 +1,4 @@
 """Applies commands to the whole replicated state, with the effects that cross subjects; pure and total.
 
-Open first: apply.py.
+Open first: apply_command.py.
 """

@@ -6,22 +6,22 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.deciders.settings_changes import settings_patch_for_undo
-from managers.experiments import records
-from managers.experiments.arms import TESTABLE
-from managers.experiments.planner import plan_experiment
+from managers.deciders.settings_patch_planner import settings_patch_for_undo
+from managers.experiments import request_and_report_models
+from managers.experiments.cost_and_size_planner import plan_experiment
+from managers.experiments.request_to_arms import TESTABLE
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AdoptVariant, CommandPayload, EndExperiment, StartExperiment
+from managers.state.records.cluster_settings_revisions import SettingsChangeSource
 from managers.state.records.experiments import Experiment, ExperimentStatus
-from managers.state.records.settings import SettingsChangeSource
 from managers.state.schema import require_schema
-from p2p.api.admin.settings import SettingsApi
+from p2p.api.admin.cluster_settings import SettingsApi
 from p2p.api.node_facade import NodeFacade
+from p2p.api.schemas.cluster_settings import SettingsWriteBase
 from p2p.api.schemas.requests import EmptyBody
-from p2p.api.schemas.settings import SettingsWriteBase
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
-from ringrift_core.config.cluster_patch import SettingsPatch
+from ringrift_core.config.cluster_settings_patch import SettingsPatch
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import RulesError
 
@@ -49,13 +49,13 @@ class ExperimentsApi:
         state = self._node.state
         newest_first = list(reversed(state.experiments.values()))
         reports = await asyncio.to_thread(_build_reports, state, newest_first) if newest_first else ()
-        return json_response(records.ExperimentList(experiments=reports, testable=TESTABLE))
+        return json_response(request_and_report_models.ExperimentList(experiments=reports, testable=TESTABLE))
 
     async def _show_experiment(self, request: web.Request) -> web.Response:
         return json_response(await self._build_report(self._require_experiment(request)))
 
     async def _start(self, request: web.Request) -> web.Response:
-        body, node = await parse_request_body(request, records.ExperimentRequest), self._node
+        body, node = await parse_request_body(request, request_and_report_models.ExperimentRequest), self._node
         require_schema(node.state.schema_version, Experiment.SINCE, "an experiment")
         async with self._start_lock:
             try:
@@ -76,7 +76,10 @@ class ExperimentsApi:
         return await self._show_experiment(request)
 
     async def _adopt_variant(self, request: web.Request) -> web.Response:
-        body, experiment = await parse_request_body(request, records.AdoptRequest), self._require_experiment(request)
+        body, experiment = (
+            await parse_request_body(request, request_and_report_models.AdoptRequest),
+            self._require_experiment(request),
+        )
         variant = _choose_variant_to_adopt(await self._build_report(experiment), body)
         return await self._settings.apply_change(
             request,
@@ -100,7 +103,7 @@ class ExperimentsApi:
             raise RequestError(f"unknown experiment {typed}; `ringrift experiment list` shows their numbers", 404)
         return experiment
 
-    async def _build_report(self, experiment: Experiment) -> records.ExperimentReport:
+    async def _build_report(self, experiment: Experiment) -> request_and_report_models.ExperimentReport:
         return (await asyncio.to_thread(_build_reports, self._node.state, [experiment]))[0]
 
     async def _commit_or_refuse(self, command: CommandPayload) -> None:
@@ -109,13 +112,17 @@ class ExperimentsApi:
             raise RequestError(result.reason, 409)
 
 
-def _build_reports(state: ClusterState, experiments: Iterable[Experiment]) -> tuple[records.ExperimentReport, ...]:
-    from managers.experiments.report import build_report  # noqa: PLC0415 - statistics take a second to import
+def _build_reports(
+    state: ClusterState, experiments: Iterable[Experiment]
+) -> tuple[request_and_report_models.ExperimentReport, ...]:
+    from managers.experiments.report_builder import build_report  # noqa: PLC0415 - statistics take a second to import
 
     return tuple(build_report(state, experiment) for experiment in experiments)
 
 
-def _choose_variant_to_adopt(report: records.ExperimentReport, request: records.AdoptRequest) -> records.VariantReport:
+def _choose_variant_to_adopt(
+    report: request_and_report_models.ExperimentReport, request: request_and_report_models.AdoptRequest
+) -> request_and_report_models.VariantReport:
     if report.kind == "match":
         raise RequestError("a match has no settings to adopt; to use its winning net, run `ringrift promote`", 409)
     default = report.winner or (1 if len(report.variants) == 1 else None)

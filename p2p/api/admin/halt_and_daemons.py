@@ -8,7 +8,7 @@ POST /admin/daemons/NAME/ACTION      start, stop or restart
 
 from aiohttp import web
 
-from managers.report.status import build_daemon_row
+from managers.report.node_status_builder import build_daemon_row
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import HaltAll, ResumeAll
 from p2p.api.node_facade import NodeFacade

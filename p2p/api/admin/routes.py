@@ -1,20 +1,20 @@
 """The routes below /admin."""
 
-from managers.experiments.records import AdoptRequest, ExperimentReport, ExperimentRequest
+from managers.experiments.request_and_report_models import AdoptRequest, ExperimentReport, ExperimentRequest
 from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.tickets import PromotionTicket
+from managers.promotion.request_tickets import PromotionTicket
 from managers.rental.cost_report import BudgetChangeRequest, CostReport
-from managers.report.learning.model_rows import ModelRow
-from p2p.api.route import GAME, QueryParam, Route, get, post
-from p2p.api.schemas import manual_steps, requests, responses, settings
-from p2p.api.schemas import net_transfer as nets
+from managers.report.learning.model_and_elo_listings import ModelRow
+from p2p.api.route_spec import GAME, QueryParam, Route, get, post
+from p2p.api.schemas import cluster_settings, pipeline_triggers, requests, responses
+from p2p.api.schemas import net_upload_and_label as nets
 from p2p.api.schemas.requests import PromoteRequest, RollbackRequest
 from p2p.auth.principals import ADMINS, WATCHERS
+from p2p.membership.drain_pause_remove import MemberActionProgress, PauseDurationRequest
 from p2p.membership.join.guest_tokens import CreateTokensRequest, TokensResponse
-from p2p.membership.member_admin import MemberActionProgress, PauseDurationRequest
-from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse
+from p2p.membership.schema_upgrade_status import FinalizeRequest, FinalizeResponse
 from p2p.notify.schemas import NotificationTestReport
-from ringrift_core.config.sections import RollbackSettings
+from ringrift_core.config.settings_sections import RollbackSettings
 
 THRESHOLDS = tuple(
     QueryParam(name, f"default: the setting `rollback.{name}`")
@@ -119,14 +119,14 @@ ADMIN_ROUTES = (
     post(
         "/admin/selfplay",
         "play a number of selfplay games on a node; default: on the best one",
-        manual_steps.SelfplayRequest,
+        pipeline_triggers.SelfplayRequest,
         responses.QueuedJobResponse,
         status=202,
     ),
     get(
         "/admin/scheduling",
         "the nodes ranked for a job, with their selfplay targets and next configuration",
-        manual_steps.NodeRankingResponse,
+        pipeline_triggers.NodeRankingResponse,
         WATCHERS,
         (*GAME, QueryParam("kind", "selfplay (default) or training")),
         forwarded=True,
@@ -135,14 +135,14 @@ ADMIN_ROUTES = (
         "/admin/jobs/cleanup",
         "delete this node's folders of finished jobs, except the latest 50",
         requests.EmptyBody,
-        manual_steps.CleanupResponse,
+        pipeline_triggers.CleanupResponse,
         forwarded=False,
     ),
     post(
         "/admin/export",
         "collect the replay window from all nodes as NPZ shards in this node's `exports/GAME`",
-        manual_steps.ExportRequest,
-        manual_steps.ExportResponse,
+        pipeline_triggers.ExportRequest,
+        pipeline_triggers.ExportResponse,
         forwarded=False,
     ),
     get(
@@ -159,25 +159,27 @@ ADMIN_ROUTES = (
     post(
         "/admin/config",
         "set and unset cluster-wide settings in one step; an invalid value changes nothing",
-        settings.ConfigChangeRequest,
-        settings.ConfigChangeResult,
+        cluster_settings.ConfigChangeRequest,
+        cluster_settings.ConfigChangeResult,
     ),
     post(
         "/admin/config/undo",
         "revert one revision of the cluster-wide settings",
-        settings.UndoRevisionRequest,
-        settings.ConfigChangeResult,
+        cluster_settings.UndoRevisionRequest,
+        cluster_settings.ConfigChangeResult,
     ),
     post(
         "/admin/config/games",
         "add, pause, resume or remove a game",
-        settings.GameListChangeRequest,
-        settings.ConfigChangeResult,
+        cluster_settings.GameListChangeRequest,
+        cluster_settings.ConfigChangeResult,
     ),
     post("/admin/experiments", "start an experiment, or only plan it", ExperimentRequest, ExperimentReport),
     post("/admin/experiments/{id}/cancel", "end an experiment without a verdict", requests.EmptyBody, ExperimentReport),
-    post("/admin/experiments/{id}/adopt", "apply a variant's settings", AdoptRequest, settings.ConfigChangeResult),
-    post("/admin/experiments/{id}/undo", "revert an adoption", requests.EmptyBody, settings.ConfigChangeResult),
+    post(
+        "/admin/experiments/{id}/adopt", "apply a variant's settings", AdoptRequest, cluster_settings.ConfigChangeResult
+    ),
+    post("/admin/experiments/{id}/undo", "revert an adoption", requests.EmptyBody, cluster_settings.ConfigChangeResult),
     post("/admin/halt", "stop all jobs and start no new ones", requests.HaltRequest, responses.CommandResponse),
     post("/admin/resume", "allow jobs again after a halt", requests.EmptyBody, responses.CommandResponse),
     post(

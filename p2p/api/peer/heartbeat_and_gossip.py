@@ -7,18 +7,18 @@ POST /cluster/event       takes an event that a program has published on another
 
 from aiohttp import web
 
-from managers.cluster.heartbeats import NodeReport
-from managers.cluster.leader_summary import trim_summary
-from managers.cluster.membership import is_current_session
-from managers.state.bounds import OUT_OF_BOUNDS, describe_out_of_bounds
+from managers.cluster.heartbeat_response_summary import trim_summary
+from managers.cluster.leader_heartbeat_table import NodeReport
+from managers.cluster.live_member_view import is_current_session
+from managers.state.field_plausibility_bounds import OUT_OF_BOUNDS, describe_out_of_bounds
 from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.auth.node_key import decode_base64url
-from p2p.membership.addresses.clone_check import CLONE_CODE
-from p2p.membership.liveness.event_broadcast import EventBroadcaster
+from p2p.membership.addresses.cloned_node_check import CLONE_CODE
 from p2p.membership.liveness.event_signing import BroadcastEvent
 from p2p.membership.liveness.gossip_service import MESSAGE_BYTES_MAX, GossipService
-from p2p.membership.liveness.heartbeat import EXTENDED_QUERY, GAUGES, Clocks, HeartbeatResponse
+from p2p.membership.liveness.heartbeat_sender import EXTENDED_QUERY, GAUGES, Clocks, HeartbeatResponse
+from p2p.membership.liveness.user_event_broadcast import EventBroadcaster
 from p2p.transport.member_websocket import CLOSE_S, KEY_BYTES
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, raw_json_response

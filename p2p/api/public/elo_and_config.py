@@ -10,7 +10,7 @@ from typing import TypeVar
 from aiohttp import web
 from pydantic import BaseModel
 
-from managers.report.learning.model_rows import list_elo_rows
+from managers.report.learning.model_and_elo_listings import list_elo_rows
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.responses import ConfigResponse, EloResponse

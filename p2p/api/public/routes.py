@@ -1,20 +1,20 @@
 """The routes for people, their scripts and the dashboard."""
 
-from managers.experiments.records import ExperimentList, ExperimentReport
+from managers.experiments.request_and_report_models import ExperimentList, ExperimentReport
 from managers.rental.cost_report import CostReport
 from managers.report.diagnostics.advice_records import Advice
-from managers.report.learning.learning_curves import LearningCurves
-from managers.report.learning.live_curves import LiveCurves
-from managers.report.learning.model_rows import ModelRow
+from managers.report.learning.live_progress_curves import LiveCurves
+from managers.report.learning.model_and_elo_listings import ModelRow
+from managers.report.learning.training_curves_and_export import LearningCurves
 from managers.report.status_records import NodeStatus
 from p2p.api.liveness_and_readiness import ProbeResponse
-from p2p.api.route import GAME, GAME_BYTES_MAX, QueryParam, Route, deny_guests, get, post
-from p2p.api.schemas import net_transfer as nets
-from p2p.api.schemas import requests, responses, settings
+from p2p.api.route_spec import GAME, GAME_BYTES_MAX, QueryParam, Route, deny_guests, get, post
+from p2p.api.schemas import cluster_settings, requests, responses
+from p2p.api.schemas import net_upload_and_label as nets
 from p2p.api.schemas.requests import LessonPliesRequest, NewGameRequest, PlyRequest
 from p2p.auth.principals import EVERYBODY, READERS
-from p2p.membership.upgrade_status import UpgradeStatus
-from ringrift_core.play import api_records as play
+from p2p.membership.schema_upgrade_status import UpgradeStatus
+from ringrift_core.play import http_api_models as play
 from ringrift_core.serving import schemas as serving
 
 PROBE_ROUTES = (
@@ -199,10 +199,12 @@ PUBLIC_ROUTES = (
         get(
             "/config/cluster",
             "the cluster-wide settings, their revision, and this node's local values",
-            settings.ClusterConfig,
+            cluster_settings.ClusterConfig,
         )
     ),
-    deny_guests(get("/config/history", "the latest revisions of the cluster-wide settings", settings.ConfigHistory)),
+    deny_guests(
+        get("/config/history", "the latest revisions of the cluster-wide settings", cluster_settings.ConfigHistory)
+    ),
     get("/openapi.json", "all routes, as OpenAPI 3.1", responses.OpenApiResponse),
     get("/", "redirects browsers to the dashboard", None, EVERYBODY),
     get("/dashboard", "the dashboard, a page for browsers", None, EVERYBODY),

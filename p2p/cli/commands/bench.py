@@ -6,7 +6,15 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.options import SEED_MAX, BoardOption, GameOption, JsonOption, PlayersOption, compile_kernels, resolve_game
+from p2p.cli.shared_options import (
+    SEED_MAX,
+    BoardOption,
+    GameOption,
+    JsonOption,
+    PlayersOption,
+    compile_kernels,
+    resolve_game,
+)
 
 bench = typer.Typer(help="Measure the speed of the engine, search, selfplay and training.", no_args_is_help=True)
 
@@ -22,7 +30,7 @@ def engine(
     as_json: JsonOption = False,
 ) -> None:
     """Measure random legal play: plies and games per second, on one core and on all."""
-    from ringrift_core.commands.bench.engine import bench_engine, format_engine_report, report_to_dict
+    from ringrift_core.commands.bench.rules_engine_speed import bench_engine, format_engine_report, report_to_dict
     from ringrift_core.game.config_key import ConfigKey
 
     compile_kernels()

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.options import (
+from p2p.cli.shared_options import (
     SEED_MAX,
     BoardOption,
     EveryOption,

@@ -5,8 +5,8 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_target import UrlOption
-from p2p.cli.options import JsonOption
+from p2p.cli.choose_and_call_node import UrlOption
+from p2p.cli.shared_options import JsonOption
 
 experiment = typer.Typer(help="Test an idea on a cluster or on this machine, and get a verdict.", no_args_is_help=True)
 
@@ -58,8 +58,8 @@ def train(
     as_json: JsonOption = False,
 ) -> None:
     """Train nets with other settings and with the cluster's, then play them against each other."""
-    from p2p.cli.experiment.arguments import build_request, expand_variants
-    from p2p.cli.experiment.session import connect_or_start_node
+    from p2p.cli.experiment.node_connection import connect_or_start_node
+    from p2p.cli.experiment.request_from_options import build_request, expand_variants
 
     request = build_request(
         share, budget, variants=expand_variants(assignments), parent=parent, steps=steps, seeds=seeds, games=games,
@@ -95,8 +95,8 @@ def match(
     as_json: JsonOption = False,
 ) -> None:
     """Compare nets or search settings: each player plays the last one."""
-    from p2p.cli.experiment.arguments import build_request
-    from p2p.cli.experiment.session import connect_or_start_node
+    from p2p.cli.experiment.node_connection import connect_or_start_node
+    from p2p.cli.experiment.request_from_options import build_request
 
     request = build_request(
         share, budget, games=games, sims=sims, seconds=seconds, game=game, name=name, dry_run=dry_run,
@@ -109,7 +109,7 @@ def match(
 @experiment.command("list")
 def list_all(url: UrlOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
     """List the experiments, newest first."""
-    from p2p.cli.experiment.session import connect_or_start_node
+    from p2p.cli.experiment.node_connection import connect_or_start_node
 
     with connect_or_start_node(url, data_dir, as_json=as_json) as session:
         session.print_experiments()
@@ -124,7 +124,7 @@ def show(
     as_json: JsonOption = False,
 ) -> None:
     """Show the plan, the progress or verdict, and the cost of an experiment."""
-    from p2p.cli.experiment.session import connect_or_start_node
+    from p2p.cli.experiment.node_connection import connect_or_start_node
 
     with connect_or_start_node(url, data_dir, as_json=as_json, computes=wait) as session:
         session.print_report(session.client.get(number), wait=wait)
@@ -135,7 +135,7 @@ def cancel(
     number: IdArgument, url: UrlOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
     """End an experiment without a verdict; its results so far are kept."""
-    from p2p.cli.experiment.session import connect_or_start_node
+    from p2p.cli.experiment.node_connection import connect_or_start_node
 
     with connect_or_start_node(url, data_dir, as_json=as_json) as session:
         session.print_report(session.client.cancel(number))
@@ -151,7 +151,7 @@ def adopt(
     as_json: JsonOption = False,
 ) -> None:
     """Make the winner's settings those of the cluster."""
-    from p2p.cli.experiment.session import connect_or_start_node
+    from p2p.cli.experiment.node_connection import connect_or_start_node
 
     with connect_or_start_node(url, data_dir, as_json=as_json) as session:
         session.print_settings_change(session.client.adopt(number, variant, force=force))
@@ -162,7 +162,7 @@ def undo(
     number: IdArgument, url: UrlOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
     """Restore the settings from before `adopt`."""
-    from p2p.cli.experiment.session import connect_or_start_node
+    from p2p.cli.experiment.node_connection import connect_or_start_node
 
     with connect_or_start_node(url, data_dir, as_json=as_json) as session:
         session.print_settings_change(session.client.undo(number))

@@ -6,8 +6,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.command_groups import OptionalArgumentGroup
-from p2p.cli.node_target import (
+from p2p.cli.choose_and_call_node import (
     FolderOption,
     NodeTarget,
     RawJsonOption,
@@ -16,6 +15,7 @@ from p2p.cli.node_target import (
     parse_response,
     resolve_node_target,
 )
+from p2p.cli.custom_typer_groups import OptionalArgumentGroup
 
 config = typer.Typer(cls=OptionalArgumentGroup, invoke_without_command=True)
 
@@ -104,7 +104,7 @@ def apply(
     as_json: RawJsonOption = False,
 ) -> None:
     """Set all cluster-wide settings of a file in one step; its per-node settings are skipped."""
-    from ringrift_core.config.cluster_patch import read_cluster_file
+    from ringrift_core.config.cluster_settings_patch import read_cluster_file
 
     values, warnings = read_cluster_file(file)
     for warning in warnings:
@@ -123,7 +123,7 @@ def diff(
     as_json: RawJsonOption = False,
 ) -> None:
     """Show where the cluster's settings differ from the defaults and from the node's own, or from a file."""
-    from p2p.api.schemas.settings import ClusterConfig
+    from p2p.api.schemas.cluster_settings import ClusterConfig
     from p2p.cli.views.settings import format_settings_diff
 
     if file is not None:
@@ -138,7 +138,7 @@ def diff(
 @config.command()
 def history(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False) -> None:
     """List the latest revisions of the cluster's settings: who changed what, and when."""
-    from p2p.api.schemas.settings import ConfigHistory
+    from p2p.api.schemas.cluster_settings import ConfigHistory
     from p2p.cli.views.settings import format_history
 
     content = call_node(resolve_node_target(url, data_dir), "/config/history")
@@ -168,7 +168,7 @@ def convert(
     ] = None,
 ) -> None:
     """Write a copy of a file of the original AI service in the current format; needs no node."""
-    from ringrift_core.config.compat.convert import convert_file
+    from ringrift_core.config.compat.convert_old_files import convert_file
     from ringrift_core.config.environment import copy_environment
 
     output = output or file.parent / f"{file.stem}.converted{file.suffix}"
@@ -196,7 +196,7 @@ for action, summary in GAME_COMMANDS.items():
 
 def _parse_assignments(assignments: list[str]) -> dict[str, str]:
     """Values as typed, by key; `KEY VALUE` works for one setting. The node parses them, since it may be newer."""
-    from ringrift_core.config.cluster_patch import reject_per_node_key
+    from ringrift_core.config.cluster_settings_patch import reject_per_node_key
 
     if len(assignments) == 2 and "=" not in "".join(assignments):
         assignments = ["=".join(assignments)]
@@ -213,7 +213,7 @@ def _parse_assignments(assignments: list[str]) -> dict[str, str]:
 
 
 def _send_settings_change(node: NodeTarget, path: str, body: Mapping[str, object], *, as_json: bool) -> None:
-    from p2p.api.schemas.settings import ConfigChangeResult
+    from p2p.api.schemas.cluster_settings import ConfigChangeResult
     from p2p.cli.views.settings import format_settings_change
 
     content = call_node(node, path, "POST", body)

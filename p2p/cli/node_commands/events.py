@@ -8,7 +8,14 @@ from urllib.parse import urlencode
 
 import typer
 
-from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, parse_response, resolve_node_target
+from p2p.cli.choose_and_call_node import (
+    FolderOption,
+    NodeTarget,
+    UrlOption,
+    call_node,
+    parse_response,
+    resolve_node_target,
+)
 from p2p.transport.client.errors import NodeUnreachable
 
 PAGE = 200  # events in a response
@@ -47,7 +54,7 @@ def incidents(
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
 ) -> None:
     """Print the incident history of a node: outages, leader changes and other problems, oldest first."""
-    from managers.events.catalog import INCIDENT_TYPES
+    from managers.events.builtin_event_classes import INCIDENT_TYPES
 
     with suppress(KeyboardInterrupt):
         count = _print_events(

@@ -5,11 +5,18 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.node_commands.status import make_console
-from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, parse_response, resolve_node_target
+from p2p.cli.choose_and_call_node import (
+    FolderOption,
+    RawJsonOption,
+    UrlOption,
+    call_node,
+    parse_response,
+    resolve_node_target,
+)
+from p2p.cli.node_commands.status_and_probe import make_console
 
 if TYPE_CHECKING:
-    from managers.report.learning.learning_curves import LearningCurves
+    from managers.report.learning.training_curves_and_export import LearningCurves
 
 
 def curves(
@@ -23,13 +30,13 @@ def curves(
     as_json: RawJsonOption = False,
 ) -> None:
     """Show or export the losses, Elo, cost and hyperparameters of all training runs."""
-    from managers.report.learning.learning_curves import (
+    from managers.report.learning.live_progress_curves import LiveCurves
+    from managers.report.learning.training_curves_and_export import (
         LearningCurves,
         encode_csv,
         encode_tensorboard,
         tensorboard_filename,
     )
-    from managers.report.learning.live_curves import LiveCurves
     from ringrift_core.game.config_key import ConfigKey
 
     if as_json and csv == Path("-"):
@@ -64,7 +71,7 @@ def _write_export_file(path: Path, content: bytes) -> None:
 
 
 def _print_runs_table(history: "LearningCurves") -> None:
-    from p2p.cli.views.table import TerminalTable
+    from p2p.cli.views.responsive_table import TerminalTable
 
     losses = ("policy (validation)", "value (validation)")
     table = TerminalTable("run", "net", "size", "samples", "dollars", *losses, "Elo")

@@ -7,12 +7,19 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.node_commands.status import make_console
-from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, parse_response, resolve_node_target
-from p2p.cli.options import GameOption
+from p2p.cli.choose_and_call_node import (
+    FolderOption,
+    RawJsonOption,
+    UrlOption,
+    call_node,
+    parse_response,
+    resolve_node_target,
+)
+from p2p.cli.node_commands.status_and_probe import make_console
+from p2p.cli.shared_options import GameOption
 
 if TYPE_CHECKING:
-    from managers.report.learning.model_rows import ModelRow
+    from managers.report.learning.model_and_elo_listings import ModelRow
     from p2p.client.nets import NetClient
 
 models = typer.Typer()
@@ -123,7 +130,7 @@ def label(
 @contextmanager
 def _open_net_client(url: str | None, data_dir: Path | None) -> Iterator["NetClient"]:
     from p2p.client.nets import NetClient
-    from ringrift_core.commands.progress import progress_display
+    from ringrift_core.commands.progress_line import progress_display
 
     node = resolve_node_target(url, data_dir)
     with progress_display() as line:
@@ -132,7 +139,7 @@ def _open_net_client(url: str | None, data_dir: Path | None) -> Iterator["NetCli
 
 def _print_net_label(net: "ModelRow", *, as_json: bool) -> None:
     from managers.state.printable_line import one_line
-    from managers.state.records.net_labels import NOTE_CHARS_MAX
+    from managers.state.records.net_names_and_notes import NOTE_CHARS_MAX
 
     lines = [f"{net.game} {net.sha256[:16]}: {net.name or 'no name'}", *net.note.splitlines()]
     typer.echo(net.model_dump_json() if as_json else "\n".join(one_line(line, NOTE_CHARS_MAX) for line in lines))

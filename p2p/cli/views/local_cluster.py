@@ -7,11 +7,12 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from managers.events.transition_text import short_digest
-from managers.report.learning.milestones import format_short_duration
+from managers.report.learning.next_champion_eta import format_short_duration
 from managers.report.status_records import NodeStatus
 from managers.state.printable_line import one_line
 from managers.state.records.base import StateRecord
-from p2p.cli.views.displays import BackgroundWriter, JsonLinesDisplay
+from p2p.cli.views.live_plain_json_displays import BackgroundWriter, JsonLinesDisplay
+from p2p.cli.views.responsive_table import DASH, TerminalTable
 from p2p.cli.views.status import (
     RECENT_MAX,
     StatusRenderFunctions,
@@ -23,8 +24,7 @@ from p2p.cli.views.status import (
     render_section,
     summarize_game_configs,
 )
-from p2p.cli.views.table import DASH, TerminalTable
-from p2p.local_cluster.cluster_view import (
+from p2p.local_cluster.status_snapshot import (
     LocalClusterSnapshot,
     LocalNodeSnapshot,
     describe_missing_champions,

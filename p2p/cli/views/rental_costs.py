@@ -9,7 +9,7 @@ from rich.text import Text
 
 from managers.rental.cost_report import CostReport
 from managers.state.printable_line import one_line
-from p2p.cli.views.table import TerminalTable
+from p2p.cli.views.responsive_table import TerminalTable
 
 if TYPE_CHECKING:
     from p2p.rental.cost_forecast import CostForecast

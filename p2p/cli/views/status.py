@@ -11,12 +11,12 @@ from rich.table import Table as Grid
 from rich.text import Text
 
 from managers.events.transition_text import ActivityLine, short_digest
-from managers.report.diagnostics.advice import build_advice
-from managers.report.learning.milestones import format_short_duration
+from managers.report.diagnostics.ranked_advice_builder import build_advice
+from managers.report.learning.next_champion_eta import format_short_duration
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
 from managers.state.printable_line import one_line
-from p2p.cli.views.table import DASH, TerminalTable
-from p2p.local_cluster.cluster_view import LocalClusterSnapshot
+from p2p.cli.views.responsive_table import DASH, TerminalTable
+from p2p.local_cluster.status_snapshot import LocalClusterSnapshot
 
 RECENT_MAX = 8  # outcomes that are shown
 JOBS_SHOWN_MAX = 20

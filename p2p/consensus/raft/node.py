@@ -24,14 +24,14 @@ from p2p.consensus.raft.effects import (
     VoterDiverged,
     VoterStatus,
 )
-from p2p.consensus.raft.election import LogEnd, PreVoteTracker, StartupVoteHold
-from p2p.consensus.raft.heartbeat_pacer import HeartbeatPacer
+from p2p.consensus.raft.idle_heartbeat_pacer import HeartbeatPacer
 from p2p.consensus.raft.log_codec import decode_payloads, pack_msgpack
 from p2p.consensus.raft.log_store import RaftStore
+from p2p.consensus.raft.pre_vote_and_vote_hold import LogEnd, PreVoteTracker, StartupVoteHold
 from p2p.consensus.raft.proposal_batcher import ProposalBatcher
 from p2p.consensus.raft.pysyncobj_adapter import SyncObjAdapter, SyncObjCallbacks
 from p2p.consensus.raft.snapshot_serializer import SnapshotSerializer
-from p2p.consensus.raft.timing import LAN, RaftTiming
+from p2p.consensus.raft.timeouts import LAN, RaftTiming
 from ringrift_core.errors import PreconditionError, RulesError
 
 ROUNDS = 1 << 48  # the first pre-vote round of a process is random below this

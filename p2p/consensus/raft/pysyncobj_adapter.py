@@ -13,13 +13,13 @@ from pysyncobj.node import Node
 from pysyncobj.syncobj import SyncObj
 from pysyncobj.transport import Transport
 
-from p2p.consensus.raft import pysyncobj_dicts, pysyncobj_patch
+from p2p.consensus.raft import pysyncobj_conversion, pysyncobj_patch
 from p2p.consensus.raft.effects import RaftRole
-from p2p.consensus.raft.election import LogEnd
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.consensus.raft.messages import TAIL_BYTES_MAX, AppendEntries, RaftMessage
+from p2p.consensus.raft.pre_vote_and_vote_hold import LogEnd
 from p2p.consensus.raft.snapshot_serializer import PART_BYTES, SnapshotSerializer
-from p2p.consensus.raft.timing import RaftTiming
+from p2p.consensus.raft.timeouts import RaftTiming
 from ringrift_core.errors import InvariantError
 
 COMMANDS_MAX = 128  # commands queued for the next tick; each becomes one entry
@@ -133,7 +133,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
 
     def deliver_message(self, peer: str, message: RaftMessage) -> None:
         """Pass a message from a connected peer to PySyncObj; the caller has checked that it may count."""
-        self._links._onMessageReceived(Node(peer), pysyncobj_dicts.to_syncobj_message(message))  # noqa: SLF001
+        self._links._onMessageReceived(Node(peer), pysyncobj_conversion.to_syncobj_message(message))  # noqa: SLF001
         self.load_voters_from_log()
 
     def strip_known_entries(self, message: AppendEntries) -> AppendEntries:
@@ -254,7 +254,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
 
     def send_to_peer(self, peer: str, message: dict[str, object]) -> None:
         """Send a message of PySyncObj to a peer."""
-        found = pysyncobj_dicts.from_syncobj_message(message, self.term, self._correct_next_index(message))
+        found = pysyncobj_conversion.from_syncobj_message(message, self.term, self._correct_next_index(message))
         self._callbacks.send(peer, found)
 
     def _correct_next_index(self, message: dict[str, object]) -> int:

@@ -1,4 +1,4 @@
 """Decides which nodes hold copies of shards, nets and results, and runs the services that fetch those copies.
 
-Open first: placement.py.
+Open first: shard_replica_placement.py.
 """

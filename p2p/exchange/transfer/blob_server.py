@@ -15,12 +15,18 @@ from time import monotonic
 
 from aiohttp import web
 
-from managers.cluster.net_reports import PendingNetDownload, Receipts
+from managers.cluster.champion_download_reports import PendingNetDownload, Receipts
 from managers.files.file_ref import KINDS, FileKind
 from p2p.exchange.file_catalogue import FileCatalogue
-from p2p.exchange.messages import CHUNK_BYTES_MIN, ChunkDigestList, GuestWithdrawal, ManifestPage, paginate_refs
+from p2p.exchange.file_manifest_messages import (
+    CHUNK_BYTES_MIN,
+    ChunkDigestList,
+    GuestWithdrawal,
+    ManifestPage,
+    paginate_refs,
+)
 from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
-from p2p.exchange.transfer.incoming_files import ActiveDownload, ActiveDownloads
+from p2p.exchange.transfer.partial_downloads import ActiveDownload, ActiveDownloads
 from p2p.exchange.transfer.weight_compression import ENCODING, encode_frame
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, get_query_param, parse_int_param, raw_json_response

@@ -12,21 +12,21 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
+from managers.machine.local_sqlite_store import Json
 from managers.machine.node_folder import NodeFolder
-from managers.machine.node_store import Json
 from managers.state.cluster_state import ClusterState
-from managers.state.codec import new_guest_name
 from managers.state.commands import Invite
 from managers.state.records.base import ClusterId, Name, PublicKey, StateRecord, Text, Time
+from managers.state.records.invitations_and_access_tokens import Expiry, GuestOrigin
 from managers.state.records.members import NodeTrustOrigin
-from managers.state.records.tokens import Expiry, GuestOrigin
+from managers.state.versioned_codec import new_guest_name
 from p2p.auth import node_key
-from p2p.auth.cluster_tokens import VIEW_TOKEN_PREFIX
 from p2p.auth.expiry_warnings import format_utc_time
 from p2p.auth.private_files import create_private_file, make_private_folder
-from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact, NodeName
+from p2p.auth.view_and_admin_tokens import VIEW_TOKEN_PREFIX
+from p2p.membership.join.found_or_join_decision import CONTACTS_MAX, NodeContact, NodeName
 from p2p.membership.join.stored_membership import CLUSTER_ID_FACT, CONTACTS_FACT
-from p2p.membership.repair.stopped_node import (
+from p2p.membership.repair.stopped_node_folder import (
     GUEST_FACT,
     NAME_FACT,
     NON_VOTER_FACT,

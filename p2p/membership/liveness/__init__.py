@@ -1,5 +1,5 @@
 """Who is online and still a member: heartbeats to the leader, the gossip driver, and events broadcast along its
 connections.
 
-Open first: heartbeat.py.
+Open first: heartbeat_sender.py.
 """

@@ -11,9 +11,9 @@ from datetime import datetime
 from pathlib import Path
 
 from managers.machine.node_folder import NodeFolder
-from p2p.membership.join.bootstrap import AdoptedClusterId
+from p2p.membership.join.found_or_join_decision import AdoptedClusterId
 from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT, parse_adopted_id
-from p2p.membership.repair.stopped_node import (
+from p2p.membership.repair.stopped_node_folder import (
     GUEST_FACT,
     NAME_FACT,
     NON_VOTER_FACT,
@@ -24,7 +24,7 @@ from p2p.membership.repair.stopped_node import (
     rename_folder_aside,
     write_node_facts,
 )
-from p2p.transport.unix_socket import read_socket_record
+from p2p.transport.unix_socket_location import read_socket_record
 from ringrift_core.errors import RingriftError
 
 CLUSTER_FACTS = (CLUSTER_ID_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT, REMOVED_FACT, GUEST_FACT, SCHEMA_FACT)

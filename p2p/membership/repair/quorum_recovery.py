@@ -24,15 +24,15 @@ from typing import Literal
 
 from pydantic import BaseModel, ValidationError
 
-from managers.log.log_files import DiskFolder
+from managers.log.disk_io_layer import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from managers.state.machine import StateMachine
-from p2p.consensus.nonvoter.state_copy import read_state_copy
+from managers.state.replicated_state_machine import StateMachine
+from p2p.consensus.nonvoter.state_backup_file import read_state_copy
 from p2p.consensus.raft.log_codec import TAG_BYTES, decode_payloads
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT
-from p2p.membership.repair.stopped_node import (
+from p2p.membership.repair.stopped_node_folder import (
     NAME_FACT,
     NON_VOTER_FACT,
     lock_stopped_node,

@@ -8,19 +8,29 @@ from contextlib import asynccontextmanager, suppress
 
 from pydantic import BaseModel, ValidationError
 
-from managers.cluster.reachability import Reachability
-from managers.events.catalog import ConditionCleared, ConditionRaised, LeaderChanged, NodeRestartedAfterCrash
-from managers.events.incident_history import IncidentHistory
+from managers.cluster.reachable_members import Reachability
+from managers.events.builtin_event_classes import (
+    ConditionCleared,
+    ConditionRaised,
+    LeaderChanged,
+    NodeRestartedAfterCrash,
+)
+from managers.events.incident_persistence import IncidentHistory
 from managers.events.transition_text import ActivityLine
-from managers.report.diagnostics.incidents import IncidentChange, IncidentTracker, TrackerContext, summarize_changes
+from managers.report.diagnostics.incident_debouncing import (
+    IncidentChange,
+    IncidentTracker,
+    TrackerContext,
+    summarize_changes,
+)
 from managers.report.diagnostics.outages import MemberReachability, OutageDetector
 from managers.report.status_cache import StatusCache
 from managers.runtime.condition import OUTAGE_TYPES, Condition, ConditionType
 from managers.runtime.every import periodic_service
+from managers.runtime.node_unschedulable_reasons import INTENDED, infer_reason_code
 from managers.runtime.service import Service
-from managers.runtime.unschedulable import INTENDED, infer_reason_code
 from managers.state.records.members import LEADER
-from p2p.node.monitoring.notification_sender import ClusterNotificationSender
+from p2p.node.monitoring.cluster_notification_dedup import ClusterNotificationSender
 from p2p.node.orchestrator import Node
 from p2p.notify.notifier import Notifier
 from p2p.notify.schemas import SentNotificationLogs

@@ -25,7 +25,7 @@ from pydantic import BaseModel, ValidationError
 
 from managers.rental.provider import OrderRefusedError, ProviderError
 from managers.state.printable_line import one_line
-from p2p.auth.credentials import SecretToken
+from p2p.auth.token_credentials import SecretToken
 from p2p.transport.client.errors import describe_connect_error
 from p2p.transport.client.http_client import HttpClient, iter_body_chunks
 

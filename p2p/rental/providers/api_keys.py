@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from p2p.auth.credentials import SecretToken
+from p2p.auth.token_credentials import SecretToken
 from ringrift_core.config.environment import read_secret
 
 API_KEY_VARIABLES = {"vast": "VAST_API_KEY", "runpod": "RUNPOD_API_KEY"}  # variables, by provider

@@ -30,7 +30,7 @@ from managers.rental.provider import (
 )
 from managers.rental.traffic_costs import FREE, TrafficPrice
 from managers.state.printable_line import one_line
-from p2p.rental.machine_order import CUDA_MIN
+from p2p.rental.container_launch_spec import CUDA_MIN
 from p2p.rental.own_machine import URLS
 from p2p.rental.providers.api_client import REFUSALS, ApiResponse, ProviderClient, ProviderEndpoint
 

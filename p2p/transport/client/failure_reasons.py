@@ -8,7 +8,7 @@ import aiohttp
 from managers.state.printable_line import one_line
 from p2p.transport.client.errors import HAS_EXPIRED, describe_connect_error
 from p2p.transport.client.http_client import BodyTooLargeError
-from p2p.transport.tls.plain_http import CODE as TLS_THERE
+from p2p.transport.tls.https_required import CODE as TLS_THERE
 
 NO_TLS = "no_tls"  # the other node speaks plain HTTP, this one TLS
 NO_TRUST = "no_trust"  # the certificate of the other node is not trusted

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import chain
 
+from p2p.auth.control_and_file_lanes import Lane
 from p2p.auth.principals import always_valid
-from p2p.auth.traffic_lanes import Lane
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 from collections import OrderedDict
 from dataclasses import dataclass
 
-from p2p.transport.peer_address import rate_limit_key
+from p2p.transport.request_source import rate_limit_key
 from p2p.transport.server.refusal_log import RateLimitBucket
 
 SITES_MAX = 1024  # that are remembered; the least recent caller is forgotten

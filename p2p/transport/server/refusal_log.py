@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from p2p.auth.refusal import Refusal
-from p2p.transport.peer_address import rate_limit_key
+from p2p.transport.request_source import rate_limit_key
 
 PEER_BURST = 20.0  # lines at once
 PEER_PER_S = 0.1

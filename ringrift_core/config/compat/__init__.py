@@ -1,1 +1,1 @@
-"""Maps, reports and converts the settings files of the original AI service. Open first: yaml_settings.py."""
+"""Maps, reports and converts the settings files of the original AI service. Open first: yaml_translation.py."""

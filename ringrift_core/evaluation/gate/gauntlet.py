@@ -2,7 +2,7 @@
 
 The match against one opponent is a matchup. It starts from the opening book and is played in chunks; after each chunk a
 sequential test (sprt.py) decides whether to continue. A GPU plays several chunks at once, and the test still stops at
-the first one that decides. The numbers are in thresholds.py, and the rationale in docs/design/evaluation.md.
+the first one that decides. The numbers are in required_win_rates.py, and the rationale in docs/design/evaluation.md.
 """
 
 from collections.abc import Callable, Sequence
@@ -13,9 +13,8 @@ from pathlib import Path
 
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
-from ringrift_core.evaluation.gate import gauntlet_result, split_matchup
-from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import (
+from ringrift_core.evaluation.gate import distributed_matchup, gauntlet_result
+from ringrift_core.evaluation.gate.required_win_rates import (
     BETA,
     DEFAULT_THRESHOLDS,
     GAMES_MIN,
@@ -25,9 +24,10 @@ from ringrift_core.evaluation.gate.thresholds import (
     alpha_for_nth_candidate,
     matchup_rules,
 )
-from ringrift_core.evaluation.matches.match import MatchGameRecord, MatchResult
-from ringrift_core.evaluation.matches.series import NO_HOOKS, MatchSeries, SeriesHooks
-from ringrift_core.evaluation.matches.stored_match import MatchAgent, fits_v1_format, write_match
+from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.matches.batched_match_runner import MatchGameRecord, MatchResult
+from ringrift_core.evaluation.matches.chunked_match_series import NO_HOOKS, MatchSeries, SeriesHooks
+from ringrift_core.evaluation.matches.match_file_format import MatchAgent, fits_v1_format, write_match
 from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent
@@ -52,7 +52,7 @@ class GauntletSettings:
 
     seed: int = 1
     games: int | None = None  # minimum per opponent before a decision; None: GAMES_MIN, or `games_max` if less
-    games_max: int | None = None  # maximum per opponent; None: the cap in thresholds.py, or `games` if more
+    games_max: int | None = None  # maximum per opponent; None: the cap in required_win_rates.py, or `games` if more
     candidate_number: int = 1  # counts the candidates since the champion was promoted; later ones get a smaller alpha
     thresholds: GateThresholds = DEFAULT_THRESHOLDS
     book: int = NEWEST_BOOK  # version of the opening book
@@ -124,7 +124,7 @@ class GameGauntlet:
         settings: GauntletSettings,
         folder: Path,
         watch: SeriesHooks = NO_HOOKS,
-        helpers: split_matchup.HelperHooks = split_matchup.NO_HELPERS,
+        helpers: distributed_matchup.HelperHooks = distributed_matchup.NO_HELPERS,
     ) -> None:
         """InvalidArgumentError if the book has too few openings for the maximum number of games."""
         self._key = key
@@ -132,7 +132,7 @@ class GameGauntlet:
         self._folder = folder
         self._hooks = watch
         self._helpers = helpers
-        self._timeout = split_matchup.AdaptiveHelperTimeout()
+        self._timeout = distributed_matchup.AdaptiveHelperTimeout()
         self._book = OpeningBook.of(key, settings.book)
         self._alpha = alpha_for_nth_candidate(settings.candidate_number)
         self._rules = matchup_rules(key.players, settings.thresholds)
@@ -190,7 +190,9 @@ class GameGauntlet:
         series = self.series(number, candidate, opponent)
         chunks = self.chunks(opponent.role)
         joined = join_chunks(chunks, series.chunks_at_once)
-        coming = chain.from_iterable(split_matchup.MatchupRunner(number, series, joined, self._helpers, self._timeout))
+        coming = chain.from_iterable(
+            distributed_matchup.MatchupRunner(number, series, joined, self._helpers, self._timeout)
+        )
         games: list[MatchGameRecord] = []
         result = series.result(games)
         for first, last in chunks:
@@ -217,11 +219,11 @@ class GameGauntlet:
         """Gives each matchup its own openings and random generators."""
         return [self._settings.seed, number]
 
-    def chunks(self, role: OpponentRole) -> tuple[split_matchup.ChunkRange, ...]:
+    def chunks(self, role: OpponentRole) -> tuple[distributed_matchup.ChunkRange, ...]:
         """The chunks of a matchup; one ends at the minimum number of blocks, where the test may first decide."""
         least, most = self._settings.blocks(self._rules[role], self._key.players)
         size = max(1, CHUNK_GAMES // self._key.players)
-        found: list[split_matchup.ChunkRange] = []
+        found: list[distributed_matchup.ChunkRange] = []
         first = 0
         while first < most:
             last = min(first + size, least if first < least else most)
@@ -242,7 +244,9 @@ class GameGauntlet:
         )
 
 
-def join_chunks(chunks: Sequence[split_matchup.ChunkRange], at_once_max: int) -> tuple[split_matchup.ChunkRange, ...]:
+def join_chunks(
+    chunks: Sequence[distributed_matchup.ChunkRange], at_once_max: int
+) -> tuple[distributed_matchup.ChunkRange, ...]:
     """Join consecutive chunks into longer ones: two at first, then as many as came before, up to `at_once_max`.
 
     Games after the chunk at which the test decides are discarded; this keeps them to at most half of all.

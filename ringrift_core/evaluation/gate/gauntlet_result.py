@@ -11,10 +11,7 @@ from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import Field, model_validator
 
-from ringrift_core.evaluation.gate.sprt import SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import OpponentRole, PassRule
-from ringrift_core.evaluation.matches.stored_match import MatchAgent, OpeningBookRef
-from ringrift_core.evaluation.result_file import (
+from ringrift_core.evaluation.digest_named_json import (
     FrozenRecordBase,
     Label,
     ResultFileBase,
@@ -22,6 +19,9 @@ from ringrift_core.evaluation.result_file import (
     read_record,
     write_named_by_digest,
 )
+from ringrift_core.evaluation.gate.required_win_rates import OpponentRole, PassRule
+from ringrift_core.evaluation.gate.sprt import SprtOutcome
+from ringrift_core.evaluation.matches.match_file_format import MatchAgent, OpeningBookRef
 from ringrift_core.game.config_key import ConfigKey
 
 FOLDER = "gauntlets"

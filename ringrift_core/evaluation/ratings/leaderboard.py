@@ -8,11 +8,17 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.confidence_intervals import Z
-from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch, read_match, read_rated_matches
-from ringrift_core.evaluation.ratings.elo import ANCHOR_ELO, AnchorConnectivity, FittedRatings, Rating, fit_ratings
+from ringrift_core.evaluation.digest_named_json import replace_unprintable
+from ringrift_core.evaluation.matches.match_file_format import MatchAgent, StoredMatch, read_match, read_rated_matches
+from ringrift_core.evaluation.ratings.game_outcome_counts import GameTally, tally_by_config
 from ringrift_core.evaluation.ratings.goodness_of_fit import GoodnessOfFit, check_fit
-from ringrift_core.evaluation.ratings.tally import GameTally, tally_by_config
-from ringrift_core.evaluation.result_file import replace_unprintable
+from ringrift_core.evaluation.ratings.joint_elo_fit import (
+    ANCHOR_ELO,
+    AnchorConnectivity,
+    FittedRatings,
+    Rating,
+    fit_ratings,
+)
 from ringrift_core.game.config_key import ConfigKey
 
 NAME_COLUMNS_MAX = 48

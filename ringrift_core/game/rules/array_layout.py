@@ -84,7 +84,7 @@ RINGS = 41  # rings on the board, buried ones too
 LPS_ACTION = 45  # at the seat's last turn start: 0 not seen, 1 no real action, 2 real action
 OUT_TURN = 49  # turn in which the last ring was lost, NONE = never
 AGENT = 53  # who plays the seat: agent 1..4
-CODE = 58  # [cells + 1] what the cell is; blocks HEIGHT.. follow, see stacks.py
+CODE = 58  # [cells + 1] what the cell is; blocks HEIGHT.. follow, see stack_operations.py
 
 NONE = -1
 

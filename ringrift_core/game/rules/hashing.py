@@ -7,7 +7,7 @@ one position have one hash.
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.stacks import ring_below, ring_owner, top_ring_index
+from ringrift_core.game.rules.stack_operations import ring_below, ring_owner, top_ring_index
 
 MODULUS = 2147483647
 FACTOR_A = 48271 * 36643

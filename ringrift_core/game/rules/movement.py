@@ -5,7 +5,7 @@ One RAY id names both: a capture has exactly one stack between departure and lan
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.stacks import (
+from ringrift_core.game.rules.stack_operations import (
     append_bottom,
     cap_height,
     collapse_cell,

@@ -7,7 +7,7 @@ each border colour relative to the mover, none last. A label is BLOCKED, UNSEEN 
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.stacks import collapse_cell, eliminate_stack, has_buried_ring
+from ringrift_core.game.rules.stack_operations import collapse_cell, eliminate_stack, has_buried_ring
 
 BLOCKED = -1
 UNSEEN = 0

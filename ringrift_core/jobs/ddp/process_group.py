@@ -11,9 +11,9 @@ import torch.distributed as dist
 
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, TrainingError
-from ringrift_core.jobs.ddp.protocol import PEER_LOST
+from ringrift_core.jobs.ddp.group_messages import PEER_LOST
 from ringrift_core.jobs.spec import TrainingSpec
-from ringrift_core.nn.autotune.inference import choose_device
+from ringrift_core.nn.autotune.inference_settings import choose_device
 from ringrift_core.storage import read_bounded, write_atomic
 from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.run_files.train_state import STATE_BYTES_MAX

@@ -1,4 +1,4 @@
 """Measures and caches the precision, batch size and compilation with which a net runs fastest on this machine.
 
-Open first: inference.py.
+Open first: inference_settings.py.
 """

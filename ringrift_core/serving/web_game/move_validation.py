@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable
 
-from ringrift_core.game.notation import iter_legal_plies
-from ringrift_core.serving.web_game.messages import GameState, Move, Point
+from ringrift_core.game.legal_ply_notation import iter_legal_plies
 from ringrift_core.serving.web_game.move_encoding import CELL_FREE_TYPES, encode_move
 from ringrift_core.serving.web_game.position_decoding import build_position
+from ringrift_core.serving.web_game.request_schemas import GameState, Move, Point
 
 TYPE_ALIASES = {"choose_line_option": "process_line", "forced_elimination": "eliminate_rings_from_stack"}
 

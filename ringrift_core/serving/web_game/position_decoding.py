@@ -10,9 +10,9 @@ from typing import Any
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import state_vector
 from ringrift_core.game.board import Board
-from ringrift_core.game.notation import Position
+from ringrift_core.game.legal_ply_notation import Position
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.serving.web_game.messages import GameState, PastMove, Point, RulesOptions
+from ringrift_core.serving.web_game.request_schemas import GameState, PastMove, Point, RulesOptions
 
 HEX_LINE_LENGTH = 4  # the game detects no shorter line on hex boards, whatever the number of players
 TURN_OPENERS = frozenset({"place_ring", "skip_placement", "no_placement_action"})

@@ -10,7 +10,7 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.names import EXPERT
 from ringrift_core.serving.schemas import ServedPlayer
-from ringrift_core.serving.web_game import messages
+from ringrift_core.serving.web_game import request_schemas
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 from ringrift_core.serving.web_game.worker_protocol import WebTaskResult
 
@@ -34,7 +34,7 @@ Response = dict[str, object]
 
 
 def build_move_response(
-    request: messages.WebMoveRequest, result: WebTaskResult, champion: ServedPlayer | None, elapsed_s: float
+    request: request_schemas.WebMoveRequest, result: WebTaskResult, champion: ServedPlayer | None, elapsed_s: float
 ) -> Response:
     """The response of `/ai/move`; the move is null if the result is empty."""
     tier = LADDER[request.difficulty]
@@ -52,7 +52,7 @@ def build_move_response(
 
 
 def build_evaluation_response(
-    state: messages.GameState, result: WebTaskResult, champion: ServedPlayer | None, now: str
+    state: request_schemas.GameState, result: WebTaskResult, champion: ServedPlayer | None, now: str
 ) -> Response:
     """The response of `/ai/evaluate_position`; `now` is in ISO 8601."""
     return {
@@ -68,7 +68,7 @@ def build_evaluation_response(
     }
 
 
-def build_score_response(request: messages.SeatScoreRequest, result: WebTaskResult) -> Response:
+def build_score_response(request: request_schemas.SeatScoreRequest, result: WebTaskResult) -> Response:
     """The response of `/ai/evaluate`; InvalidArgumentError if the game does not have the seat."""
     breakdown = _seat_evaluation_dict(request.game_state, result, request.player_number)
     return {"score": breakdown["totalEval"], "breakdown": breakdown}
@@ -79,7 +79,7 @@ def build_validation_response(result: WebTaskResult) -> Response:
     return {"valid": result.violation is None, "validation_error": result.violation}
 
 
-def build_choice_response(name: str, request: messages.ChoiceRequest) -> Response:
+def build_choice_response(name: str, request: request_schemas.ChoiceRequest) -> Response:
     """The response of `/ai/choice/NAME`; InvalidArgumentError if the options are not those of this choice."""
     try:
         option = max(request.options, key=CHOICE_SCORES[name])
@@ -89,7 +89,7 @@ def build_choice_response(name: str, request: messages.ChoiceRequest) -> Respons
 
 
 def build_ladder_health(
-    query: messages.LadderHealthQuery, get_champion: Callable[[str], ServedPlayer | None], now: str
+    query: request_schemas.LadderHealthQuery, get_champion: Callable[[str], ServedPlayer | None], now: str
 ) -> Response:
     """The response of `/internal/ladder/health`. No file can be missing: every tier can use the expert's net."""
     tiers = [
@@ -121,7 +121,7 @@ def _describe_tier(key: ConfigKey, difficulty: int, champion: ServedPlayer | Non
     }
 
 
-def _seat_evaluation_dict(state: messages.GameState, result: WebTaskResult, seat: int) -> dict[str, float]:
+def _seat_evaluation_dict(state: request_schemas.GameState, result: WebTaskResult, seat: int) -> dict[str, float]:
     players = state.players
     own = next((player for player in players if player.player_number == seat), None)
     if own is None or seat > len(players):

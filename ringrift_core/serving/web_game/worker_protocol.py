@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from ringrift_core.serving.web_game.messages import GameState, Move, MoveValidationRequest, WebMoveRequest
+from ringrift_core.serving.web_game.request_schemas import GameState, Move, MoveValidationRequest, WebMoveRequest
 
 
 class SearchTask(Struct, frozen=True, tag=True):

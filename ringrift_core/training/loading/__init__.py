@@ -1,4 +1,4 @@
 """Turns the replay window into batches of tensors, in the training process or in loader processes beside it.
 
-Open first: batch_feed.py.
+Open first: multiprocess_batch_feed.py.
 """

@@ -114,9 +114,9 @@ def play_an_illegal_ply():
 
 def search_a_position():
     import numpy as np
+    from ringrift_core.players.heuristic import HeuristicEvaluator
 
     from ringrift_core.game import GameBatch
-    from ringrift_core.players.heuristic import HeuristicEvaluator
     from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
 
     batch, slots = GameBatch.start("hex8_2p", 1), np.zeros(1, np.int64)

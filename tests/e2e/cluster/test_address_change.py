@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from p2p.membership.addresses.monitor import OwnAddressMonitor
+from p2p.membership.addresses.own_address_monitor import OwnAddressMonitor
 from p2p.node.display import NullDisplay
 from p2p.node.running import NodeRunOptions, run_node
 from ringrift_core.config.loading import load_settings
-from ringrift_core.config.readers.yaml_file import Plain
+from ringrift_core.config.readers.strict_yaml import Plain
 
 ELSEWHERE = "198.51.100.7"
 SOON_S = 90.0

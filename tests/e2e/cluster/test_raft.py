@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from p2p.consensus import raft_consensus
-from p2p.consensus.process import child_process
+from p2p.consensus import voter_replica
+from p2p.consensus.process import raft_child_handle
 from p2p.consensus.raft.effects import RaftRole, VoterStatus
 from ringrift_core.errors import RulesError, StorageError
 from tests.e2e.programs.blocking_calls import watched_calls
@@ -211,11 +211,11 @@ async def grown(group: RaftGroup, caplog: pytest.LogCaptureFixture) -> None:
 
 def test_a_cluster_of_one_grows_and_changes(tmp_path: Path, monkeypatch, caplog):
     monkeypatch.setenv("RINGRIFT_CLUSTER_AUTH_TOKEN", "a-token-of-a-cluster")
-    monkeypatch.setattr(raft_consensus, "STARTUP_S", 0.0)
+    monkeypatch.setattr(voter_replica, "STARTUP_S", 0.0)
 
     async def live(group: RaftGroup) -> None:
         await alone(group)
-        monkeypatch.setattr(child_process, "END_S", 0.5)  # for a process that does not end by itself
+        monkeypatch.setattr(raft_child_handle, "END_S", 0.5)  # for a process that does not end by itself
         await grown(group, caplog)
 
     asyncio.run(live(RaftGroup(tmp_path, "ab")))

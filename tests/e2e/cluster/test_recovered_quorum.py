@@ -10,7 +10,7 @@ import pytest
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import AddNet, CommandEnvelope, CommandPayload, InitClusterId, Promote, encode
-from p2p.node.data_folder import open_stopped_node_state
+from p2p.node.data_folder_startup import open_stopped_node_state
 from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry
 from tests.support.builders.cluster_state import GAME

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.deciders.voter_policy import REPLACE_AFTER_S
+from managers.deciders.raft_voter_selection import REPLACE_AFTER_S
 from tests.support.nodes.process_cluster import WAIT_S, ProcessCluster, is_converged
 from tests.support.system.skips import slow
 

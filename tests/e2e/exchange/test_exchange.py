@@ -7,25 +7,25 @@ from pathlib import Path
 
 import pytest
 
-from managers.cluster.net_reports import PendingNetDownload
+from managers.cluster.champion_download_reports import PendingNetDownload
 from managers.jobs.spec_builder import build_job_spec
 from managers.state.commands import Cancel, RemoveMember
 from managers.state.ports import LaunchError
 from managers.state.records.tasks import GauntletOptions, GauntletTask, SelfplayTask
-from p2p.exchange.messages import ChunkDigestList
+from p2p.exchange.file_manifest_messages import ChunkDigestList
 from p2p.exchange.replication import shard_replicator
-from p2p.exchange.transfer.incoming_files import PartialFile
+from p2p.exchange.transfer.partial_downloads import PartialFile
 from p2p.file_services import job_inputs
 from ringrift_core.blob_digest import hash_file_chunks
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.shard import read_manifest
+from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from ringrift_core.storage import make_folder
 from ringrift_core.training.replay_window import shard_selector, window_size
 from ringrift_core.training.replay_window.shard_selector import SamplingSettings, ShardSelector
-from ringrift_core.training.replay_window.window import ShardReader, build_replay_window
+from ringrift_core.training.replay_window.window_builder import ShardReader, build_replay_window
 from tests.e2e.programs.exchange_cluster import NAMES, ExchangeCluster, ExchangeNode, run
 from tests.support.builders.cluster_state import digest, selfplay, training
 from tests.support.builders.training_shards import count_samples, games, shard

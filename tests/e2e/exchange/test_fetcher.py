@@ -229,7 +229,7 @@ def test_one_digest_is_fetched_once_however_many_ask(tmp_path: Path):
 
 def test_a_full_disk_is_said_before_anything_is_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(
-        "p2p.exchange.transfer.incoming_files.shutil.disk_usage", lambda _path: SimpleNamespace(free=len(BIG))
+        "p2p.exchange.transfer.partial_downloads.shutil.disk_usage", lambda _path: SimpleNamespace(free=len(BIG))
     )
 
     async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:

@@ -7,11 +7,11 @@ import pytest
 from managers.deciders.decision import PAUSE_S
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.jobs.lost_training_data import GamesLostError
+from managers.jobs.lost_games_detection import GamesLostError
 from managers.state.commands import Fail
 from managers.state.ports import LaunchError
 from ringrift_core.config.schema import Settings
-from ringrift_core.config.sections import SelfplaySettings, TrainingSettings
+from ringrift_core.config.settings_sections import SelfplaySettings, TrainingSettings
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
 from tests.support.builders.cluster_state import A, StateBuilder
 from tests.support.nodes.file_holder import GAME

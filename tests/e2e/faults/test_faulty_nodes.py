@@ -18,7 +18,7 @@ from typing import Any
 import psutil
 import pytest
 
-from managers.log.log_files import DiskFolder
+from managers.log.disk_io_layer import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from p2p.consensus.raft.log_store import RaftStore
 from tests.e2e.programs.full_disk_raft import FULL_DISK, HUNG_DISK

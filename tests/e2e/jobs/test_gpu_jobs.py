@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from managers.jobs.job_manager import ActiveJob
-from managers.jobs.local.environment import build_job_environment
+from managers.jobs.local.job_env_variables import build_job_environment
 from managers.machine.gpu_probe import GpuProbe
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import Pipeline
@@ -23,7 +23,7 @@ from managers.state.commands import AddNet, Enqueue, Promote
 from managers.state.ports import LaunchRequest
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.selfplay.shard import write_shard
+from ringrift_core.selfplay.shard_io import write_shard
 from tests.e2e.faults.test_loop_faults import LoopFaults, node
 from tests.e2e.programs.loop_process import GAME, tiny
 from tests.support.builders.played_games import played_games, shard_metadata

@@ -10,7 +10,7 @@ import numba, torch
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.autotune.inference import make_evaluator
+from ringrift_core.nn.autotune.inference_settings import make_evaluator
 
 make_evaluator(Net(ConfigKey.parse("hex8_2p"), "nano"), torch.device("cpu"), deterministic=True)
 GameBatch.start("hex8_2p", 512).legal()

@@ -11,7 +11,7 @@ from time import monotonic, sleep
 import psutil
 
 from managers.jobs.slurm_job import slurm_unavailable_reason
-from ringrift_core.selfplay.shard import read_shard
+from ringrift_core.selfplay.shard_io import read_shard
 from tests.support.system.slurm import SlurmCluster, run_command
 from tests.tidy import ROOT
 

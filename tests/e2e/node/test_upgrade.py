@@ -7,7 +7,7 @@ import pytest
 from typer.testing import CliRunner
 
 from p2p.cli.node import app
-from p2p.doctor.node_probe import probe_running_node
+from p2p.doctor.local_node_probes import probe_running_node
 from p2p.rollout import rollback_check
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster, is_converged
 

@@ -21,20 +21,20 @@ from prometheus_client.parser import text_string_to_metric_families
 from managers.jobs.local.launcher import JOB_COMMAND
 from managers.rental.cost_report import BudgetChangeRequest
 from managers.rental.provider import ListedMachine, MachineStatus, ProviderError
-from managers.runtime.duty import DutySpec
+from managers.runtime.overdue_duty_monitor import DutySpec
 from managers.state.commands import Cancel, ChangeSettings, QueueGauntlet
-from p2p.api.listener_security import load_listener_security
-from p2p.backup import scheduler
+from p2p.api.tls_and_token_setup import load_listener_security
+from p2p.backup import external_drive_scheduler
 from p2p.exchange.retention import shard_merger
 from p2p.exchange.shard_reader_process import ShardReaderProcess
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.node.display import NullDisplay
-from p2p.node.node_server import NodeHttpServer
+from p2p.node.node_http_server import NodeHttpServer
 from p2p.node.orchestrator import run_node_without_http
 from p2p.serve.champion_cache import ChampionCache
 from p2p.serve.champion_sources import ChampionUpdateError, NodeChampionSource
 from p2p.serve.champion_updater import ChampionUpdater
-from ringrift_core.config.sections import FileExchangeSettings
+from ringrift_core.config.settings_sections import FileExchangeSettings
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.reader import handle_request
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
@@ -60,11 +60,11 @@ exec "$@"
 """
 SHORT_DELAYS = {
     "managers.pipeline.MONITOR_S": 0, "managers.pipeline.IDLE_S": 0, "managers.deciders.decision.PAUSE_S": 0.2,
-    "managers.cluster.learning_watchdog.QUIET_SHARE": 0, "managers.report.status_cache.FRESH_S": 0,
-    "managers.report.diagnostics.incidents.DEBOUNCE_S": 0.01, "managers.report.diagnostics.incidents.QUIET_START_S": 0,
-    "managers.report.diagnostics.incidents.STALE_S": 0, "managers.report.diagnostics.notifications.THROTTLED_S": 0,
-    "p2p.node.monitoring.notification_sender.NOTIFY_AFTER_S": 0, "p2p.notify.notifier.GROUP_WAIT_S": 0,
-    "p2p.backup.scheduler.RETRY_S": 0, "managers.rental.pending_actions.DESTROY_S": -10,
+    "managers.cluster.learning_loop_watchdog.QUIET_SHARE": 0, "managers.report.status_cache.FRESH_S": 0,
+    "managers.report.diagnostics.incident_debouncing.DEBOUNCE_S": 0.01, "managers.report.diagnostics.incident_debouncing.QUIET_START_S": 0,
+    "managers.report.diagnostics.incident_debouncing.STALE_S": 0, "managers.report.diagnostics.notification_planning.THROTTLED_S": 0,
+    "p2p.node.monitoring.cluster_notification_dedup.NOTIFY_AFTER_S": 0, "p2p.notify.notifier.GROUP_WAIT_S": 0,
+    "p2p.backup.external_drive_scheduler.RETRY_S": 0, "managers.rental.due_machine_actions.DESTROY_S": -10,
 }  # fmt: skip
 
 
@@ -256,7 +256,7 @@ async def verification(harness):
         begin(world)
         await asyncio.to_thread(play, world, A)
         await count(world)
-        harness.patch("managers.deciders.audit.schedule.INTERVAL_S", 1)
+        harness.patch("managers.deciders.audit.guest_audit_schedule.INTERVAL_S", 1)
         harness.patch(ShardReaderProcess, "query", read_here)
         harness.break_method("verification", ShardReaderProcess, "query")
         await harness.check("verification", work=audit)
@@ -364,7 +364,9 @@ def test_each_broken_duty_is_reported_and_cleared(tmp_path, monkeypatch, fault):
         for name in ("selfplay", "training", "gauntlet", "backup"):
             harness.plant(name)
         monkeypatch.setattr("p2p.node.orchestrator.job_command", lambda _: harness.wrap_command("", JOB_COMMAND))
-        monkeypatch.setattr(scheduler, "COMMAND", harness.wrap_command("backup", scheduler.COMMAND))
+        monkeypatch.setattr(
+            external_drive_scheduler, "COMMAND", harness.wrap_command("backup", external_drive_scheduler.COMMAND)
+        )
         (tmp_path / "drive").mkdir()
         overrides = {
             "node.port": port, "node.metrics_port": 0, "node.health_port": 0, "notify.url": receiver.url,

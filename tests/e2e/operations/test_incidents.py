@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from managers.events.catalog import INCIDENT_TYPES
+from managers.events.builtin_event_classes import INCIDENT_TYPES
 from managers.machine.node_folder import NodeFolder
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster, is_converged
 from tests.support.system.waiting import wait_until

@@ -7,15 +7,15 @@ import weakref
 
 import pytest
 
-from managers.promotion.model_installer import ModelInstaller
+from managers.promotion.champion_file_installer import ModelInstaller
 from managers.state.commands import ChangeSettings
-from managers.state.records.settings import SettingsChangeSource
+from managers.state.records.cluster_settings_revisions import SettingsChangeSource
 from p2p.node.running import run_embedded_node
-from ringrift_core.config.catalog import get_setting
-from ringrift_core.config.cluster_scope import cluster_keys
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.section_base import SettingsSection
+from ringrift_core.config.setting_scopes import cluster_keys
+from ringrift_core.config.settings_catalog import get_setting
 from tests.support.system.waiting import until
 
 
@@ -50,7 +50,7 @@ class ReadTracer:
         reader = frame.f_code.co_qualname
         while frame is not None and frame.f_code.co_name != "__init__":
             if (
-                frame.f_globals["__name__"] == "ringrift_core.config.cluster_scope"
+                frame.f_globals["__name__"] == "ringrift_core.config.setting_scopes"
             ):  # it computes the effective settings
                 return
             frame = frame.f_back

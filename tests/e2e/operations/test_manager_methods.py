@@ -11,7 +11,7 @@ import pytest
 from p2p import client
 from p2p.client import DataEventType, NodeRefusal, P2POrchestrator
 from ringrift_core.errors import RulesError
-from ringrift_core.selfplay.shard import read_manifest
+from ringrift_core.selfplay.shard_io import read_manifest
 from tests.support.nodes.process_cluster import SETTINGS, WAIT_S, ProcessCluster, is_converged
 from tests.support.system.waiting import wait_until
 

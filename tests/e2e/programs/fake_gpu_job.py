@@ -19,9 +19,9 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves, tree_map_only
 from torch.utils.backend_registration import _setup_privateuseone_for_python_backend
 
-from ringrift_core.fallback_reports import ComputeFallback
+from ringrift_core.compute_fallback_reports import ComputeFallback
 from ringrift_core.jobs.__main__ import main
-from ringrift_core.nn.autotune import inference
+from ringrift_core.nn.autotune import inference_settings
 
 UUIDS = ("aaaaaaaa-0000-0000-0000-000000000000", "bbbbbbbb-0000-0000-0000-000000000000")
 TYPE = "card"
@@ -88,7 +88,7 @@ def content_of(tensor: FakeGpuTensor) -> torch.Tensor:
 def choose_device(name: str) -> torch.device:
     """The first card, unless the CPU is requested."""
     if os.environ.get("RINGRIFT_PLANTED") == "fallback":
-        logging.getLogger(inference.__name__).warning("no compiler", extra=ComputeFallback.COMPILE.log_extra)
+        logging.getLogger(inference_settings.__name__).warning("no compiler", extra=ComputeFallback.COMPILE.log_extra)
     return torch.device("cpu") if name == "cpu" else torch.device(TYPE, 0)
 
 
@@ -114,8 +114,8 @@ def install_fake_gpus() -> None:
     _setup_privateuseone_for_python_backend(TYPE, module)
     torch.__future__.set_overwrite_module_params_on_conversion(True)  # a net on a card has tensors of another class
     setattr(torch, "inference_mode", torch.no_grad)  # noqa: B010 - which tensors of such a class do not know
-    setattr(inference, "CUDA_BATCHES", (16,))  # noqa: B010 - it is no faster than a CPU
-    setattr(inference, "choose_device", choose_device)  # noqa: B010
+    setattr(inference_settings, "CUDA_BATCHES", (16,))  # noqa: B010 - it is no faster than a CPU
+    setattr(inference_settings, "choose_device", choose_device)  # noqa: B010
     FakeGpuMode().__enter__()
 
 

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 from time import sleep
 
-from managers.log.log_files import DiskFile
+from managers.log.disk_io_layer import DiskFile
 from p2p.consensus.__main__ import main
 
 FULL_DISK, HUNG_DISK = "FULL_DISK", "HUNG_DISK"

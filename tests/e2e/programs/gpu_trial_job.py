@@ -13,10 +13,10 @@ from p2p.doctor.gpu import bare_net
 from ringrift_core.config.environment import GPU_LEASES
 from ringrift_core.jobs import selfplay, training
 from ringrift_core.jobs.__main__ import main
-from ringrift_core.nn.autotune import inference
+from ringrift_core.nn.autotune import inference_settings
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.backends.gpu_net import GpuNet
-from ringrift_core.selfplay import concurrency_limit
+from ringrift_core.selfplay import adaptive_game_concurrency
 from tests.fake_gpu import fake_torch
 from tests.fake_gpu.gpu_job import plug_in
 
@@ -32,7 +32,7 @@ if __name__ == "__main__":
     fake_torch.LOADING_S = 0.0  # the tuner has tests of its own
     bare_net.MEASURE_S = 0.2  # these GPUs always have the same speed
     selfplay.REPORT_EVERY_S = training.REPORT_EVERY_S = 0.5
-    concurrency_limit.GAMES_MIN = (
+    adaptive_game_concurrency.GAMES_MIN = (
         1 << 20
     )  # batches that still grow after the short wait of a test would look like a leak
     training.LOG_EVERY = 10
@@ -40,7 +40,7 @@ if __name__ == "__main__":
         plug_in(program, exact_max=bare_net.COMPARED if program == "net" else 0)  # the doctor compares with the CPU
     if "fp32" in PLANTED:
         batch = 1024 if program == "net" else 128
-        setattr(inference, "get_tuned_settings", lambda _net, _device: TunedSettings("fp32", batch, 0.0))  # noqa: B010
+        setattr(inference_settings, "get_tuned_settings", lambda _net, _device: TunedSettings("fp32", batch, 0.0))  # noqa: B010
     if "leak" in PLANTED:
         GpuNet.load_weights = leak_stream
     if program == "job" and os.environ["CUDA_VISIBLE_DEVICES"]:

@@ -28,7 +28,7 @@ from managers.state.records.jobs import Job
 from managers.state.records.tasks import GauntletOptions
 from p2p.node.running import run_embedded_node
 from ringrift_core.config.loading import load_settings
-from ringrift_core.config.readers.yaml_file import Plain
+from ringrift_core.config.readers.strict_yaml import Plain
 from ringrift_core.config.schema import Settings
 
 GAME = "hex8_2p"

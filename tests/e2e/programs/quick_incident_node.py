@@ -2,12 +2,12 @@
 
 import runpy
 
-from managers.report.diagnostics import incidents, notifications, outages
+from managers.report.diagnostics import incident_debouncing, notification_planning, outages
 
 if __name__ == "__main__":
-    outages.DOWN_AFTER_S = outages.STARTUP_S = notifications.NOTIFY_AFTER_S = 1.0
-    incidents.DEBOUNCE_S = incidents.QUIET_START_S = incidents.STALE_S = 0.5
-    incidents.OUTAGES_KNOWN_S = 3.0
+    outages.DOWN_AFTER_S = outages.STARTUP_S = notification_planning.NOTIFY_AFTER_S = 1.0
+    incident_debouncing.DEBOUNCE_S = incident_debouncing.QUIET_START_S = incident_debouncing.STALE_S = 0.5
+    incident_debouncing.OUTAGES_KNOWN_S = 3.0
 
     from p2p.notify import notifier
 

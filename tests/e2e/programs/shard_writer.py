@@ -15,9 +15,9 @@ from unittest import mock
 
 import numpy as np
 
-from ringrift_core.selfplay import shard
+from ringrift_core.selfplay import shard_io
 from ringrift_core.selfplay.played_game import PlayedGame
-from ringrift_core.selfplay.shard import write_shard
+from ringrift_core.selfplay.shard_io import write_shard
 from tests.support.builders.played_games import played_games, shard_metadata
 
 LIFE_S_MAX = 0.1  # a writer is killed after a random part of this, from its start; a write takes some milliseconds
@@ -63,6 +63,6 @@ def main(folder: Path, seed: int, kills: int) -> None:
 
 
 if __name__ == "__main__":
-    planted = mock.patch.object(shard, "write_atomic", write_in_halves)
+    planted = mock.patch.object(shard_io, "write_atomic", write_in_halves)
     with planted if "planted" in sys.argv else nullcontext():
         main(Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]))

@@ -14,7 +14,7 @@ from benchmarks.web_game_requests import WebGame
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.serving.web_game.messages import BODY_BYTES_MAX
+from ringrift_core.serving.web_game.request_schemas import BODY_BYTES_MAX
 from tests.conformance.web_game import RECORDS, accepted_keys, expects_null, move_key
 
 NET = expert_net_path(ConfigKey("hex8", 2))

@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from ringrift_core.training.run_files.archive import read_archive_header
+from ringrift_core.training.run_files.migration_archive import read_archive_header
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
 
 GAME = "hex8_2p"

@@ -11,13 +11,19 @@ from contextlib import suppress
 from p2p.api.routes import find_route, is_route_allowed
 from p2p.api.schemas.requests import LoginRequest
 from p2p.auth.browser_sessions import BrowserSessions
-from p2p.auth.credentials import parse_bearer_token
-from p2p.auth.envelope import Recipient, RequestVerifier, SignedRequestParts, parse_envelope_header, sign_request
 from p2p.auth.node_key import decode_key_file, encode_key_file
 from p2p.auth.principals import Principal
 from p2p.auth.refusal import Refusal
-from p2p.transport.peer_address import is_loopback, rate_limit_key
-from p2p.transport.server.browser_origin import HOST, PageOriginKind, classify_page_origin, parse_host_header
+from p2p.auth.request_signatures import (
+    Recipient,
+    RequestVerifier,
+    SignedRequestParts,
+    parse_envelope_header,
+    sign_request,
+)
+from p2p.auth.token_credentials import parse_bearer_token
+from p2p.transport.request_source import is_loopback, rate_limit_key
+from p2p.transport.server.cross_site_detection import HOST, PageOriginKind, classify_page_origin, parse_host_header
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import DEPTH_MAX, is_nested_too_deep, require_valid_json
 from tests.support.nodes.guarded_node import CLUSTER, NODE, WALL, WORKER, FakeMembers, node_key

@@ -10,10 +10,10 @@ import numpy as np
 
 from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.rules import jit
-from ringrift_core.game.rules.phases import list_legal
+from ringrift_core.game.rules.list_and_apply_actions import list_legal
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
-from ringrift_core.search.kernels import tree_search
-from ringrift_core.search.turn_solver import solve_positions, winning_decision_mask
+from ringrift_core.search.immediate_win_finder import solve_positions, winning_decision_mask
+from ringrift_core.search.kernels import tree_simulations
 from tests.property.programs.random_games import guard_kernels
 from tests.unit.search.fake_evaluators import HashEvaluator, late_states, middle_states
 from tests.unit.search.test_puct import make_batch, run
@@ -50,5 +50,5 @@ if __name__ == "__main__":
     if "guarded" in sys.argv:
         guard_kernels()
     if "planted" in sys.argv:
-        tree_search.play_forced_decisions = list_legal  # type: ignore[attr-defined]  # an import of that module
+        tree_simulations.play_forced_decisions = list_legal  # type: ignore[attr-defined]  # an import of that module
     print(json.dumps(results()))

@@ -5,10 +5,10 @@ from pydantic import ValidationError
 from managers.events.transition_events import derive_events
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
-from managers.state.machine import StateMachine
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
 from managers.state.records.learners import Learner, NetStatus
-from managers.state.schema1 import canary_players
+from managers.state.replicated_state_machine import StateMachine
+from managers.state.schema1 import canary_node_migration
 
 ENDED = {JobStatus.SUCCEEDED, JobStatus.FAILED, JobStatus.CANCELLED, JobStatus.LOST}
 
@@ -157,7 +157,7 @@ def check_round_trip(state: ClusterState) -> None:
     dump = machine.dump(state)
     loaded = machine.load(dump)
     if state.schema_version == 1:  # it does not keep the players of all canary games
-        assert canary_players.downgrade_state(loaded) == canary_players.downgrade_state(state)
+        assert canary_node_migration.downgrade_state(loaded) == canary_node_migration.downgrade_state(state)
     else:
         assert loaded == state
     assert machine.dump(loaded) == dump

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from managers.pipeline import PASS_MIN_S, WAKE_S_PER_MEMBER
 from managers.state.cluster_state import SMALL_CLUSTER_MAX, CommandResult, TransitionKind
-from p2p.membership.liveness.heartbeat import BEATS_PER_LEASE
+from p2p.membership.liveness.heartbeat_sender import BEATS_PER_LEASE
 
 if TYPE_CHECKING:
     from tests.sim.cluster.simulator import ClusterSim

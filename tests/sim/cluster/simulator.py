@@ -17,21 +17,21 @@ from functools import partial
 
 import numpy as np
 
-from managers.audit.member_reliability import UnreliableMemberTracker
-from managers.cluster.last_contact import ContactTracker, NoGossip
+from managers.audit.unreliable_member_tracker import UnreliableMemberTracker
+from managers.cluster.last_contact_tracker import ContactTracker, NoGossip
 from managers.deciders.decision import Decision
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.promotion_controller import PromotionController
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.scheduling.capacity import ReportedCapacity
-from managers.deciders.scheduling.child_jobs import decide_rival_training
-from managers.deciders.scheduling.dispatcher import Dispatcher
+from managers.deciders.scheduling.distributed_training_planner import decide_helper_jobs
+from managers.deciders.scheduling.helper_and_rival_placement import decide_rival_training
+from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.job_reaper import expire_silent_leases
+from managers.deciders.scheduling.node_free_capacity import ReportedCapacity
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.scheduling.training_groups import decide_helper_jobs
 from managers.pipeline import PASS_S, ROLLBACK_S
 from managers.runtime.condition import Condition
 from managers.runtime.live_settings import LiveSettings
@@ -47,11 +47,11 @@ from managers.state.commands import (
     decode,
     encode,
 )
-from managers.state.machine import StateMachine
 from managers.state.records.learners import NetStatus
-from managers.state.reducers.apply import apply
+from managers.state.reducers.apply_command import apply
+from managers.state.replicated_state_machine import StateMachine
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.exchange.replication.placement import LiveNodes
+from p2p.exchange.replication.shard_replica_placement import LiveNodes
 from ringrift_core.config.schema import Settings
 from tests.sim.cluster.fake_node import FakeNode
 from tests.sim.cluster.invariants import InvariantChecker
@@ -261,7 +261,7 @@ class ClusterSim(Timeline):
 
 
 class SimProposer:
-    """Asks for one command after the other, each until there is an answer, as managers/state/proposer.py does."""
+    """Asks for one command after the other, each until there is an answer, as managers/state/retrying_command_proposer.py does."""
 
     def __init__(self, sim: ClusterSim, name: str, reachable: Callable[[], bool] = lambda: True) -> None:
         self._sim = sim

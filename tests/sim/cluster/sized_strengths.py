@@ -12,10 +12,10 @@ from pathlib import Path
 from benchmarks.scaling_law import GAME, ScalingLaw
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
-from ringrift_core.evaluation.matches.equal_time import significant_win_rate
+from ringrift_core.evaluation.matches.equal_time_net_comparison import significant_win_rate
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.net_size_contest import MATCH_GAMES_MAX
-from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
+from ringrift_core.jobs.larger_net_training_contest import MATCH_GAMES_MAX
+from ringrift_core.nn.parameter_and_flop_counts import WEIGHT_BYTES, count_parameters
 from ringrift_core.players.names import EXPERT_ELOS
 from tests.sim.cluster.hidden_strengths import HiddenStrengths
 

@@ -22,7 +22,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint import save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
-from ringrift_core.registry.net_admission import register_verified_net
+from ringrift_core.registry.import_user_checkpoint import register_verified_net
 from tests.soak.servers import NAMES, ServerCluster, crown, hindered, servers
 
 OTHER = "square8_2p"

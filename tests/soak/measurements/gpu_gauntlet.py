@@ -38,9 +38,9 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
     """Yield the name of each finished stage, with the batches and positions so far."""
     plug_in("gauntlet")  # before the imports, which bind the clock
     from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GameGauntlet, GauntletSettings, gauntlet_opponents
-    from ringrift_core.evaluation.matches.series import MatchSeries
+    from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries
     from ringrift_core.evaluation.openings import OpeningBook
-    from ringrift_core.nn.autotune import inference
+    from ringrift_core.nn.autotune import inference_settings
     from ringrift_core.nn.autotune.speed_measurement import TunedSettings
     from ringrift_core.nn.formats.checkpoint import save_checkpoint
     from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
@@ -48,7 +48,7 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
     from ringrift_core.players import search_player
     from ringrift_core.players.factory import load_agent
 
-    inference.get_tuned_settings = lambda *_: TunedSettings("fp16", BATCH, 0.0)
+    inference_settings.get_tuned_settings = lambda *_: TunedSettings("fp16", BATCH, 0.0)
     if options.serial:
         search_player.runs_on_gpu = lambda _: False
     book, now, agents = OpeningBook.of(options.game), datetime.now(UTC), []

@@ -25,7 +25,7 @@ from typing import Any
 
 import psutil
 
-from p2p.membership.liveness.heartbeat import UNHEARD
+from p2p.membership.liveness.heartbeat_sender import UNHEARD
 from tests.soak.programs.fake_jobs_node import GO, SHARD_GAMES, SHARD_S
 from tests.support.nodes.file_holder import GAME
 

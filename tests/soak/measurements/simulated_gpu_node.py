@@ -12,10 +12,10 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from managers.state.reason_text import describe_job_end_reason
+from managers.state.reason_code_messages import describe_job_end_reason
 from managers.state.records.jobs import JobStatus
 from ringrift_core.config.loading import parse_override
-from ringrift_core.config.readers.yaml_file import Plain
+from ringrift_core.config.readers.strict_yaml import Plain
 from tests.fake_gpu.node import playing_node
 from tests.fake_gpu.simulated_gpu import SimulatedGpu
 from tests.support.system.waiting import until

@@ -17,7 +17,7 @@ from ringrift_core.jobs import selfplay
 from ringrift_core.jobs.__main__ import main as run_job
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.players.names import NET_FREE_DIGESTS
-from ringrift_core.selfplay.shard import read_shard, write_shard, write_shard_columns
+from ringrift_core.selfplay.shard_io import read_shard, write_shard, write_shard_columns
 
 JOB = (sys.executable, "-m", "tests.soak.programs.cheating_node", "job")
 LIE, OTHER_NET = "RINGRIFT_LIE", "RINGRIFT_OTHER_NET"
@@ -44,7 +44,7 @@ def lie(how: str) -> None:
     """Let the selfplay of this process lie."""
     match how:
         case "random":
-            from tests.unit.audit.test_shard_search import CheatingPlayer
+            from tests.unit.audit.test_repeat_selfplay_searches import CheatingPlayer
 
             setattr(selfplay, "Selfplay", CheatingPlayer)  # noqa: B010 - mypy refuses to assign to a class
         case "winners":

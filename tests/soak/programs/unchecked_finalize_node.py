@@ -1,8 +1,8 @@
 """A node that finalizes whatever its members run, as if they had been downgraded just after the check."""
 
 from p2p.cli.node import main
-from p2p.membership import upgrade
+from p2p.membership import schema_upgrade
 
 if __name__ == "__main__":
-    upgrade.describe_blockers = lambda *_members, **_options: ""
+    schema_upgrade.describe_blockers = lambda *_members, **_options: ""
     main()

@@ -13,7 +13,7 @@ from ringrift_core.blob_digest import BlobRef
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, GameEnding, PlayedGame
-from ringrift_core.selfplay.shard import read_shard, write_shard_columns
+from ringrift_core.selfplay.shard_io import read_shard, write_shard_columns
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 
 FULL_SHARE = 0.3

@@ -11,22 +11,22 @@ from pathlib import Path
 from aiohttp import web
 
 from managers.files.file_ref import FileRef
-from managers.files.shard_table import ShardTable
+from managers.files.local_shard_inventory import ShardTable
 from managers.machine.node_folder import NodeFolder
 from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
 from p2p.exchange.transfer.blob_server import blob_handlers
 from p2p.exchange.transfer.download_installer import AdmitNet
 from p2p.exchange.transfer.fetcher import FileFetcher
-from p2p.exchange.transfer.incoming_files import ActiveDownloads
 from p2p.exchange.transfer.parallel_download import DownloadTimeouts
+from p2p.exchange.transfer.partial_downloads import ActiveDownloads
 from p2p.transport.client.signed_calls import SignedClient
 from p2p.transport.server.error_responses import Handler
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.registry.model_version import ModelVersion, Stage
-from ringrift_core.registry.net_admission import AdmittedNet
+from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.registry.import_user_checkpoint import AdmittedNet
+from ringrift_core.registry.record_types import ModelVersion, Stage
 from ringrift_core.selfplay.shard_manifest import (
     ARRAYS_SUFFIX,
     MANIFEST_SUFFIX,

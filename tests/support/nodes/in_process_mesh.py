@@ -16,10 +16,10 @@ from p2p.api.auth_middleware import AuthDependencies
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
 from p2p.auth.browser_sessions import BrowserSessions
-from p2p.auth.credentials import Credentials
-from p2p.auth.envelope import RequestVerifier
-from p2p.auth.member_keys import MemberKeys
+from p2p.auth.member_key_lookup import MemberKeys
 from p2p.auth.node_key import NodeKey
+from p2p.auth.request_signatures import RequestVerifier
+from p2p.auth.token_credentials import Credentials
 from p2p.transport.client.signed_calls import CallerIdentity, SignedClient
 from p2p.transport.server.json_io import Handlers
 from p2p.transport.server.refusal_log import RefusalLog

@@ -8,10 +8,10 @@ from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from pathlib import Path
 
-from managers.log.replica import Listener
+from managers.log.consensus_base_class import Listener
 from p2p.auth.node_key import NodeKey, encode_key_file
 from p2p.consensus.process.pipe_messages import RaftPeer
-from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
+from p2p.consensus.voter_replica import RaftConsensus, VoterConfig
 from tests.support.nodes.standalone_voter import StandaloneVoter
 from tests.support.system import waiting
 from tests.support.system.ports import free_ports

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Generic, Self, TypeVar
 
-from p2p.consensus.raft_consensus import RaftConsensus
+from p2p.consensus.voter_replica import RaftConsensus
 
 S = TypeVar("S")
 R = TypeVar("R")

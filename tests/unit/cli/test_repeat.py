@@ -4,8 +4,8 @@ from typing import NoReturn
 
 import pytest
 
-from p2p.cli import options as repeating
-from p2p.cli.options import run_once_or_every
+from p2p.cli import shared_options as repeating
+from p2p.cli.shared_options import run_once_or_every
 from ringrift_core.errors import RingriftError
 
 

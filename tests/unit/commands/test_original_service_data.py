@@ -11,19 +11,19 @@ import numpy as np
 import pytest
 import torch
 
-from ringrift_core.commands.shards import check_shards
+from ringrift_core.commands.inspect_shards import check_shards
 from ringrift_core.commands.show_position import show_position
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import load_settings
-from ringrift_core.database import connect
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
-from ringrift_core.play.game_file import prune_oldest_games
+from ringrift_core.play.recorded_game_file import prune_oldest_games
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import ModelFiles
-from ringrift_core.selfplay.shard_folder import list_abandoned_files
-from ringrift_core.training.replay_window.window import ShardReader, build_replay_window
+from ringrift_core.selfplay.list_shard_files import list_abandoned_files
+from ringrift_core.sqlite_database import connect
+from ringrift_core.training.replay_window.window_builder import ShardReader, build_replay_window
 
 KEY = ConfigKey.parse("hex8_2p")
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

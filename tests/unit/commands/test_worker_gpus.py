@@ -11,7 +11,7 @@ from pydantic import BaseModel
 
 from ringrift_core.commands.selfplay import WorkerReportAggregator, run_selfplay_command
 from ringrift_core.commands.worker_processes import WorkerProcesses, visible_gpu_names, worker_gpus
-from ringrift_core.nn.autotune import inference
+from ringrift_core.nn.autotune import inference_settings
 from ringrift_core.nn.backends import cuda_devices
 from tests.e2e.programs.fake_gpu_job import UUIDS
 from tests.unit.commands.test_worker_processes import own_handlers
@@ -67,7 +67,7 @@ def test_selfplay_computes_on_every_gpu_and_says_so(
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", ",".join(names))
     monkeypatch.setenv("PYTHONPATH", os.getcwd(), prepend=os.pathsep)
     monkeypatch.setattr(cuda_devices, "gpu_count", lambda: 2)
-    monkeypatch.setattr(inference, "choose_device", lambda _name: torch.device("cpu"))  # of this process
+    monkeypatch.setattr(inference_settings, "choose_device", lambda _name: torch.device("cpu"))  # of this process
     monkeypatch.setattr(WorkerProcesses.__init__, "__defaults__", (["-m", "tests.e2e.programs.fake_gpu_job"], ()))
     take, reported = WorkerReportAggregator.record_report, set()
 

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.config.catalog import all_settings
 from ringrift_core.config.environment import (
     VARIABLES,
     ConfigError,
@@ -21,6 +20,7 @@ from ringrift_core.config.environment import (
     win_rate_overrides,
 )
 from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.settings_catalog import all_settings
 
 
 def test_the_cache_folder_can_be_chosen(monkeypatch: pytest.MonkeyPatch):

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.config.catalog import all_settings
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import LoadedSettings, load_settings, parse_override
-from ringrift_core.config.readers.yaml_file import DEPTH_MAX, FILE_BYTES_MAX
+from ringrift_core.config.readers.strict_yaml import DEPTH_MAX, FILE_BYTES_MAX
 from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_catalog import all_settings
 from tests.tidy import ROOT
 
 

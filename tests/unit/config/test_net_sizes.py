@@ -4,7 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from ringrift_core.config.net_sizes import list_larger_sizes
-from ringrift_core.config.sections import TrainingSettings
+from ringrift_core.config.settings_sections import TrainingSettings
 
 
 @pytest.mark.parametrize(

@@ -6,12 +6,12 @@ from typing import get_args
 import pytest
 from pydantic import ValidationError
 
-from ringrift_core.config.catalog import all_sections, all_settings, format_yaml_value
 from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.node_section import default_node_id
 from ringrift_core.config.schema import ALIASES, BOARD_TYPES, Settings
-from ringrift_core.config.sections import (
+from ringrift_core.config.settings_catalog import all_sections, all_settings, format_yaml_value
+from ringrift_core.config.settings_sections import (
     EvaluationSettings,
     PriorityWeights,
     PromotionSettings,
@@ -21,11 +21,11 @@ from ringrift_core.config.sections import (
     TrainingSettings,
 )
 from ringrift_core.evaluation.gate.gauntlet import GauntletSettings
-from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS
+from ringrift_core.evaluation.gate.required_win_rates import DEFAULT_THRESHOLDS
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.geometry import BOARD_TYPES as BOARDS
 from ringrift_core.jobs.spec import SelfplaySpec, TrainingSpec
-from ringrift_core.nn.architecture import ARCHS
+from ringrift_core.nn.architecture_presets import ARCHS
 from ringrift_core.registry import RollbackThresholds
 
 # settings of a job whose defaults are the loop's own

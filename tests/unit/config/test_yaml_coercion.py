@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.config.catalog import get_setting
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import load_settings, parse_override
+from ringrift_core.config.settings_catalog import get_setting
 
 
 @pytest.fixture

@@ -6,20 +6,20 @@ from datetime import UTC, datetime
 from managers.log.local_consensus import LocalConsensus
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Assign, CommandPayload, Complete, Join, QueueGauntlet
-from managers.state.proposer import Proposer
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import GauntletOptions, GauntletOutcome, GauntletTask
+from managers.state.retrying_command_proposer import Proposer
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet import build_matchup_result, explain_verdict
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
-from ringrift_core.evaluation.gate.sprt import Sprt
-from ringrift_core.evaluation.gate.thresholds import (
+from ringrift_core.evaluation.gate.required_win_rates import (
     GateThresholds,
     OpponentRole,
     alpha_for_nth_candidate,
     matchup_rules,
 )
-from ringrift_core.evaluation.matches.stored_match import OpeningBookRef
+from ringrift_core.evaluation.gate.sprt import Sprt
+from ringrift_core.evaluation.matches.match_file_format import OpeningBookRef
 from ringrift_core.players.factory import load_agent
 from tests.sim.cluster.hidden_strengths import net_agent, told_row
 from tests.support.builders.cluster_state import GAME, KEY, NODE, START, StateBuilder, add_net_command

@@ -11,7 +11,7 @@ from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import StateVector
-from ringrift_core.nn.architecture import DISTANCES, RAY_WIDTH
+from ringrift_core.nn.architecture_presets import DISTANCES, RAY_WIDTH
 from ringrift_core.nn.net import BoardGrid, Net, NetInputs, ResidualBlock
 from ringrift_core.search.evaluator import Positions
 from tests.unit.nn.positions import (

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.play.api_records import SeatInfo
-from ringrift_core.play.game_archive import GameArchive, GameFolders
+from ringrift_core.play.annotated_replay import GameReplay, describe_planned_turn
+from ringrift_core.play.http_api_models import SeatInfo
 from ringrift_core.play.play_sessions import PERSON, GameStateError, PlaySessions, SessionPlayer
-from ringrift_core.play.replay import GameReplay, describe_planned_turn
+from ringrift_core.play.stored_game_browser import GameArchive, GameFolders
 from tests.browser.fake_game_routes import RandomSearcher
 
 SEATS = [

@@ -19,7 +19,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import model_files
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.registry.model_registry import ModelRegistry
-from ringrift_core.registry.model_version import LEGAL_TRANSITIONS, Fault, Stage
+from ringrift_core.registry.record_types import LEGAL_TRANSITIONS, Fault, Stage
 from tests.tidy import ROOT
 from tests.unit.registry.nets import HOUR, KEY, NOW, SavedNet, saved_net
 

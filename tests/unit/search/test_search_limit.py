@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from ringrift_core.game import GameBatch
-from ringrift_core.players.heuristic import HeuristicEvaluator
+from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.search import search_limit
 from ringrift_core.search.evaluator import Evaluation, Positions
 from ringrift_core.search.factory import create_search

@@ -7,21 +7,21 @@ from pathlib import Path
 
 from rich.console import Console
 
-from managers.cluster.game_rates import NodeThroughput
-from managers.cluster.heartbeats import NodesSnapshot
+from managers.cluster.games_per_hour import NodeThroughput
+from managers.cluster.leader_heartbeat_table import NodesSnapshot
 from managers.events.transition_text import ActivityLine, describe_transitions
-from managers.report.status import StatusInputs, build_node_status
+from managers.report.node_status_builder import StatusInputs, build_node_status
 from managers.report.status_records import CandidateStage, JobStatusRow, NetInstallStatus, NodeStatus
 from managers.state.commands import Join
-from p2p.cli.views.displays import BackgroundWriter, PlainTextDisplay
+from p2p.cli.views.live_plain_json_displays import BackgroundWriter, PlainTextDisplay
 from p2p.cli.views.local_cluster import CLUSTER_RENDERER, ClusterJsonLinesDisplay, render_cluster
-from p2p.local_cluster.cluster_view import (
+from p2p.local_cluster.node_launch_plan import plan_nodes
+from p2p.local_cluster.status_snapshot import (
     ActivityLineDeduplicator,
     LocalClusterSnapshot,
     LocalNodeSnapshot,
     describe_missing_champions,
 )
-from p2p.local_cluster.plan import plan_nodes
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, digest, single_node

@@ -8,13 +8,13 @@ import pytest
 from typer.testing import CliRunner
 
 from p2p.cli.node import app
-from ringrift_core.config.catalog import all_settings
-from ringrift_core.config.cluster_patch import read_cluster_file
-from ringrift_core.config.compat import env_variables, yaml_settings
+from ringrift_core.config.cluster_settings_patch import read_cluster_file
+from ringrift_core.config.compat import env_translation, yaml_translation
 from ringrift_core.config.environment import VARIABLES, ConfigError
 from ringrift_core.config.loading import load_settings
-from ringrift_core.config.readers.hosts_file import read_hosts
-from ringrift_core.config.readers.node_conf import read_node_conf
+from ringrift_core.config.readers.node_env_file import read_node_conf
+from ringrift_core.config.readers.ssh_hosts_file import read_hosts
+from ringrift_core.config.settings_catalog import all_settings
 from tests.tidy import ROOT
 
 LOOP = """
@@ -223,7 +223,7 @@ def test_convert_overwrites_nothing_and_drops_no_typo():
 
 def test_each_mapped_name_has_a_target_and_is_in_the_guide():
     guide = (ROOT / "docs/guide/migration.md").read_text()
-    for old, new in (yaml_settings.TARGETS | env_variables.RENAMED).items():
+    for old, new in (yaml_translation.TARGETS | env_translation.RENAMED).items():
         assert new in {*all_settings(), *VARIABLES}
         assert any(f"`{old}" in row and f"`{new}" in row for row in guide.splitlines()), old
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from managers.events.catalog import make_event_by_name
-from managers.events.event import DataEventType
+from managers.events.builtin_event_classes import make_event_by_name
+from managers.events.event_base_classes import DataEventType
 from managers.events.event_journal import (
     BEGINNING,
     LAST,
@@ -20,7 +20,7 @@ from managers.events.event_journal import (
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandEnvelope, CommandPayload, Enqueue, HaltAll, Join, ResumeAll
 from managers.state.records.tasks import SelfplayTask
-from managers.state.reducers.apply import apply
+from managers.state.reducers.apply_command import apply
 from ringrift_core.errors import RulesError
 from tests.support.builders.cluster_state import GAME, NODE
 

@@ -2,19 +2,19 @@
 
 import pytest
 
-from managers.audit.guest_shard_rules import replay_window_start
-from managers.deciders.scheduling.dispatcher import Dispatcher
-from managers.deciders.scheduling.experiment_trials import decide_experiments
+from managers.audit.guest_shard_acceptance import replay_window_start
+from managers.deciders.scheduling.experiment_trial_scheduler import decide_experiments
+from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.experiments.planner import plan_experiment
-from managers.experiments.records import ExperimentRequest
-from managers.experiments.report import build_report
+from managers.experiments.cost_and_size_planner import plan_experiment
+from managers.experiments.report_builder import build_report
+from managers.experiments.request_and_report_models import ExperimentRequest
 from managers.state import commands
 from managers.state.records.experiments import EXPERIMENTS_MAX, RUNNING_MAX
 from managers.state.records.tasks import TrialOutcome
 from p2p.exchange.retention.net_eviction import unneeded_nets
-from ringrift_core.config.cluster_scope import validate_cluster_values
 from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.setting_scopes import validate_cluster_values
 from ringrift_core.errors import RulesError
 from tests.support.builders.cluster_state import GAME, StateBuilder, add_net_command, digest
 

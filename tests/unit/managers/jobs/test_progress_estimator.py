@@ -5,8 +5,8 @@ import math
 import pytest
 from pydantic import ValidationError
 
-from managers.jobs.job_progress import ProgressMetrics, build_job_progress
 from managers.jobs.progress_estimator import FINISH_S, ProgressEstimator
+from managers.jobs.progress_summary import ProgressMetrics, build_job_progress
 from managers.state.records.tasks import CanaryTask, GauntletOptions, GauntletTask, SelfplayTask, Task, TrainingTask
 from tests.support.builders.cluster_state import GAME, digest
 

@@ -5,16 +5,16 @@ import json
 
 import pytest
 
-from managers.deciders.learning.net_growth import RivalNet, find_rival_net_to_train
+from managers.deciders.learning.net_size_growth_policy import RivalNet, find_rival_net_to_train
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.scheduling.child_jobs import decide_rival_training
+from managers.deciders.scheduling.helper_and_rival_placement import decide_rival_training
 from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Cancel, Complete
 from managers.state.ports import ExitCause
 from tests.e2e.training.test_run_helpers import until
 from tests.support.builders.cluster_state import GAME, A, B, StateBuilder, training, training_outcome
 from tests.support.builders.settings import build_settings
-from tests.unit.managers.deciders.scheduling.test_dispatcher import decide
+from tests.unit.managers.deciders.scheduling.test_job_dispatcher import decide
 from tests.unit.managers.jobs.test_job_manager import JobManagerHarness
 from tests.unit.managers.report.test_pace_text import said
 

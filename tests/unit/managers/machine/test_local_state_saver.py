@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from managers.machine import state_manager
+from managers.machine.disk_and_refusal_warnings import find_disk_and_refusal_trends, forecast_disk_full
+from managers.machine.local_sqlite_store import RefusedRequestCount, ResourceSample
 from managers.machine.local_state_saver import SAMPLE_S, TREND_SAMPLES, LocalStateSaver
-from managers.machine.node_store import RefusedRequestCount, ResourceSample
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.machine.state_manager import StateManager
-from managers.machine.trend_conditions import find_disk_and_refusal_trends, forecast_disk_full
 from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState

@@ -12,27 +12,27 @@ import pytest
 from managers.deciders.learning.promotion_controller import FETCH_S, PromotionController
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
-from managers.promotion.result import PromotionResult, manual_gauntlet_options, plan_gauntlet
-from managers.promotion.tickets import (
+from managers.promotion.request_tickets import (
     PromotionRequest,
     PromotionTicket,
     TicketStatus,
     list_tickets,
     ticket_number,
 )
+from managers.promotion.results_and_gauntlet_plans import PromotionResult, manual_gauntlet_options, plan_gauntlet
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import AddNet, Cancel, CommandPayload, HaltAll, Promote, QueueGauntlet, RollBack
-from managers.state.machine import StateMachine
 from managers.state.ports import BusyError
-from managers.state.proposer import Proposer
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import GauntletOptions
+from managers.state.replicated_state_machine import StateMachine
+from managers.state.retrying_command_proposer import Proposer
 from ringrift_core.config.schema import Settings
-from ringrift_core.config.sections import PromotionSettings
+from ringrift_core.config.settings_sections import PromotionSettings
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.net_admission import AdmittedNet
+from ringrift_core.registry.import_user_checkpoint import AdmittedNet
 from tests.support.builders.cluster_state import GAME, NETS, START
 from tests.unit.managers.stored_gauntlets import STRONG, WEAK, Consensus, GauntletState, umpire
 

@@ -2,7 +2,6 @@
 
 import pytest
 
-from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.ledger_updates import (
     RenterRoleGrant,
     record_listing_error,
@@ -11,6 +10,7 @@ from managers.rental.ledger_updates import (
     take_over_ledger,
 )
 from managers.rental.provider import MachineStatus
+from managers.rental.rented_machine_ledger import Ledger, RentalPhase
 from ringrift_core.config.rental_section import RentalPlan
 from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, LedgerHarness
 

@@ -2,11 +2,11 @@
 
 from rich.console import Console
 
-from managers.cluster.gpu_efficiency import WasteCause
-from managers.report.diagnostics.advice import build_advice_rows
-from managers.report.status_explanations import BOTTLENECKS
+from managers.cluster.rented_gpu_waste_meter import WasteCause
+from managers.report.diagnostics.ranked_advice_builder import build_advice_rows
+from managers.report.gpu_and_pace_sentences import BOTTLENECKS
 from managers.state.printable_line import LINE_MAX
-from p2p.api.node_metrics import render_metrics
+from p2p.api.prometheus_collector import render_metrics
 from p2p.cli.views.status import render_status
 from tests.support.builders.rented_fleet import MeteredFleet
 from tests.tidy import ROOT

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from managers.state.codec import decode_state, encode_state
 from managers.state.commands import Enqueue, FinalizeUpgrade, encode
+from managers.state.versioned_codec import decode_state, encode_state
 from tests.support.builders.cluster_state import StateBuilder, training
 
 CONTEST = training().model_copy(update={"size": "nano", "rival_size": "micro"})

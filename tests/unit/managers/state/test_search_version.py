@@ -3,10 +3,10 @@
 import pytest
 
 from managers.deciders.learning.shadow_tournament import ShadowTournament
-from managers.state.codec import encode_state
 from managers.state.commands import FinalizeUpgrade
-from managers.state.records.ratings import search_adjusted_elo
+from managers.state.records.rating_lookups import search_adjusted_elo
 from managers.state.records.tasks import AgentRating
+from managers.state.versioned_codec import encode_state
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, canary_outcome, gauntlet_outcome
 

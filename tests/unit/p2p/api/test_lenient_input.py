@@ -13,13 +13,13 @@ from p2p.api.routes import ROUTES
 from p2p.api.schemas.requests import PromoteRequest
 from p2p.auth.principals import NODES
 from p2p.transport.server.error_responses import NODE_PATHS, RequestError, parse_json_body, parse_request_body
-from ringrift_core.config.catalog import all_settings, get_setting
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.input_coercion import Schema, coerce_fields, schema_alternatives
 from ringrift_core.config.loading import load_settings
-from ringrift_core.config.readers.hosts_file import SshHost, read_hosts
+from ringrift_core.config.readers.ssh_hosts_file import SshHost, read_hosts
 from ringrift_core.config.rental_section import MachineRequest
 from ringrift_core.config.schema import GameConfigEntry
+from ringrift_core.config.settings_catalog import all_settings, get_setting
 from ringrift_core.jobs.spec import AnySpec, read_spec
 from ringrift_core.serving.schemas import MoveRequest
 from tests.support.nodes.games_node import games_node

@@ -7,10 +7,10 @@ from openapi_spec_validator import validate
 
 from p2p.api import routes
 from p2p.api.openapi import build_openapi, openapi_json
-from p2p.serve import server
+from p2p.serve import move_server
 
 
-@pytest.mark.parametrize("table", [routes.ROUTES, server.ROUTES], ids=["node", "serve"])
+@pytest.mark.parametrize("table", [routes.ROUTES, move_server.ROUTES], ids=["node", "serve"])
 def test_the_document_passes_a_validator(table):
     validate(json.loads(openapi_json(table)))
 

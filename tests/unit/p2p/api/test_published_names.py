@@ -2,7 +2,7 @@
 
 from p2p.api.openapi import build_openapi
 from p2p.api.schemas.published_names import PUBLISHED_NAMES
-from p2p.serve.server import ROUTES as SERVE_ROUTES
+from p2p.serve.move_server import ROUTES as SERVE_ROUTES
 
 
 def test_renamed_classes_appear_under_their_published_names():

@@ -16,11 +16,11 @@ from pathlib import Path
 import pytest
 
 from p2p.api.server import serve_on_listeners
-from p2p.transport import unix_socket
-from p2p.transport.client.local_node import NodeNotRunningError, request_json
+from p2p.transport import unix_socket_location
+from p2p.transport.client.unix_socket_client import NodeNotRunningError, request_json
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.tls.contexts import create_server_context
-from p2p.transport.unix_socket import (
+from p2p.transport.unix_socket_location import (
     RECORD,
     candidate_socket_folders,
     ensure_private_folder,
@@ -81,7 +81,7 @@ def test_a_link_in_place_of_the_folder_is_refused(tmp_path: Path):
 def test_a_folder_of_somebody_else_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     (tmp_path / "theirs").mkdir(mode=0o700)
     mine = os.getuid()
-    monkeypatch.setattr("p2p.transport.unix_socket.os.getuid", lambda: mine + 1)
+    monkeypatch.setattr("p2p.transport.unix_socket_location.os.getuid", lambda: mine + 1)
     with pytest.raises(StorageError, match="not a folder owned by this user"):
         ensure_private_folder(tmp_path / "theirs")
 
@@ -90,12 +90,12 @@ def test_a_name_that_is_too_long_for_a_socket_gives_way_to_the_next(tmp_path: Pa
     long = tmp_path / ("x" * 100)
     long.mkdir()
     short = Path(f"/tmp/ringrift-test-{os.getpid()}")
-    monkeypatch.setattr(unix_socket, "candidate_socket_folders", lambda: iter([long / "ringrift", short]))
+    monkeypatch.setattr(unix_socket_location, "candidate_socket_folders", lambda: iter([long / "ringrift", short]))
     try:
         assert make_socket_path(tmp_path).parent == short
     finally:
         short.rmdir()
-    monkeypatch.setattr(unix_socket, "candidate_socket_folders", lambda: iter([long / "ringrift"]))
+    monkeypatch.setattr(unix_socket_location, "candidate_socket_folders", lambda: iter([long / "ringrift"]))
     with pytest.raises(StorageError, match=r"too long.*set XDG_RUNTIME_DIR"):
         make_socket_path(tmp_path)
 

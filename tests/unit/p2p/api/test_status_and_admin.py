@@ -10,7 +10,7 @@ from managers.report.status_records import PEERS_MAX
 from managers.runtime.health import Health
 from managers.runtime.service import ServiceState
 from managers.state.commands import Join
-from p2p.api.route import BODY_BYTES_MAX
+from p2p.api.route_spec import BODY_BYTES_MAX
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RulesError, StorageError
 from tests.support.builders.cluster_state import NODE, single_node

@@ -3,8 +3,8 @@
 import pytest
 
 from p2p.auth.browser_sessions import BrowserSessions, cookie_name
-from p2p.auth.credentials import AccessGrant
 from p2p.auth.principals import Principal
+from p2p.auth.token_credentials import AccessGrant
 
 
 def chance(number: int) -> bytes:

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from p2p.auth.credentials import load_credentials
 from p2p.auth.node_key import load_or_create_key
 from p2p.auth.private_files import create_private_file, is_exposed_to_others
-from p2p.doctor.node_probe import probe_tokens
-from p2p.serve.request_guard import CallerTokens
-from p2p.transport.unix_socket import ensure_private_folder
+from p2p.auth.token_credentials import load_credentials
+from p2p.doctor.local_node_probes import probe_tokens
+from p2p.serve.auth_and_rate_limits import CallerTokens
+from p2p.transport.unix_socket_location import ensure_private_folder
 from ringrift_core.config.environment import ConfigError, fallback_cache_dir
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings

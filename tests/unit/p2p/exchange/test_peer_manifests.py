@@ -10,7 +10,13 @@ from pydantic import ValidationError
 
 from managers.files.file_ref import FileRef
 from p2p.exchange import peer_manifests
-from p2p.exchange.messages import PAGE_MAX, ChunkDigestList, ManifestPage, compute_root_digest, paginate_refs
+from p2p.exchange.file_manifest_messages import (
+    PAGE_MAX,
+    ChunkDigestList,
+    ManifestPage,
+    compute_root_digest,
+    paginate_refs,
+)
 from p2p.exchange.peer_manifests import MISMATCHES_MAX, ManifestLimits, PeerManifest, PeerManifestCache
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef
 

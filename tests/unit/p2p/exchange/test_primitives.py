@@ -15,10 +15,10 @@ from managers.state.records.tasks import (
     TrainingTask,
     required_nets,
 )
-from p2p.exchange.messages import ChunkDigestList
-from p2p.exchange.replication.sync_progress import SyncPassTracker
+from p2p.exchange.file_manifest_messages import ChunkDigestList
+from p2p.exchange.replication.sync_pass_tracker import SyncPassTracker
 from p2p.exchange.transfer.bandwidth import BandwidthLimiter
-from p2p.exchange.transfer.incoming_files import PartialFile
+from p2p.exchange.transfer.partial_downloads import PartialFile
 from ringrift_core.blob_digest import BlobRef
 
 GAME = "hex8_2p"

@@ -4,9 +4,9 @@ import asyncio
 from types import SimpleNamespace
 
 from managers.state.commands import InitClusterId, Join, RemoveMember
-from p2p.auth.cluster_tokens import ClusterTokenVerifier
-from p2p.auth.credentials import Credentials, SecretToken
 from p2p.auth.principals import Principal
+from p2p.auth.token_credentials import Credentials, SecretToken
+from p2p.auth.view_and_admin_tokens import ClusterTokenVerifier
 from p2p.membership.admin_token_sync import AdminTokenSync
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.lone_node import StubNode

@@ -3,14 +3,20 @@
 import asyncio
 from types import SimpleNamespace
 
-from managers.audit.member_reliability import UnreliableMemberTracker
-from managers.rental.ledger import Ledger, Rental, RentalPhase
+from managers.audit.unreliable_member_tracker import UnreliableMemberTracker
+from managers.rental.rented_machine_ledger import Ledger, Rental, RentalPhase
 from managers.runtime.live_settings import LiveSettings
 from managers.state.records.members import RENTER
 from p2p.rental.rented_guest_check import demote_guests_not_in_ledger
 from ringrift_core.config.schema import Settings
 from tests.support.nodes.lone_node import StubNode
-from tests.unit.managers.state.reducers.test_membership import FINALIZE, INVITED_BY_0_2, RENTED, SESSION, start_cluster
+from tests.unit.managers.state.reducers.test_membership_and_tokens import (
+    FINALIZE,
+    INVITED_BY_0_2,
+    RENTED,
+    SESSION,
+    start_cluster,
+)
 
 
 def test_a_guest_that_is_not_in_the_ledger_is_barred_and_after_finalization_invited():

@@ -7,12 +7,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from managers.report.diagnostics import incidents
+from managers.report.diagnostics import incident_debouncing
 from managers.runtime.supervisor import Supervisor
 from p2p.notify import notifier
 from p2p.serve import champion_updater
+from p2p.serve.move_server import NOTIFY_VARIABLE, MoveServer
 from p2p.serve.options import ServeOptions
-from p2p.serve.server import NOTIFY_VARIABLE, MoveServer
 from ringrift_core.config.environment import ConfigError
 from tests.support.system.webhook_receiver import SECRET, running_receiver
 
@@ -26,8 +26,8 @@ def build_server(folder: Path, url: str) -> MoveServer:
 def test_a_stalled_duty_is_reported_everywhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog):
     monkeypatch.setattr(champion_updater, "DEADLINE_S", 0.5)
     for module, name in (
-        (incidents, "DEBOUNCE_S"),
-        (incidents, "QUIET_START_S"),
+        (incident_debouncing, "DEBOUNCE_S"),
+        (incident_debouncing, "QUIET_START_S"),
         (notifier, "GROUP_WAIT_S"),
         (notifier, "NOTIFY_AFTER_S"),
         (notifier, "POLL_S"),

@@ -15,13 +15,12 @@ from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.commands import Join, RemoveMember
 from managers.state.ports import BusyError
 from p2p.api.auth_middleware import PEER, PRINCIPAL, SENDER
-from p2p.api.peer.relay import relay_handlers
+from p2p.api.peer.connection_relay import relay_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
 from p2p.transport import relay_server
 from p2p.transport.client import signed_calls
 from p2p.transport.client.signed_calls import CallerIdentity, CallRefusedError, SignedClient, UnreachableError
-from p2p.transport.peer_address import ConnectionLocality
 from p2p.transport.relay_client import PARKED_EACH, RelayClient
 from p2p.transport.relay_server import (
     PARKED_PER_NODE_MAX,
@@ -30,7 +29,8 @@ from p2p.transport.relay_server import (
     RelayServer,
     find_relays_for_node,
 )
-from p2p.transport.server.acceptor import ConnectionAcceptor, create_limited_runner
+from p2p.transport.request_source import ConnectionLocality
+from p2p.transport.server.connection_acceptor import ConnectionAcceptor, create_limited_runner
 from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.error_responses import Handler, RequestError
 from p2p.transport.tls.contexts import RelayedCertVerifier, create_client_context, create_server_context

@@ -6,14 +6,14 @@ from managers.deciders.decision import Decision
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.promotion_controller import DAY_S, FETCH_S, PromotionController
 from managers.deciders.learning.training_coordinator import gauntlet_options
-from managers.report.condition_rows import render_wait_row
+from managers.report.conditions_as_status_lists import render_wait_row
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, QueueGauntlet, RollBack
 from managers.state.records.learners import NetStatus
 from managers.state.records.tasks import GauntletOptions
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.schema import Settings
-from ringrift_core.config.sections import PromotionSettings
+from ringrift_core.config.settings_sections import PromotionSettings
 from tests.support.builders.cluster_state import GAME, NETS, START, add_net_command
 from tests.unit.managers.stored_gauntlets import STRONG, WEAK, GauntletState
 

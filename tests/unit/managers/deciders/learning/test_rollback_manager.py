@@ -14,7 +14,7 @@ from managers.state.records.learners import (
 )
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.schema import Settings
-from ringrift_core.config.sections import RollbackSettings
+from ringrift_core.config.settings_sections import RollbackSettings
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.registry import Trigger
 from tests.support.builders.cluster_state import GAME, NETS, START, digest, single_node

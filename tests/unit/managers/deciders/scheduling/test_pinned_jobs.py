@@ -2,13 +2,13 @@
 
 import pytest
 
-from managers.deciders.scheduling.dispatcher import PINNED_WAIT_S
+from managers.deciders.scheduling.job_dispatcher import PINNED_WAIT_S
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Enqueue, RemoveMember
 from tests.support.builders.cluster_state import GAME, A, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
-from tests.unit.managers.deciders.scheduling.test_dispatcher import carried_out, decide
+from tests.unit.managers.deciders.scheduling.test_job_dispatcher import carried_out, decide
 
 FINITE = selfplay().model_copy(update={"games": 10})
 

@@ -9,8 +9,8 @@ from managers.events.event_journal import EventJournal
 from managers.events.transition_events import derive_events
 from managers.state.commands import Drain, Fail, HaltAll, Join
 from p2p.api.public.elo_and_config import ResultCache
-from ringrift_core.config.catalog import all_settings
-from ringrift_core.registry.net_admission import admit_net
+from ringrift_core.config.settings_catalog import all_settings
+from ringrift_core.registry.import_user_checkpoint import admit_net
 from tests.support.builders.cluster_state import GAME, KEY, NODE, digest, rollback, single_node
 from tests.support.nodes.fake_facade import SETTINGS, Client, FakeFacade, build_server_parts, run_with_client
 from tests.unit.registry.nets import NOW, family

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2p.consensus.raft import pysyncobj_adapter, pysyncobj_dicts
+from p2p.consensus.raft import pysyncobj_adapter, pysyncobj_conversion
 from p2p.consensus.raft.effects import PayloadsCommitted, RaftRole, SnapshotInstalled, SnapshotRequested
 from p2p.consensus.raft.log_codec import NO_OP, PAYLOAD_BYTES_MAX
 from p2p.consensus.raft.log_store import RaftStore
@@ -242,11 +242,11 @@ def test_no_part_of_a_dump_says_that_entries_here_are_agreed_on():
 
 def test_believing_the_commit_index_of_a_dump_is_found(monkeypatch):
     def believing(message: RaftMessage) -> dict[str, object]:
-        said = pysyncobj_dicts.to_syncobj_message(message)
+        said = pysyncobj_conversion.to_syncobj_message(message)
         return {**said, "commit_index": 9} if isinstance(message, InstallSnapshot) else said
 
     monkeypatch.setattr(pysyncobj_adapter, "pysyncobj_dicts", SimpleNamespace(
-        to_syncobj_message=believing, from_syncobj_message=pysyncobj_dicts.from_syncobj_message))  # fmt: skip
+        to_syncobj_message=believing, from_syncobj_message=pysyncobj_conversion.from_syncobj_message))  # fmt: skip
     with pytest.raises(AssertionError, match="never agreed on"):
         test_no_part_of_a_dump_says_that_entries_here_are_agreed_on()
 

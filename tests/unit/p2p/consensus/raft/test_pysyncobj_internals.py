@@ -16,7 +16,7 @@ from p2p.consensus.raft.log_codec import NODE
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.consensus.raft.pysyncobj_adapter import SyncObjAdapter
 from p2p.consensus.raft.snapshot_serializer import SnapshotSerializer
-from p2p.consensus.raft.timing import LAN
+from p2p.consensus.raft.timeouts import LAN
 from ringrift_core.config.node_section import NODE_NAME
 from ringrift_core.errors import InvariantError
 

@@ -16,14 +16,14 @@ from p2p.doctor.gpu.bare_net import (
     policy_softmax,
     write_random_net,
 )
-from p2p.doctor.gpu.checks import TOLERANCES
-from p2p.doctor.gpu.measurements import NetBenchmarkSpec
+from p2p.doctor.gpu.benchmark_result_records import NetBenchmarkSpec
+from p2p.doctor.gpu.benchmark_verdicts import TOLERANCES
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.autotune.inference import random_positions
+from ringrift_core.nn.autotune.inference_settings import random_positions
 from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.selfplay.shard import write_shard
+from ringrift_core.selfplay.shard_io import write_shard
 from tests.support.builders.played_games import played_games, shard_metadata
 
 GAME, CPU = "hex8_2p", torch.device("cpu")

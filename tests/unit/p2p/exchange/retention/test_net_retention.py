@@ -16,7 +16,7 @@ from p2p.exchange.retention.net_eviction import choose_evicted_nets, unneeded_ne
 from p2p.exchange.retention.net_retention import NetRetention
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from ringrift_core.config.sections import FileExchangeSettings
+from ringrift_core.config.settings_sections import FileExchangeSettings
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.storage import make_folder
 from tests.support.builders.cluster_state import GAME, StateBuilder, digest, selfplay, single_node

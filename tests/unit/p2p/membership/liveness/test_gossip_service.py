@@ -6,16 +6,16 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
-from managers.events.event import Event
+from managers.events.event_base_classes import Event
 from managers.events.event_router import EventRouter
 from managers.jobs.job_manager import NodeIdentity
 from managers.state.commands import RemoveMember
 from p2p.api.peer.heartbeat_and_gossip import gossip_handlers
-from p2p.gossip.member_record import MemberHealth, NodeMetadata
+from p2p.gossip.signed_member_record import MemberHealth, NodeMetadata
 from p2p.gossip.timing_profile import LAN
-from p2p.membership.liveness.event_broadcast import EventBroadcaster
 from p2p.membership.liveness.event_signing import EventSigner
 from p2p.membership.liveness.gossip_service import GossipService, dial_probability
+from p2p.membership.liveness.user_event_broadcast import EventBroadcaster
 from tests.support.nodes.in_process_mesh import InProcessMesh, node_key
 from tests.support.system import waiting
 

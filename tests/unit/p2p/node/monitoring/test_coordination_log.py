@@ -17,7 +17,7 @@ from p2p.node.monitoring.coordination_log import (
     SecretsFilter,
     log_to_folder,
 )
-from p2p.node.node_server import log_outcome
+from p2p.node.node_http_server import log_outcome
 from ringrift_core.errors import StorageError
 
 logger = logging.getLogger("tests.coordination")

@@ -8,7 +8,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from managers.rental.provider import OrderRefusedError, ProviderError
-from p2p.auth.credentials import SecretToken
+from p2p.auth.token_credentials import SecretToken
 from p2p.rental.providers import api_client
 from p2p.rental.providers.api_client import ProviderClient, ProviderEndpoint
 

@@ -9,7 +9,7 @@ from aiohttp import web
 from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from managers.state.commands import Join
 from p2p.api.auth_middleware import SENDER
-from p2p.auth.envelope import ENVELOPE_HEADER
+from p2p.auth.request_signatures import ENVELOPE_HEADER
 from p2p.transport.client.signed_calls import (
     OFFSET_MAX_S,
     CallError,

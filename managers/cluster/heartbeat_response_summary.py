@@ -1,0 +1,67 @@
+"""LeaderSummary: what the leader returns for each heartbeat, so that all nodes show the same status."""
+
+from collections.abc import Mapping
+from itertools import islice
+from typing import Annotated, TypeVar
+
+from pydantic import Field
+
+from managers.jobs.progress_summary import JobProgress
+from managers.runtime.condition import Reason
+from managers.state.cluster_state import SMALL_CLUSTER_MAX
+from managers.state.printable_line import LINE_MAX, one_line
+from managers.state.records.base import Name, StateRecord
+
+NODES_MAX = 256
+JOBS_MAX = 100  # no status shows more
+# Entries about other nodes that all guests get together with one heartbeat each; either is at most 0.7 Mbit/s
+GUESTS_SILENT_MAX, GUESTS_UNFIT_MAX = 16_000, 2_000
+Value = TypeVar("Value")
+SILENT_S_MAX = 1e9
+SilenceSeconds = Annotated[float, Field(ge=0, le=SILENT_S_MAX)]
+_Message = Annotated[str, Field(max_length=LINE_MAX)]
+
+
+class LeaderSummary(StateRecord):
+    """The cluster as its leader sees it; of too many nodes or jobs, only the first ones."""
+
+    silent_s: Annotated[dict[Name, SilenceSeconds], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
+    unfit: Annotated[dict[Name, _Message], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
+    jobs: Annotated[dict[Name, JobProgress], Field(max_length=JOBS_MAX)] = Field(default_factory=dict)
+    # `unfit` for programs; releases up to 0.3 refuse the field
+    unfit_reasons: Annotated[dict[Name, Reason], Field(max_length=NODES_MAX)] = Field(
+        default_factory=dict, exclude_if=lambda reasons: not reasons
+    )
+
+
+def build_summary(
+    silent_s: Mapping[str, float],
+    unfit: Mapping[str, str],
+    jobs: Mapping[str, JobProgress],
+    unfit_reasons: Mapping[str, str] | None = None,
+) -> LeaderSummary:
+    """Build a summary from as many entries as its limits allow."""
+    return LeaderSummary(
+        silent_s={node: min(for_s, SILENT_S_MAX) for node, for_s in islice(silent_s.items(), NODES_MAX)},
+        unfit={node: one_line(reason) for node, reason in islice(unfit.items(), NODES_MAX)},
+        jobs=dict(islice(jobs.items(), JOBS_MAX)),
+        unfit_reasons=dict(islice((unfit_reasons or {}).items(), NODES_MAX)),
+    )
+
+
+def trim_summary(summary: LeaderSummary, node: str, members: int, *, is_guest: bool) -> LeaderSummary:
+    """The part of a summary that a node is sent in a cluster with so many members.
+
+    The leader may have a household's uplink. So guests of a large cluster get no progress of jobs, which only people
+    read, and fewer entries about others as the cluster grows: they know by gossip who is silent.
+    """
+    if members <= SMALL_CLUSTER_MAX or not is_guest:
+        return summary
+    return LeaderSummary(
+        silent_s=_trim_keeping_node(summary.silent_s, GUESTS_SILENT_MAX // members, node),
+        unfit=_trim_keeping_node(summary.unfit, GUESTS_UNFIT_MAX // members, node),
+    )
+
+
+def _trim_keeping_node(entries: Mapping[str, Value], count: int, node: str) -> dict[str, Value]:
+    return {name: entries[name] for name in (*islice(entries, count), node) if name in entries}

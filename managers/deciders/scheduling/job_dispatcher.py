@@ -1,0 +1,438 @@
+"""Dispatcher: assigns queued jobs to nodes, and preempts selfplay jobs for others.
+
+Jobs are placed by priority, which rises while they wait. NodeSelector ranks the nodes, and a job goes to the best one
+that it fits. A job that uses a net goes to a free GPU slot first; selfplay by the heuristic leaves a core free for
+each free GPU slot while there are other cores. A job that ran out of memory on one node goes to another one that has
+enough, if there is one.
+
+Selfplay keeps a share of every node's cores, except against canaries, which are short, and against a training run while
+a gauntlet is running, since training starts only after new games. A job that finds no free core preempts the smallest
+selfplay job, or the newest if several are equal. That job is cancelled, not requeued: its games are on the disk and
+count, and which configuration plays next is decided again. A requeued job would start its time over with each
+interruption and never finish.
+
+A job that a user has pinned to a node runs only there, and is cancelled if that node cannot take it.
+"""
+
+import math
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from itertools import islice, takewhile
+from types import MappingProxyType
+
+from managers.deciders.audit.job_trust_and_quarantine import TrustPolicy
+from managers.deciders.decision import Decision, describe_retry, wait_condition
+from managers.deciders.learning.keep_training_off_cpus import nodes_without_gpu
+from managers.deciders.learning.net_size_growth_policy import find_rival_net_to_train
+from managers.deciders.scheduling.cores_per_selfplay_job import is_open_ended, process_count
+from managers.deciders.scheduling.ddp_group_eligibility import DdpGroupPlanner, gpus_used_for_batch
+from managers.deciders.scheduling.experiment_trial_scheduler import member_trial_slots
+from managers.deciders.scheduling.helper_and_rival_placement import rank_nodes_for_child_job
+from managers.deciders.scheduling.job_gpu_and_memory_needs import GB, gpu_slots, job_memory_bytes, process_memory_bytes
+from managers.deciders.scheduling.node_free_capacity import (
+    NO_GPU,
+    TOO_LITTLE_MEMORY,
+    FreeCapacity,
+    ReportedCapacity,
+    usable_gpus,
+)
+from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
+from managers.deciders.scheduling.selfplay_scheduler import GameAssignment, SelfplayScheduler
+from managers.deciders.scheduling.training_machine_limits import RUN_S, rank_helper_nodes
+from managers.runtime.condition import Condition
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import Cancel, CommandPayload, RequeueJob
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.tasks import CHILD_KINDS, GauntletPartTask, GauntletTask, is_child_task, required_nets
+from ringrift_core.config.schema import Settings
+
+AGEING_S = 600.0  # a job that has waited this long has risen by AGEING, and smaller jobs no longer overtake it
+AGEING = 10
+PINNED_WAIT_S = 600.0  # for the node of a pinned job to restart or to finish other work
+FILLERS = frozenset({"selfplay", "part"})  # use spare cores only, so that they wait for some is normal and not reported
+NODES_MAX = 5  # nodes that a reason names
+HAS_CAPACITY = "has capacity; the job will start within a second"
+NO_UNFIT: Mapping[str, str] = MappingProxyType({})
+NO_HEARTBEATS: Mapping[str, ReportedCapacity] = MappingProxyType({})
+
+
+class Dispatcher:
+    """Decides which node gets which job."""
+
+    def __init__(
+        self, settings: Settings, scheduler: SelfplayScheduler, quarantined: Callable[[], Mapping[str, str]] = dict
+    ) -> None:
+        """`quarantined` gives members that may neither train nor evaluate for now, and why."""
+        self._settings = settings
+        self._scheduler = scheduler
+        self._quarantined = quarantined
+
+    def decide(
+        self,
+        state: ClusterState,
+        now: float,
+        unfit: Mapping[str, str] = NO_UNFIT,
+        machines: Mapping[str, ReportedCapacity] = NO_HEARTBEATS,
+    ) -> Decision:
+        """Assignments, and cancellations of the selfplay jobs that they preempt.
+
+        `unfit` maps nodes that get no jobs to the reason. `machines` are the resources in each node's latest heartbeat;
+        for a node without one its member record counts. A draining node finishes its jobs, but its selfplay is
+        cancelled, because it would never finish, and its helpers and rivals return to the queue. So do the trials of a
+        rented machine, which is about to be destroyed.
+        """
+        if state.halt is not None:
+            return Decision()
+        commands: list[CommandPayload] = [*_evict_draining(state), *self._requeue_cpu_runs_for_gpu(state, now, unfit)]
+        if not (queued := _ready_jobs(state, now)):
+            return Decision(tuple(commands), tuple(_retry_wait_conditions(state, now)))
+        placer = self._build_placer(state, now, unfit, machines)
+        for job in queued:
+            commands += placer.place(job, now)
+        return Decision(tuple(commands), (*_retry_wait_conditions(state, now), *placer.wait_conditions()))
+
+    def unschedulable_reasons(
+        self,
+        job: Job,
+        state: ClusterState,
+        now: float,
+        unfit: Mapping[str, str] = NO_UNFIT,
+        machines: Mapping[str, ReportedCapacity] = NO_HEARTBEATS,
+    ) -> dict[str, str]:
+        """Why each node does not take a queued job after the jobs before it are placed; "" where it fits."""
+        placer = self._build_placer(state, now, unfit, machines)
+        for earlier in takewhile(lambda it: it.id != job.id, _ready_jobs(state, now)):
+            placer.place(earlier, now)
+        return placer.unschedulable_reasons(job, now)
+
+    def _requeue_cpu_runs_for_gpu(
+        self, state: ClusterState, now: float, unfit: Mapping[str, str]
+    ) -> Iterator[RequeueJob]:
+        """Requeue long runs that began on CPU cores before any rented GPU had joined: paid machines wait for them."""
+        for job in state.jobs.active.values():
+            if job.kind != "training" or job.pinned_node or job.started_at is None or now - job.started_at <= RUN_S:
+                continue
+            if (trainer := state.members.get(job.node or "")) is None or trainer.gpus:
+                continue
+            free = (state.members[node] for node in rank_helper_nodes(state, self._settings, job) if node not in unfit)
+            joined = [member.joined_at for member in free if member.gpus and member.is_rented]
+            if joined and min(joined) > job.started_at:
+                yield RequeueJob(job=job.id, fence=job.fence, reason="moving to a rented GPU")
+
+    def _build_placer(
+        self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, ReportedCapacity]
+    ) -> "JobPlacer":
+        selector = NodeSelector(state, unfit, TrustPolicy.from_settings(self._settings, self._quarantined()))
+        assigned = (
+            self._scheduler.assign_games_to_rentals(state, now, unfit) if len(self._settings.active_games) > 1 else {}
+        )
+        return JobPlacer(state, selector, self._free_capacities(state, selector, machines), self._settings, assigned)
+
+    def _free_capacities(
+        self, state: ClusterState, selector: NodeSelector, machines: Mapping[str, ReportedCapacity]
+    ) -> Mapping[str, FreeCapacity]:
+        running, capacities = state.jobs.assigned_by_node(), {}
+        for node, member in state.members.items():
+            if not selector.why_unfit(member):
+                machine, cores = machines.get(node), self._scheduler.reserved_cores(member)
+                slots = gpu_slots(member.cores, usable_gpus(member, machine), self._settings)
+                capacities[node] = FreeCapacity.from_member(member, running.get(node, ()), cores, slots, machine)
+        return capacities
+
+
+@dataclass(slots=True)
+class SelfplayNodeFillOrder:
+    """Nodes in the order in which selfplay jobs with equal needs fill them: first those that suit them, then all."""
+
+    steps: deque[tuple[FreeCapacity, bool]]  # nodes, and whether they must suit the job
+    full: set[str] = field(default_factory=set)  # nodes without which no other one has capacity
+
+    def first_fit(self, job: Job, barred: str | None) -> FreeCapacity | None:
+        """The first node that a job fits, except the `barred` one; full nodes are dropped permanently."""
+        while self.steps and not _can_accept(*self.steps[0], job):
+            self.steps.popleft()
+        if barred is None or not self.steps or self.steps[0][0].member.node != barred:
+            return self.steps[0][0] if self.steps else None
+        if barred in self.full:
+            return None
+        others = (free for free, suited in self.steps if free.member.node != barred and _can_accept(free, suited, job))
+        found = next(others, None)
+        if found is None:
+            self.full.add(barred)
+        return found
+
+
+class JobPlacer:
+    """The free capacity of all nodes while one decision fills it.
+
+    Nodes only get fuller: a job that fits nowhere now fits nowhere later, and a node that is full for one selfplay job
+    is full for the next. So the computing time grows with jobs plus nodes and not with their product.
+    """
+
+    def __init__(
+        self,
+        state: ClusterState,
+        selector: NodeSelector,
+        capacities: Mapping[str, FreeCapacity],
+        settings: Settings,
+        assigned: GameAssignment,
+    ) -> None:
+        self._state = state
+        self._settings = settings
+        self._selector = selector
+        self._free = capacities
+        self._assigned = assigned
+        self._unplaceable: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
+        self._ranked: dict[tuple[str, tuple[str, ...], bool], list[FreeCapacity]] = {}  # for selfplay, by what it plays
+        self._queues: dict[tuple[str, tuple[str, ...], bool, int], SelfplayNodeFillOrder] = {}  # the same, and by cores
+        # by game and kind: the first job that fit nowhere, and its unschedulable reasons
+        self._waiting: dict[tuple[str, str], tuple[Job, Mapping[str, str]]] = {}
+        self._largest = sorted((capacity.memory_max_bytes, node) for node, capacity in capacities.items())[-2:]
+
+    def place(self, job: Job, now: float) -> list[CommandPayload]:
+        """Commands that give a job to the best node that it fits.
+
+        A job that finds none and has waited for more than AGEING_S reserves every node that may have it and has enough
+        memory for it.
+        """
+        if job.pinned_node is not None:
+            return self._place_pinned(job, job.pinned_node, now)
+        exhausted = self._last_oom_node(job, now)
+        if job.kind == "selfplay":
+            capacity = self._selfplay_node_order(job).first_fit(job, exhausted)
+        elif job.kind == "trial":
+            capacity = self._place_trial(job, exhausted)
+        elif is_child_task(job.task):
+            capacity = self._place_child(job, now)
+        else:
+            capacity = self._choose_node(job, exhausted, now)
+        if capacity is not None:
+            return capacity.reserve_and_assign(job)
+        if (job.game, job.kind) not in self._waiting:
+            self._waiting[job.game, job.kind] = job, {} if job.kind in FILLERS else self.unschedulable_reasons(job, now)
+        if job.kind not in {"selfplay", "part", "canary", "trial", *CHILD_KINDS} and now - job.queued_at > AGEING_S:
+            refused = set(self._selector.refusals(job))
+            refused.update(node for node in self._gpuless_nodes(job, now) if not self._free[node].slots)
+            for node, it in self._free.items():
+                it.reserved = it.reserved or (node not in refused and it.memory_max_bytes >= it.job_memory_needed(job))
+        return []
+
+    def wait_conditions(self) -> Iterator[Condition]:
+        """Why jobs fit nowhere: the reason of the first one of each game and kind."""
+        for (game, kind), (job, reasons) in self._waiting.items():
+            if kind in CHILD_KINDS:  # optional, so a lack of memory needs nobody to act
+                yield wait_condition(game, kind, f"{job.id} {describe_unschedulable_job(reasons)}")
+                continue
+            most, node = self._largest[-1] if self._largest else (math.inf, "")
+            needed = self._free[node].job_memory_needed(job) if node else 0
+            with_cores = (free for free in self._free.values() if free.free_cores > 0)
+            short = (free for free in with_cores if free.unschedulable_reason(job) is TOO_LITTLE_MEMORY)
+            if most < needed:
+                reason = (
+                    f"{node} has the most memory for jobs ({most / GB:.2f} GB): free some there, or start a node "
+                    "with more"
+                )
+            elif capacity := next(short, None):
+                left = f"{capacity.free_cores} free cores and {max(0.0, capacity.memory_bytes) / GB:.2f} GB left"
+                needed = capacity.job_memory_needed(job)
+                reason = f"{capacity.member.node} has {left}: close other programs there, or lower its node.cores"
+            else:
+                if reasons:
+                    yield wait_condition(game, kind, f"{job.id} {describe_unschedulable_job(reasons)}")
+                continue
+            reason = f"{job.id} needs {needed / GB:.2f} GB of memory; {reason}"
+            yield wait_condition(game, kind, reason, is_stuck=True, lacks_memory=True)
+
+    def unschedulable_reasons(self, job: Job, now: float) -> dict[str, str]:
+        """Why each node does not take a job; "" where it fits."""
+        if job.pinned_node is not None:
+            return {job.pinned_node: self._pinned_wait_reason(job, job.pinned_node, now)}
+        found = {node: self._selector.why_unfit(member) for node, member in self._state.members.items()}
+        found |= {node: capacity.explain_unschedulable(job) for node, capacity in self._free.items()}
+        found |= dict.fromkeys(self._gpuless_nodes(job, now), NO_GPU.message)
+        found |= {node: reason for node, reason in self._selector.refusals(job).items() if node in self._free}
+        if is_open_ended(job):
+            found |= dict.fromkeys(self._rentals_on_other_games(job), "plays other configurations")
+        for node, reason in (
+            (self._last_oom_node(job, now), "ran out of memory on this job, so another node will try first"),
+            (parent_gauntlet_node(job, self._state), "is running that gauntlet itself"),
+        ):
+            if node is not None and node in self._free:
+                found[node] = reason
+        if is_child_task(job.task):  # the nodes that it may use come first, because messages name only a few
+            ranked = rank_nodes_for_child_job(self._state, self._settings, job, now)
+            return {node: found[node] or ranked[node] for node in sorted(ranked, key=lambda node: bool(ranked[node]))}
+        return found
+
+    def _place_pinned(self, job: Job, node: str, now: float) -> list[CommandPayload]:
+        """Only selfplay may wait for capacity without a limit: a queued run blocks all training of its game."""
+        if not (reason := self._pinned_wait_reason(job, node, now)):
+            return self._free[node].reserve_and_assign(job)
+        is_overdue = now - max(job.queued_at, job.not_before) > PINNED_WAIT_S
+        may_wait = not is_overdue or (job.kind == "selfplay" and node in self._free)
+        if may_wait and node in self._state.members:
+            return []
+        return [Cancel(job=job.id, reason=f"the requested node {node} cannot run it: {reason}")]
+
+    def _pinned_wait_reason(self, job: Job, node: str, now: float) -> str:
+        """Why a node does not take the job that is pinned to it; "" if it does."""
+        if (member := self._state.members.get(node)) is None:
+            return "it has left the cluster"
+        if reason := self._selector.why_unfit(member) or self._selector.refusals(job).get(node):
+            return reason
+        capacity = self._free[node]
+        return NO_GPU.message if nodes_without_gpu(job, {node: capacity}, now) else capacity.explain_unschedulable(job)
+
+    def _place_child(self, job: Job, now: float) -> FreeCapacity | None:
+        reasons = self.unschedulable_reasons(job, now)
+        return next((self._free[node] for node, reason in reasons.items() if not reason), None)
+
+    def _place_trial(self, job: Job, exhausted: str | None) -> FreeCapacity | None:
+        """The node on which a trial is least in the way; after each failure, the next one."""
+        refused = {*self._selector.refusals(job), exhausted}
+        fitting = [free for node, free in self._free.items() if node not in refused and free.can_fit(job)]
+        fitting.sort(
+            key=lambda free: (free.other_cores + free.trials) / member_trial_slots(free.member, needs_gpu=False)
+        )
+        return fitting[job.attempts % len(fitting)] if fitting else None
+
+    def _gpuless_nodes(self, job: Job, now: float) -> tuple[str, ...]:
+        if job.kind != "training":
+            return ()
+        refused = self._selector.refusals(job)
+        return nodes_without_gpu(job, {node: free for node, free in self._free.items() if node not in refused}, now)
+
+    def _last_oom_node(self, job: Job, now: float) -> str | None:
+        """The node on which a job's last attempt ran out of memory, if another node has enough.
+
+        A selfplay job may return to that node AGEING_S after its retry was due.
+        """
+        node = job.exhausted_node
+        if node is None or (job.kind == "selfplay" and now - job.not_before > AGEING_S):
+            return None
+        sizes = self._largest
+        if unsuited := self._gpuless_nodes(job, now):
+            excluded = {*unsuited, *self._selector.refusals(job)}
+            sizes = [(capacity.memory_max_bytes, name) for name, capacity in self._free.items() if name not in excluded]
+        enough = (it for most, it in sizes if most >= job_memory_bytes(job))
+        return node if any(it != node for it in enough) else None
+
+    def _choose_node(self, job: Job, exhausted: str | None, now: float) -> FreeCapacity | None:
+        barred = tuple(node for node in (parent_gauntlet_node(job, self._state), exhausted) if node is not None)
+        barred += self._gpuless_nodes(job, now)
+        made = job.task.candidate if isinstance(job.task, GauntletTask) else ""  # its trainer does not evaluate it
+        size = (f"{job.kind} {made}", job.cores, process_memory_bytes(job.task), barred)
+        if size in self._unplaceable:
+            return None
+        given = {node: capacity.assigned_cores for node, capacity in self._free.items()}
+        with_gpu = {node for node, capacity in self._free.items() if capacity.uses_gpu_slots_well(job)}
+        for it in self._rerank_nodes(job, self._selector.rank_nodes(job, given, with_gpu), with_gpu):
+            if not it.unfit and it.node not in barred and self._free[it.node].can_fit(job):
+                return self._free[it.node]
+        self._unplaceable.add(size)
+        return None
+
+    def _rerank_nodes(self, job: Job, ranked: Sequence[RankedNode], with_gpu: Set[str]) -> Sequence[RankedNode]:
+        """Move nodes back, but not behind those without a GPU, that would download the nets or train more slowly."""
+        foreign, busy, rivals, widths = (
+            self._rentals_on_other_games(job),
+            set[str](),
+            set[str](),
+            self._ddp_rank_counts(job),
+        )
+        if job.kind == "training":
+            busy = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
+            beside = (
+                find_rival_net_to_train(self._state, game, self._settings) for game in self._settings.active_games
+            )
+            rivals = {rival.node for rival in beside if rival is not None}
+        busy |= {node for node in with_gpu if 0 < self._free[node].member.gpus <= self._free[node].trials}
+        if not (foreign or busy or rivals or len(set(widths.values())) > 1):
+            return ranked
+
+        def penalties(candidate: RankedNode) -> tuple[int, ...]:
+            node = candidate.node
+            ranks, local_ranks = widths.get(node, (0, 0))
+            return node not in with_gpu, node in busy, node in foreign, -ranks, -local_ranks, node in rivals
+
+        return sorted(ranked, key=penalties)
+
+    def _ddp_rank_counts(self, job: Job) -> Mapping[str, tuple[int, int]]:
+        """How many ranks a training run could have on each node: with a DDP group, and on that machine alone."""
+        if job.task.kind != "training":
+            return {}
+        network, batch = DdpGroupPlanner(self._state, self._settings), job.task.batch
+        return {
+            node: (
+                network.usable_rank_count(free.member, batch, job.cores),
+                max(1, gpus_used_for_batch(free.member, batch)),
+            )
+            for node, free in self._free.items()
+        }
+
+    def _rentals_on_other_games(self, job: Job) -> set[str]:
+        """The rented machines that play other configurations than a job's."""
+        return {node for node, games in self._assigned.items() if job.game not in games}
+
+    def _selfplay_node_order(self, job: Job) -> SelfplayNodeFillOrder:
+        """The nodes for selfplay jobs like this one, ranked once at the start of the decision."""
+        work = (job.game, required_nets(job.task), is_open_ended(job))
+        key = (*work, job.cores)
+        if work not in self._ranked:
+            foreign = self._rentals_on_other_games(job) if is_open_ended(job) else ()
+            free = [node for node, capacity in self._free.items() if capacity.free_cores > 0 and node not in foreign]
+            ranked = sorted(self._selector.rank_nodes(job, among=free), key=lambda it: it.node not in self._assigned)
+            self._ranked[work] = [self._free[it.node] for it in ranked]
+        if key not in self._queues:
+            steps = deque((capacity, suited) for suited in (True, False) for capacity in self._ranked[work])
+            self._queues[key] = SelfplayNodeFillOrder(steps)
+        return self._queues[key]
+
+
+def _can_accept(capacity: FreeCapacity, suited: bool, job: Job) -> bool:  # noqa: FBT001 - a queue's item
+    return capacity.can_fit(job) and (not suited or capacity.uses_gpu_slots_well(job))
+
+
+def describe_unschedulable_job(by_node: Mapping[str, str]) -> str:
+    """What a queued job is waiting for, as a message that lists each node's unschedulable reason."""
+    reasons = [f"{node}: {reason or HAS_CAPACITY}" for node, reason in islice(by_node.items(), NODES_MAX)]
+    return f"waiting for a node ({'; '.join(reasons) or 'none has joined'})"
+
+
+def _ready_jobs(state: ClusterState, now: float) -> list[Job]:
+    """The queued jobs that may begin, the next one first; large teams go before small ones, which fit anywhere."""
+    queued = [job for job in state.jobs.active.values() if job.status is JobStatus.QUEUED and job.not_before <= now]
+    return sorted(queued, key=lambda job: (-aged_priority(job, now), -process_count(job), job.queued_at))
+
+
+def _retry_wait_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
+    for job in state.jobs.active.values():
+        if job.status is JobStatus.QUEUED and (reason := describe_retry(job, now)):
+            yield wait_condition(job.game, job.kind, f"{job.id} is {reason}")
+
+
+def parent_gauntlet_node(job: Job, state: ClusterState) -> str | None:
+    """The node that runs the gauntlet of a part; it gets no part of it, because it plays missing chunks itself."""
+    if not isinstance(job.task, GauntletPartTask):
+        return None
+    whole = state.jobs.active.get(job.task.gauntlet)
+    return None if whole is None else whole.node
+
+
+def _evict_draining(state: ClusterState) -> Iterator[Cancel | RequeueJob]:
+    draining = [member.node for member in state.members.values() if member.draining]
+    running = state.jobs.assigned_by_node() if draining else {}
+    for node in draining:
+        for job in running.get(node, ()):
+            if job.kind == "selfplay":
+                yield Cancel(job=job.id, reason=f"{node} is draining")
+            elif is_child_task(job.task) or (job.kind == "trial" and state.is_rented(node)):
+                yield RequeueJob(job=job.id, fence=job.fence, reason=f"{node} is draining")
+
+
+def aged_priority(job: Job, now: float) -> float:
+    """The priority of a job, which rises while it waits; selfplay and optional jobs never overtake other kinds."""
+    if job.kind in {"selfplay", "trial"} or is_child_task(job.task):
+        return job.priority
+    return job.priority + AGEING * max(0.0, now - job.queued_at) / AGEING_S

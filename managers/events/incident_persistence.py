@@ -1,0 +1,82 @@
+"""IncidentHistory: publishes the events that the journal retains, and saves them in the node's database."""
+
+import logging
+from collections.abc import Iterator, Mapping
+
+from pydantic import BaseModel, ValidationError
+
+from managers.events.builtin_event_classes import ConditionCleared, ConditionEvent, make_event_by_name
+from managers.events.event_base_classes import Event
+from managers.events.event_journal import Cursor, JournalEntry
+from managers.events.event_router import EventRouter
+from managers.machine.state_manager import StateManager
+from managers.runtime.condition import Condition, ConditionKey
+from ringrift_core.errors import RulesError
+
+KIND = "event/1"  # of the records in the database, with the version of their format
+
+logger = logging.getLogger(__name__)
+
+
+class _StoredEvent(BaseModel):
+    cursor: Cursor
+    type: str
+    timestamp: float
+    source: str
+    payload: dict[str, object]
+
+
+class IncidentHistory:
+    """The durable part of one node's journal. Events that programs or other nodes publish never enter it."""
+
+    def __init__(self, router: EventRouter, store: StateManager) -> None:
+        self._router, self._journal, self._store = router, router.journal, store
+        self._saved: set[str] = set()  # event ids
+        self._is_dirty = False
+
+    async def restore(self) -> dict[ConditionKey, Condition]:
+        """Put the saved events back into the journal, and return the incidents that were left open; StorageError."""
+        entries = list(_decode_entries(await self._store.load_records(KIND)))
+        self._journal.restore(entries)
+        self._saved = {entry.event.event_id for entry in entries}
+        incidents = {}
+        for event in (entry.event for entry in entries):
+            if isinstance(event, ConditionEvent):
+                condition = event.to_condition()
+                incidents[condition.key] = condition
+                if isinstance(event, ConditionCleared):
+                    del incidents[condition.key]
+        return incidents
+
+    def publish_and_retain(self, kind: type[Event], payload: Mapping[str, object]) -> None:
+        """Publish an event on this node, and have the journal retain it."""
+        self._router.publish_here(kind, payload)
+        self._journal.pin_latest_event()
+        self._is_dirty = True
+
+    async def save(self) -> None:
+        """Write what has changed; after a StorageError the next call tries again."""
+        if not self._is_dirty:
+            return
+        retained = self._journal.retained
+        entries = {entry.event.event_id: entry for entry in retained}
+        added = {name: _encode_entry(entry) for name, entry in entries.items() if name not in self._saved}
+        await self._store.save_records(KIND, {**dict.fromkeys(self._saved - entries.keys()), **added})
+        self._saved, self._is_dirty = set(entries), self._journal.retained is not retained
+
+
+def _encode_entry(entry: JournalEntry) -> str:
+    return _StoredEvent(cursor=entry.cursor, **entry.event.as_json()).model_dump_json()
+
+
+def _decode_entries(records: Mapping[str, str]) -> Iterator[JournalEntry]:
+    for event_id, text in records.items():
+        try:
+            stored = _StoredEvent.model_validate_json(text)
+            event = make_event_by_name(stored.type, stored.payload, stored.source, stored.timestamp)
+            if isinstance(event, ConditionEvent):
+                event.to_condition()  # validates it
+        except (ValidationError, RulesError) as error:
+            logger.warning("skipping the unreadable event %s in the incident history: %s", event_id, error)
+        else:
+            yield JournalEntry(stored.cursor, event.model_copy(update={"event_id": event_id}))

@@ -1,0 +1,103 @@
+"""Turns the last report of a job into its outcome; a malformed report makes the job fail."""
+
+import asyncio
+import logging
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TypeVar
+
+from pydantic import BaseModel, ValidationError
+
+from managers.machine.node_folder import NodeFolder
+from managers.state.commands import Complete
+from managers.state.field_plausibility_bounds import BOUNDS
+from managers.state.records import tasks
+from managers.state.records.jobs import Job
+from managers.state.records.training_run_history import LOSSES, RUN_SAMPLES_MAX, LossCurve, LossSample
+from ringrift_core.errors import InvariantError, StorageError
+from ringrift_core.storage import move_atomic
+from ringrift_core.training.run_files.folder_layout_and_lock import CANDIDATE_FILE
+from ringrift_core.training.run_files.loss_curve_reader import read_loss_curve
+
+RATINGS_MAX = int(BOUNDS["ratings"])  # of the strongest agents
+Report = Mapping[str, object]
+Record = TypeVar("Record", bound=BaseModel)
+
+logger = logging.getLogger(__name__)
+
+
+async def build_complete_command(job: Job, done: Report, folder: NodeFolder) -> Complete:
+    """Collect what a job has left in its folder; InvariantError for a malformed report, StorageError for a lost net."""
+    outcome, curve = parse_outcome(job, done), tuple[LossSample, ...]()
+    if job.kind == "rival":
+        await asyncio.to_thread(move_atomic, folder.run(job.id) / CANDIDATE_FILE, folder.rival(job.game))
+    elif job.kind == "training" and "candidate" in done:
+        # In a contest each net has its own folder.
+        curve = await asyncio.to_thread(_read_loss_curve, Path(str(done["candidate"])).parent)
+    return Complete(job=job.id, fence=job.fence, outcome=outcome, curve=curve)
+
+
+def _read_loss_curve(run_folder: Path) -> LossCurve:
+    """A net is worth more than its curve, so an unreadable metrics file does not fail the job."""
+    try:
+        return tuple(
+            LossSample.model_validate(
+                {"step": point.step, "learning_rate": point.learning_rate}
+                | {name: point.loss.get(name) for name in LOSSES}
+            )
+            for point in read_loss_curve(run_folder, RUN_SAMPLES_MAX, with_validation=False)
+        )
+    except (StorageError, ValidationError) as error:
+        logger.warning("the learning curves will lack the training losses in %s: %s", run_folder, error)
+        return ()
+
+
+def parse_outcome(job: Job, done: Report) -> tasks.JobOutcome:
+    """The outcome in a `done` report; InvariantError when the report is malformed."""
+    try:
+        return _build_outcome(job, dict(done))
+    except (ValidationError, LookupError, TypeError, ValueError) as error:
+        raise InvariantError(f"{job.id} reported an invalid result: {str(error).splitlines()[0]}") from error
+
+
+def _build_outcome(job: Job, done: dict[str, object]) -> tasks.JobOutcome:
+    match job.task:
+        case tasks.SelfplayTask():
+            counts = {"games": done["written_games"], "rows": done["written_samples"]}
+            return tasks.SelfplayOutcome.model_validate(counts)
+        case tasks.TrainingTask():
+            names = ("size_bytes", "arch", "version", "samples_total", "rows", "evaluations", "steps")
+            fields = {name: done[name] for name in names} | {"candidate": done["sha256"], "losses": done["validation"]}
+            return tasks.TrainingOutcome.model_validate(fields)
+        case tasks.RivalTrainingTask():
+            return tasks.RivalTrainingOutcome.model_validate({"steps": done["steps"]})
+        case tasks.TrainingHelperTask():
+            raise ValueError("a helper runs until it is stopped")
+        case tasks.GauntletTask():
+            fields = {name: done[name] for name in ("result", "verdict", "reason")}
+            fields["rows"] = [_parse_record(it, tasks.GauntletMatchup) for it in _require_dicts(done["rows"])]
+            return tasks.GauntletOutcome.model_validate({**fields, "ratings": _parse_anchored_ratings(done)})
+        case tasks.GauntletPartTask():
+            return tasks.GauntletPartOutcome.model_validate({name: done[name] for name in ("sha256", "games")})
+        case tasks.TrialTask():
+            return tasks.TrialOutcome.model_validate({name: done[name] for name in ("counts", "diverged")})
+        case tasks.CanaryTask():
+            blocks = [_parse_record(it, tasks.CanaryBlocks) for it in _require_dicts(done["blocks"])]
+            return tasks.CanaryOutcome.model_validate({"blocks": blocks, "ratings": _parse_anchored_ratings(done)})
+
+
+def _parse_anchored_ratings(done: dict[str, object]) -> list[tasks.AgentRating]:
+    """The ratings of agents that wins in both directions connect with the anchor; the others are mere guesses."""
+    measured = (it for it in _require_dicts(done["ratings"]) if it.get("link") == "measured")
+    return [_parse_record(it, tasks.AgentRating) for it in measured][:RATINGS_MAX]
+
+
+def _parse_record(report: Report, record: type[Record]) -> Record:
+    """Validate those fields of a report that the record has."""
+    return record.model_validate({name: value for name, value in report.items() if name in record.model_fields})
+
+
+def _require_dicts(value: object) -> list[Report]:
+    if not isinstance(value, list) or not all(isinstance(it, dict) for it in value):
+        raise TypeError("invalid job report: expected a list of objects")
+    return value

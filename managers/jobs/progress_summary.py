@@ -1,0 +1,117 @@
+"""The progress of a job as all nodes know it: a short text from its latest reports, and its estimated metrics."""
+
+from collections.abc import Mapping
+from typing import Annotated
+
+from pydantic import Field
+
+from managers.state.printable_line import one_line
+from managers.state.records.base import StateRecord
+from managers.state.records.tasks import Share
+
+NUMBER_MAX = 1e15  # larger values in reports are ignored
+TEXT_CHARS_MAX = 200
+QUIET_SHARE = 0.25  # share of the hang timeout after which a job's progress text mentions its silence
+SILENT_S_MAX = 1e9
+GAUGE_MAX = 1e8  # of any number in ProgressMetrics; as seconds, three years
+Amount = Annotated[float, Field(ge=0, le=GAUGE_MAX)]
+
+
+class RunTimeEstimate(StateRecord):
+    """Seconds from the start of a job to its expected end. Unlike the time left, they stay true while they travel."""
+
+    low_s: Amount
+    likely_s: Amount
+    high_s: Amount
+
+
+class ProgressMetrics(StateRecord):
+    """What the node of a job has measured (progress_estimator.py); None: not known, or not of this kind of job."""
+
+    share: Share | None = None  # that is done; it never falls within an attempt
+    per_s: Amount | None = None  # steps of a training run, games of other jobs
+    run: RunTimeEstimate | None = None
+    compiled: Share | None = None  # of the kernels, while the job is waiting for them
+    unsaved_games: Annotated[int, Field(ge=0, le=GAUGE_MAX)] = 0  # finished, and not in a shard yet
+    loss: Amount | None = None
+    heuristic_share: Share | None = None  # of a gauntlet's games against the heuristic that were won so far
+
+
+class JobProgress(StateRecord):
+    """The progress of a job, as its node reports it to the others."""
+
+    progress: Annotated[str, Field(max_length=TEXT_CHARS_MAX)] = ""
+    silent_s: Annotated[float, Field(ge=0, le=SILENT_S_MAX)] | None = None  # since its last sign of work
+    # Older nodes refuse this field, so it is sent only to those that request it (p2p/membership/liveness/heartbeat_sender.py)
+    gauge: ProgressMetrics | None = Field(default=None, exclude_if=lambda it: it is None)
+
+
+def build_job_progress(
+    kind: str, report: Mapping[str, object], silent_s: float | None, hang_s: float, gauge: ProgressMetrics | None = None
+) -> JobProgress:
+    """The progress of a job that has been inactive for `silent_s`, and is stopped after `hang_s` of silence."""
+    compiled = None if gauge is None else gauge.compiled
+    parts = [format_progress(kind, report) if compiled is None else format_compile_progress(compiled)]
+    if silent_s is not None and silent_s > QUIET_SHARE * hang_s:
+        parts.append(f"no activity for {silent_s:.0f} s; the job will be stopped after {hang_s:.0f} s")
+    text = one_line("; ".join(part for part in parts if part), TEXT_CHARS_MAX)
+    silent_s = None if silent_s is None else min(max(0.0, silent_s), SILENT_S_MAX)
+    return JobProgress(progress=text, silent_s=silent_s, gauge=gauge)
+
+
+def format_compile_progress(share: float) -> str:
+    """What a job is waiting for while this share of its kernels is ready."""
+    return f"compiling the game engine (once per machine), {share:.0%} done"
+
+
+def format_progress(kind: str, report: Mapping[str, object]) -> str:
+    """The progress by the latest report of a job; "" when it has none, or one without the expected numbers."""
+    if isinstance(stage := report.get("stage"), str):  # a trial reports its own text
+        return stage
+    match kind:
+        case "selfplay":
+            games, net = get_number(report, "games"), report.get("model")
+            now_with = f", now with {net[:16]}" if isinstance(net, str) else ""
+            return "" if games is None else f"{games:.0f} games{now_with}{_format_gpu_wait(report)}"
+        case "training" | "rival":
+            return _format_training_progress(report)
+        case "helper":
+            step = get_number(report, "step")
+            return "" if step is None else f"step {step:.0f}"
+        case "gauntlet":
+            return _format_gauntlet_progress(report)
+        case _:
+            met, opponents = get_number(report, "met"), get_number(report, "opponents")
+            if met is None or opponents is None:
+                return "playing" if "device" in report else ""
+            return f"{met:.0f} of {opponents:.0f} opponents played"
+
+
+def get_number(report: Mapping[str, object], name: str) -> float | None:
+    """A number in a report; None when it is missing, too large or not a number, because reports are not trusted."""
+    value = report.get(name)
+    is_valid = isinstance(value, int | float) and not isinstance(value, bool) and abs(value) <= NUMBER_MAX
+    return float(value) if is_valid and isinstance(value, int | float) else None
+
+
+def _format_gpu_wait(report: Mapping[str, object]) -> str:
+    if standby := get_number(report, "standby"):
+        return f"; {standby:.0f} {'process' if standby == 1 else 'processes'} on standby until a GPU has capacity"
+    return "; paused while its GPU is training" if report.get("paused") is True else ""
+
+
+def _format_training_progress(report: Mapping[str, object]) -> str:
+    step, steps, loss = get_number(report, "step"), get_number(report, "steps"), get_number(report, "total")
+    if step is None or steps is None:
+        return ""
+    return f"step {step:.0f} of {steps:.0f}" + ("" if loss is None else f", loss {loss:.3f}")
+
+
+def _format_gauntlet_progress(report: Mapping[str, object]) -> str:
+    games, wins, cap = (get_number(report, name) for name in ("games", "wins", "cap"))
+    opponent = report.get("opponent")
+    if games is None or wins is None or cap is None or not isinstance(opponent, str):
+        return "playing its first games" if "device" in report else ""
+    parts = get_number(report, "parts")
+    helped = f"; {parts:.0f} {'part' if parts == 1 else 'parts'} played by other nodes" if parts else ""
+    return f"won {wins:.0f} of {games:.0f} games against {opponent[:40]} (up to {cap:.0f} are played){helped}"

@@ -1,0 +1,331 @@
+"""NodeStore: the SQLite file with a node's local state, on which no other node relies.
+
+It has one connection, on one thread (that of `StateManager`). A damaged file is set aside and replaced by a new one; a
+file of another program or of a newer version is refused. Committed transactions survive a power cut. Writing new rows
+deletes those that are too old, or that come from a clock that was ahead.
+"""
+
+import json
+import os
+import sqlite3
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import astuple, dataclass
+from pathlib import Path
+from typing import Any
+
+from managers.machine.resource_monitor import ResourceSnapshot
+from managers.runtime.circuit_breaker import StoredCircuit
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
+from ringrift_core.sqlite_database import connect, translate_sqlite_errors
+from ringrift_core.storage import make_folder
+
+APPLICATION_ID = 0x52524E31  # "RRN1"
+MIGRATIONS = (  # statements that lead from each version to the next; one that was shipped is never changed
+    (
+        "CREATE TABLE node_meta (name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID",
+        """CREATE TABLE resource_samples (minute INTEGER PRIMARY KEY, at REAL NOT NULL,
+           disk_free_bytes INTEGER NOT NULL, memory_free_bytes INTEGER NOT NULL, cpu_percent REAL NOT NULL,
+           gpus INTEGER NOT NULL, gpu_memory_free_bytes INTEGER, gpu_busy_percent REAL)""",
+        """CREATE TABLE refusals (hour INTEGER NOT NULL, code TEXT NOT NULL, count INTEGER NOT NULL,
+           PRIMARY KEY (hour, code)) WITHOUT ROWID""",
+        """CREATE TABLE breakers (target TEXT PRIMARY KEY, failures INTEGER NOT NULL, reason TEXT NOT NULL,
+           retry_at REAL) WITHOUT ROWID""",
+    ),
+)
+# Not a migration: earlier releases ignore this table, but would refuse a new version after a rollback
+RECORDS_TABLE = """CREATE TABLE IF NOT EXISTS records (id INTEGER PRIMARY KEY, kind TEXT NOT NULL, name TEXT NOT NULL,
+    value TEXT NOT NULL, UNIQUE (kind, name))"""
+NAME, DAMAGED = "state of a node", "stop the node and move the file aside: the node will create a new one"
+EPOCH = "cluster_epoch"  # a name in node_meta; its value never decreases
+MINUTE_S, HOUR_S = 60, 3600
+SAMPLES_S = 48 * HOUR_S  # how long samples are kept
+REFUSALS_S = 7 * 24 * HOUR_S
+AHEAD_S = 2 * HOUR_S  # rows that are further ahead than this come from a clock that was set back since
+CODES_MAX = 100  # per hour; further ones count as OTHER
+OTHER = "other"
+COUNT_MAX = 1 << 40  # of refusals that are added at once
+FACTS_MAX = 256
+NAME_CHARS_MAX = 100
+VALUE_BYTES_MAX = 1 << 16  # of a metadata value as JSON
+TIME_MAX = 1e12  # unix seconds
+BUSY_S = 5.0  # wait for a lock, which only a person who inspects the file should hold
+
+Json = bool | int | float | str | list["Json"] | dict[str, "Json"] | None
+StoreAction = Callable[[sqlite3.Connection], None]
+
+
+@dataclass(frozen=True, slots=True)
+class ResourceSample:
+    """Free resources and load of the machine in one minute."""
+
+    at: float  # unix seconds
+    disk_free_bytes: int
+    memory_free_bytes: int
+    cpu_percent: float
+    gpus: int = 0  # that could be used
+    gpu_memory_free_bytes: int | None = None  # sum over the GPUs
+    gpu_busy_percent: float | None = None  # average over the GPUs
+
+    @classmethod
+    def of(cls, found: ResourceSnapshot, at: float) -> "ResourceSample":
+        """Make a sample from the resources measured at a time."""
+        working = [gpu for gpu in found.gpus.devices if not gpu.trouble]
+        free = [gpu.memory_free_bytes for gpu in working if gpu.memory_free_bytes is not None]
+        busy = [gpu.busy_percent for gpu in working if gpu.busy_percent is not None]
+        return cls(
+            at,
+            found.disk_free_bytes,
+            found.memory_free_bytes,
+            found.cpu_percent,
+            len(working),
+            sum(free) if free else None,
+            sum(busy) / len(busy) if busy else None,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class RefusedRequestCount:
+    """How many requests the node refused with one error code in one hour."""
+
+    hour: int  # it begins at 3600 times this, in unix seconds
+    code: str
+    count: int
+
+
+class NodeStore:
+    """The file with the local state. Every call may block on the disk and raise StorageError."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._connection: sqlite3.Connection | None = None
+
+    def open(self) -> str:
+        """Open the file, creating or migrating it if necessary; return a warning for people, or ""."""
+        make_folder(self.path.parent)
+        with translate_sqlite_errors(self.path, NAME, DAMAGED):
+            try:
+                self._connect()
+            except sqlite3.OperationalError:
+                self.close()
+                raise
+            except sqlite3.DatabaseError as error:
+                self.close()
+                aside = self._move_damaged_file()
+                self._connect()
+                return f"{self.path}: damaged ({error}); moved to {aside.name} and replaced by a new one"
+            except BaseException:
+                self.close()
+                raise
+        return ""
+
+    def run_transaction(self, actions: Sequence[StoreAction]) -> None:
+        """Run the actions in one transaction: all are on the disk when this returns, none when it raises.
+
+        InvalidArgumentError or PreconditionError when one of the actions is not allowed.
+        """
+        connection = self._require_connection()
+        with translate_sqlite_errors(self.path, NAME, DAMAGED):
+            connection.execute("BEGIN IMMEDIATE")
+            try:
+                for action in actions:
+                    action(connection)
+                connection.execute("COMMIT")
+            except BaseException as error:
+                if connection.in_transaction:  # when the disk is full SQLite has rolled back automatically
+                    connection.execute("ROLLBACK")
+                if isinstance(error, OverflowError | ValueError | sqlite3.InterfaceError):
+                    raise InvalidArgumentError(f"{self.path}: cannot be saved: {error}") from error
+                raise
+
+    def read_metadata(self) -> dict[str, Json]:
+        """All metadata by name: the table node_meta."""
+        try:
+            return {name: json.loads(value) for name, value in self._query("SELECT name, value FROM node_meta")}
+        except (ValueError, TypeError) as error:
+            raise StorageError(
+                f"{self.path}: damaged: a stored value is not valid JSON ({error}); {DAMAGED}"
+            ) from error
+
+    def read_highest_epoch(self) -> int:
+        """The highest epoch that was ever seen, 0 before the first."""
+        rows = self._query("SELECT CAST(value AS INTEGER) FROM node_meta WHERE name = ?", EPOCH)
+        return int(rows[0][0]) if rows else 0
+
+    def read_resource_samples(self, since: float) -> tuple[ResourceSample, ...]:
+        """Samples since a time (unix seconds), the oldest first."""
+        rows = self._query("SELECT * FROM resource_samples WHERE at >= ? ORDER BY minute", since)
+        return tuple(ResourceSample(*columns) for _minute, *columns in rows)
+
+    def read_refusals(self) -> tuple[RefusedRequestCount, ...]:
+        """How many requests were refused, by hour and error code."""
+        return tuple(RefusedRequestCount(*row) for row in self._query("SELECT hour, code, count FROM refusals"))
+
+    def read_breakers(self) -> tuple[StoredCircuit, ...]:
+        """The stored states of the circuit breakers."""
+        rows = self._query("SELECT target, failures, reason, retry_at FROM breakers")
+        return tuple(StoredCircuit(*row) for row in rows)
+
+    def read_records(self, kind: str) -> dict[str, str]:
+        """The records of one kind by name, in the order in which they were written."""
+        if not self._query("SELECT 1 FROM sqlite_master WHERE name = 'records'"):
+            return {}
+        return dict(self._query("SELECT name, value FROM records WHERE kind = ? ORDER BY id", kind))
+
+    def close(self) -> None:
+        """Close the file. Idempotent."""
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            with suppress(sqlite3.Error):  # everything that was acknowledged is on the disk
+                connection.close()
+
+    def _query(self, query: str, *parameters: object) -> list[Any]:
+        with translate_sqlite_errors(self.path, NAME, DAMAGED):
+            return self._require_connection().execute(query, parameters).fetchall()
+
+    def _require_connection(self) -> sqlite3.Connection:
+        if self._connection is None:
+            raise StorageError(f"{self.path} is not open")
+        return self._connection
+
+    def _connect(self) -> None:
+        """Open and check; sqlite3.DatabaseError for a file that is damaged."""
+        self._connection = connection = connect(self.path, BUSY_S)
+        (owner,) = connection.execute("PRAGMA application_id").fetchone()
+        (version,) = connection.execute("PRAGMA user_version").fetchone()
+        (tables,) = connection.execute("SELECT count(*) FROM sqlite_master").fetchone()
+        if owner != APPLICATION_ID and (owner or version or tables):
+            raise StorageError(f"{self.path} belongs to another program; {DAMAGED}")
+        if version > len(MIGRATIONS):
+            raise StorageError(
+                f"{self.path} has format version {version}, but this program supports {len(MIGRATIONS)}: use the "
+                "program that wrote it, or move the file aside; the node can run without its contents"
+            )
+        results = [str(row[0]) for row in connection.execute("PRAGMA quick_check(1)")]
+        if results != ["ok"]:
+            raise sqlite3.DatabaseError(" ".join(results))
+        connection.execute("PRAGMA journal_mode = WAL")
+        self._migrate(connection, version)
+
+    def _migrate(self, connection: sqlite3.Connection, version: int) -> None:
+        """Apply all missing migrations, or none."""
+        if version == len(MIGRATIONS):
+            return
+        connection.execute("BEGIN IMMEDIATE")
+        for statements in MIGRATIONS[version:]:
+            for statement in statements:
+                connection.execute(statement)
+        connection.execute(f"PRAGMA application_id = {APPLICATION_ID}")
+        connection.execute(f"PRAGMA user_version = {len(MIGRATIONS)}")
+        connection.execute("COMMIT")
+
+    def _move_damaged_file(self) -> Path:
+        """Rename the damaged file and its WAL files, replacing the one that was set aside before."""
+        aside = self.path.with_name(f"{self.path.name}.damaged")
+        for part in ("-wal", "-shm"):
+            with suppress(FileNotFoundError):
+                os.replace(f"{self.path}{part}", f"{aside}{part}")
+        self.path.replace(aside)
+        return aside
+
+
+def put_metadata_action(facts: Mapping[str, Json]) -> StoreAction:
+    """Return an action that stores metadata by name; None deletes an entry. InvalidArgumentError for invalid ones."""
+    texts = {name: _encode_value(name, value) for name, value in facts.items()}
+
+    def act(connection: sqlite3.Connection) -> None:
+        for name, text in texts.items():
+            if text is None:
+                connection.execute("DELETE FROM node_meta WHERE name = ?", (name,))
+                continue
+            connection.execute(
+                "INSERT INTO node_meta VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = "
+                "CASE WHEN ?1 = ?3 THEN max(CAST(value AS INTEGER), CAST(?2 AS INTEGER)) ELSE ?2 END",
+                (name, text, EPOCH),
+            )
+        (count,) = connection.execute("SELECT count(*) FROM node_meta").fetchone()
+        if count > FACTS_MAX:
+            raise PreconditionError(f"a node's local database can hold at most {FACTS_MAX} entries; delete some")
+
+    return act
+
+
+def put_sample_action(sample: ResourceSample) -> StoreAction:
+    """Return a database action that stores the machine's load and free memory; the last sample of a minute is kept."""
+    if not 0 <= sample.at < TIME_MAX:
+        raise InvalidArgumentError(f"a sample's time must be in unix seconds, not {sample.at}")
+    minute = int(sample.at // MINUTE_S)
+
+    def act(connection: sqlite3.Connection) -> None:
+        connection.execute(
+            "INSERT OR REPLACE INTO resource_samples VALUES (?, ?, ?, ?, ?, ?, ?, ?)", (minute, *astuple(sample))
+        )
+        connection.execute(
+            "DELETE FROM resource_samples WHERE at < ? OR at > ?", (sample.at - SAMPLES_S, sample.at + AHEAD_S)
+        )
+
+    return act
+
+
+def count_refusals_action(code: str, count: int, at: float) -> StoreAction:
+    """Return a database action that adds `count` to the requests refused with this error code in the hour of `at`."""
+    hour, name = int(at // HOUR_S), code[:NAME_CHARS_MAX]
+    if not 0 < count <= COUNT_MAX:
+        raise InvalidArgumentError(f"the number of refused requests must be from 1 to {COUNT_MAX}, not {count}")
+
+    def act(connection: sqlite3.Connection) -> None:
+        others = {row[0] for row in connection.execute("SELECT code FROM refusals WHERE hour = ?", (hour,))} - {OTHER}
+        known = name if name in others or len(others) < CODES_MAX else OTHER
+        connection.execute(
+            "INSERT INTO refusals VALUES (?, ?, ?) "
+            "ON CONFLICT (hour, code) DO UPDATE SET count = count + excluded.count",
+            (hour, known, count),
+        )
+        first, last = int((at - REFUSALS_S) // HOUR_S), int((at + AHEAD_S) // HOUR_S)
+        connection.execute("DELETE FROM refusals WHERE hour < ? OR hour > ?", (first, last))
+
+    return act
+
+
+def put_breakers_action(rows: Iterable[StoredCircuit]) -> StoreAction:
+    """Return a database action that replaces the stored states of the circuit breakers."""
+    values = [astuple(row) for row in rows]
+
+    def act(connection: sqlite3.Connection) -> None:
+        connection.execute("DELETE FROM breakers")
+        connection.executemany("INSERT INTO breakers VALUES (?, ?, ?, ?)", values)
+
+    return act
+
+
+def put_records_action(kind: str, records: Mapping[str, str | None]) -> StoreAction:
+    """Return a database action that stores records by name; None deletes one. The caller bounds their number."""
+
+    def act(connection: sqlite3.Connection) -> None:
+        connection.execute(RECORDS_TABLE)
+        for name, value in records.items():
+            connection.execute("DELETE FROM records WHERE kind = ? AND name = ?", (kind, name))
+            if value is not None:
+                connection.execute("INSERT INTO records VALUES (NULL, ?, ?, ?)", (kind, name, value))
+
+    return act
+
+
+def _encode_value(name: str, value: Json) -> str | None:
+    if not 0 < len(name) <= NAME_CHARS_MAX:
+        raise InvalidArgumentError(
+            f"a node database entry's name must be 1 to {NAME_CHARS_MAX} characters long; got {name[:60]!r}"
+        )
+    if name == EPOCH and (isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < 1 << 62):
+        raise InvalidArgumentError(f"{EPOCH} must be a whole number of at least 0, not {value!r}"[:200])
+    if value is None:
+        return None
+    try:
+        text = json.dumps(value, allow_nan=False, sort_keys=True)
+    except (TypeError, ValueError, RecursionError) as error:
+        raise InvalidArgumentError(f"the node database entry {name} cannot be stored as JSON: {error}") from None
+    if len(text) > VALUE_BYTES_MAX:
+        raise InvalidArgumentError(
+            f"the node database entry {name} is {len(text)} bytes; the maximum is {VALUE_BYTES_MAX}"
+        )
+    return text

@@ -1,0 +1,124 @@
+"""PromotionTicket: a request to promote a net, as every node finds it in the replicated state.
+
+The number of a ticket is derived from the digest of its net, so it outlives a leader, and no two nets share one.
+"""
+
+from collections.abc import Mapping
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated
+
+from pydantic import Field
+
+from managers.promotion.net_importer import model_path_for_digest
+from managers.promotion.results_and_gauntlet_plans import PromotionResult, build_result
+from managers.state.cluster_state import ClusterState
+from managers.state.records.base import Count, StateRecord, Text
+from managers.state.records.learners import Learner, NetRecord, NetStatus
+from managers.state.records.tasks import GauntletTask
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.registry.promotion_policy import FORCED_PREFIX
+
+PATH_CHARS_MAX = 4096  # as on Linux; every status shows it
+DIGITS = 12  # of a digest, in the number of its ticket: JavaScript keeps such a number exact
+NUMBER_MIN = 16**DIGITS
+
+ModelPath = Annotated[str, Field(max_length=PATH_CHARS_MAX)]
+
+
+class PromotionRequest(StateRecord):
+    """A request to promote a net."""
+
+    model_path: ModelPath
+    board_type: str
+    num_players: int
+    gauntlet_games: Annotated[int, Field(ge=1, le=1_000_000)] | None = None
+    force: bool = False
+    reason: Text = ""  # for a forced promotion
+
+    @staticmethod
+    def from_key(key: ConfigKey, model_path: str | Path, **more: object) -> "PromotionRequest":
+        """The request for a net of this configuration."""
+        where = {"model_path": str(model_path), "board_type": key.board_type, "num_players": key.players}
+        return PromotionRequest.model_validate({**where, **more})
+
+    @property
+    def config_key(self) -> ConfigKey:
+        """The configuration that the net is for; RulesError if it is unknown."""
+        return ConfigKey(self.board_type, self.num_players)
+
+
+class TicketStatus(StrEnum):
+    """The stages of a promotion request."""
+
+    WAITING = "waiting"
+    WORKING = "working"
+    DONE = "done"
+
+
+class PromotionTicket(StateRecord):
+    """A numbered promotion request with its progress and result."""
+
+    number: Count
+    request: PromotionRequest
+    progress: TicketStatus = TicketStatus.WAITING
+    result: PromotionResult | None = None
+    error: Text = ""  # why no result exists
+
+
+def ticket_number(sha256: str) -> int:
+    """The number of a net's ticket: 1 and the first digits of its digest, read as a hexadecimal number.
+
+    It has 15 decimal digits, so earlier leaders, which count their requests, never mistake it for one of theirs.
+    """
+    return int(f"1{sha256[:DIGITS]}", 16)
+
+
+def find_ticket_net(state: ClusterState, number: int) -> tuple[Learner, NetRecord] | None:
+    """The net whose ticket has this number, with its configuration; None if the state has none."""
+    nets = ((learner, net) for learner in state.learners.values() for net in learner.nets.values())
+    return next((it for it in nets if ticket_number(it[1].sha256) == number), None)
+
+
+def build_ticket(state: ClusterState, learner: Learner, net: NetRecord) -> PromotionTicket:
+    """The ticket of a net: done once its latest gauntlet or promotion has an outcome that counts."""
+    request = _rebuild_request(state, learner, net)
+    ticket = PromotionTicket(number=ticket_number(net.sha256), request=request, progress=TicketStatus.WORKING)
+    if net.status is NetStatus.CANDIDATE or (net.status is NetStatus.PASSED and net.against == learner.champion):
+        return ticket
+    return ticket.model_copy(update={"progress": TicketStatus.DONE, "result": build_result(state, learner, net)})
+
+
+def _rebuild_request(state: ClusterState, learner: Learner, net: NetRecord) -> PromotionRequest:
+    """The latest request for a net, as far as the state shows it."""
+    key, path = ConfigKey.parse(learner.game), model_path_for_digest(net.sha256)
+    promotions = [reign for reign in learner.reigns if reign.sha256 == net.sha256 and reign.kind != "rollback"]
+    if net.status is NetStatus.PROMOTED and promotions and promotions[-1].kind == "manual":
+        reason = promotions[-1].reason.removeprefix(FORCED_PREFIX)
+        return PromotionRequest.from_key(key, path, force=True, reason=reason)
+    for job in (
+        *state.jobs.active_for_game(learner.game, "gauntlet"),
+        state.jobs.find_finished_gauntlet(net.sha256, net.gauntlet),
+    ):
+        if job is not None and isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256:
+            return PromotionRequest.from_key(key, path).model_copy(update={"gauntlet_games": job.task.form.games})
+    return PromotionRequest.from_key(key, path)
+
+
+def list_tickets(
+    state: ClusterState, most: int, accepted: Mapping[int, PromotionTicket]
+) -> tuple[PromotionTicket, ...]:
+    """The latest tickets, newest first: those that this leader has `accepted`, then the others in the state."""
+    requested = [
+        (job.queued_at, job.game, job.task.candidate)
+        for job in (*state.jobs.finished.values(), *state.jobs.active.values())
+        if isinstance(job.task, GauntletTask) and job.task.form.asked and not job.task.form.dry_run
+    ]
+    forced = [
+        (reign.at, learner.game, reign.sha256)
+        for learner in state.learners.values() for reign in learner.reigns if reign.kind == "manual"
+    ]  # fmt: skip
+    latest = dict.fromkeys((game, sha256) for _, game, sha256 in sorted(requested + forced, reverse=True))
+    nets = [(state.learner(game), state.learner(game).nets.get(sha256)) for game, sha256 in tuple(latest)[:most]]
+    recorded = (build_ticket(state, learner, net) for learner, net in nets if net is not None)
+    return (*accepted.values(), *(ticket for ticket in recorded if ticket.number not in accepted))[:most]

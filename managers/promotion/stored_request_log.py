@@ -1,0 +1,102 @@
+"""RequestLog: the promotion requests that this node has received, as they were sent.
+
+The replicated state records the effect of a request, but neither the path that named the net nor the order of requests.
+The log is stored (docs/formats/promotion-requests.md), so that a position means the same request after a restart.
+"""
+
+import asyncio
+import logging
+from pathlib import Path
+from typing import Literal
+
+from pydantic import ValidationError
+
+from managers.promotion.request_tickets import PromotionTicket, TicketStatus
+from managers.state.records.base import StateRecord
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
+
+ENTRIES_MAX = 100  # the latest ones
+BYTES_MAX = 1 << 24
+
+logger = logging.getLogger(__name__)
+
+
+class _StoredLog(StateRecord):
+    format: Literal["ringrift.promotion-requests/1"] = "ringrift.promotion-requests/1"
+    requests: dict[int, PromotionTicket]
+
+
+class RequestLog:
+    """Remembers the latest requests; only in memory until `open` succeeds."""
+
+    def __init__(self) -> None:
+        self.accepted: dict[int, PromotionTicket] = {}  # as the leader, by position from 1
+        self.saved_position = 0  # the highest one on disk
+        self._paths: dict[int, str] = {}  # by ticket number, also of forwarded requests
+        self._file: Path | None = None
+        self._saving = asyncio.Lock()
+
+    @property
+    def last_position(self) -> int:
+        """The position of the latest request; 0 without one."""
+        return max(self.accepted, default=0)
+
+    async def open(self, file: Path) -> None:
+        """Load the stored log. An unreadable one is left alone, so that its positions are not given out again."""
+        try:
+            self.accepted = await asyncio.to_thread(_read_log, file)
+        except (StorageError, ValidationError):
+            logger.warning("%s cannot be read, so promotion requests get long numbers; delete it to start again", file)
+            return
+        self._file, self.saved_position = file, self.last_position
+        self._paths = {ticket.number: ticket.request.model_path for ticket in self.accepted.values()}
+
+    async def add(self, ticket: PromotionTicket, previous: PromotionTicket | None) -> int:
+        """Log a request and return its position; if the net's `previous` ticket is done, earlier requests keep it."""
+        if previous is not None and previous.progress is TicketStatus.DONE:
+            for position, earlier in self.accepted.items():
+                if earlier.number == ticket.number and earlier.progress is not TicketStatus.DONE:
+                    self.accepted[position] = previous.model_copy(update={"request": earlier.request})
+        position = self.last_position + 1
+        self.accepted[position] = ticket
+        self.accepted.pop(position - ENTRIES_MAX, None)
+        self.remember_path(ticket.number, ticket.request.model_path)
+        if self._file is not None:
+            try:
+                async with self._saving:
+                    await asyncio.to_thread(_write_log, self._file, dict(self.accepted))
+                    self.saved_position = position
+            except StorageError as error:
+                logger.warning("a promotion request gets a long number, because it could not be logged: %s", error)
+        return position
+
+    def latest_positions(self, after: int) -> dict[int, int]:
+        """The position of the latest request for each ticket number, newest first; only those above `after`."""
+        latest: dict[int, int] = {}
+        for position, ticket in reversed(self.accepted.items()):
+            if position > after:
+                latest.setdefault(ticket.number, position)
+        return latest
+
+    def remember_path(self, number: int, model_path: str) -> None:
+        """Remember a path across elections: clients of 0.3 submit a request again if its path changes."""
+        self._paths.pop(number, None)
+        self._paths[number] = model_path
+        if len(self._paths) > ENTRIES_MAX:
+            del self._paths[next(iter(self._paths))]
+
+    def with_original_model_path(self, ticket: PromotionTicket, number: int) -> PromotionTicket:
+        """The ticket with the path in this node's latest request for the net with this ticket number."""
+        path = self._paths.get(number, ticket.request.model_path)
+        return ticket.model_copy(update={"request": ticket.request.model_copy(update={"model_path": path})})
+
+
+def _read_log(file: Path) -> dict[int, PromotionTicket]:
+    return _StoredLog.model_validate_json(read_bounded(file, BYTES_MAX)).requests if exists(file) else {}
+
+
+def _write_log(file: Path, requests: dict[int, PromotionTicket]) -> None:
+    make_folder(file.parent)
+    write_atomic(file, _StoredLog(requests=requests).model_dump_json().encode())
+    fsync_folder(file.parent)

@@ -1,0 +1,112 @@
+"""Decides which notification is due, by comparing the open incidents with what a receiver already knows; pure.
+
+As in Alertmanager, the nodes share a notification log outside the replicated state, so a new sender neither repeats a
+message nor forgets to resolve it, with or without a quorum.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import Annotated, Literal, NamedTuple
+
+from pydantic import ConfigDict, Field
+
+from managers.report.diagnostics.incident_debouncing import IncidentChange, IncidentTracker, summarize_changes
+from managers.runtime.condition import Condition, Severity, sort_by_severity
+from managers.state.printable_line import one_line
+from managers.state.records.base import Name, StateRecord, Time
+
+NOTIFY_AFTER_S = 45.0  # for which a condition must hold; with the sender's group wait, about a minute
+BURST = 4  # messages about one type of condition within WINDOW_S, after which they are THROTTLED_S apart
+WINDOW_S = 6 * 3600.0
+THROTTLED_S = 1800.0
+TEXT_MAX = 2000  # characters; chat services refuse long messages
+TOPICS_MAX = 500
+UNLOGGED = {"detail": "", "remedy": ""}  # a resolution does not repeat these
+
+NotificationKind = Literal["trouble", "champion", "test"]
+Delay = Callable[[Condition], float | None]  # for how long a condition must hold; None: it is never sent
+
+
+class NotificationLogEntry(StateRecord):
+    """What a receiver knows about one topic: a type of condition, or the champion of a game."""
+
+    model_config = ConfigDict(extra="ignore")  # later releases may add fields
+
+    at: Time = 0.0  # of two entries, the later one wins
+    firing: tuple[Condition, ...] = ()
+    sent_at: tuple[Time, ...] = ()  # the latest BURST messages
+
+
+NotificationLog = Annotated[dict[Name, NotificationLogEntry], Field(max_length=TOPICS_MAX)]  # by topic
+
+
+class Notification(NamedTuple):
+    """A message, and the log entries that record its delivery."""
+
+    kind: NotificationKind
+    text: str
+    entries: NotificationLog
+
+
+def merge_notification_logs(own: NotificationLog, other: NotificationLog) -> NotificationLog:
+    """The later entry of each topic."""
+    return own | {topic: entry for topic, entry in other.items() if topic not in own or entry.at > own[topic].at}
+
+
+def plan_notifications(now: float, tracker: IncidentTracker, log: NotificationLog, delay: Delay) -> list[Notification]:
+    """At most one message with all new incidents, and one with all resolved ones, to be sent in this order."""
+    notifications, raised = [], _find_unsent_incidents(now, tracker, log, delay)
+    for changes in (raised, list(_find_resolved_incidents(now, tracker, log))):
+        if changes:
+            text = one_line(" ".join(dict.fromkeys(text for _, text in summarize_changes(changes))), TEXT_MAX)
+            entries = _build_log_entries(now, log, changes)
+            notifications.append(Notification("trouble", text, entries))
+            log = log | entries
+    return notifications
+
+
+def _find_unsent_incidents(
+    now: float, tracker: IncidentTracker, log: NotificationLog, delay: Delay
+) -> list[IncidentChange]:
+    """Once one incident is due, younger ones join its message: they often have the same cause."""
+    notified = {condition.key: condition.severity for entry in log.values() for condition in entry.firing}
+    unsent, is_due = [], False
+    for key, condition in tracker.open.items():
+        if condition.severity is Severity.INFO or notified.get(key) in {condition.severity, Severity.CRITICAL}:
+            continue
+        delay_s, active_s = delay(condition), tracker.active_duration_s(key)
+        if delay_s is not None and active_s and not _is_throttled(now, log.get(condition.type)):
+            unsent.append(condition)
+            is_due |= active_s >= delay_s
+    return [IncidentChange("raised", condition) for condition in sort_by_severity(unsent)] if is_due else []
+
+
+def _find_resolved_incidents(now: float, tracker: IncidentTracker, log: NotificationLog) -> Iterator[IncidentChange]:
+    for entry in log.values():
+        closed = [
+            IncidentChange(outcome, condition)
+            for condition in entry.firing
+            if (outcome := tracker.resolution(condition.key)) is not None and outcome != "handed_over"
+        ]
+        if len(closed) == len(entry.firing) or not _is_throttled(now, entry):
+            yield from closed
+
+
+def _is_throttled(now: float, entry: NotificationLogEntry | None) -> bool:
+    if entry is None or len(entry.sent_at) < BURST:
+        return False
+    return now - entry.sent_at[0] < WINDOW_S and abs(now - entry.sent_at[-1]) < THROTTLED_S
+
+
+def _build_log_entries(now: float, log: NotificationLog, changes: Iterable[IncidentChange]) -> NotificationLog:
+    by_topic: dict[str, list[IncidentChange]] = {}
+    for change in changes:
+        by_topic.setdefault(change.condition.type.value, []).append(change)
+    entries = {}
+    for topic, group in by_topic.items():
+        previous, changed = log.get(topic, NotificationLogEntry()), {condition.key for _, condition in group}
+        firing = [condition for condition in previous.firing if condition.key not in changed]
+        firing += [condition.model_copy(update=UNLOGGED) for change, condition in group if change == "raised"]
+        sent_at = (*previous.sent_at, now)[-BURST:] if firing else previous.sent_at
+        # The previous sender's clock may be ahead
+        entries[topic] = NotificationLogEntry(at=max(now, previous.at + 0.001), firing=tuple(firing), sent_at=sent_at)
+    return entries

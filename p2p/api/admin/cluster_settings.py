@@ -1,0 +1,213 @@
+"""Handlers that show and change the cluster-wide settings.
+
+GET  /config/cluster
+GET  /config/history
+POST /admin/config         {"set": {"training.steps": 1500}, "unset": ["seed"]}
+POST /admin/config/undo    {"undo": 7}
+POST /admin/config/games   {"action": "pause", "game": "hex8_2p"}
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from typing import Protocol
+
+from aiohttp import web
+
+from managers.deciders.settings_patch_planner import drop_redundant, settings_patch_for_game, settings_patch_for_undo
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import ChangeSettings, CommandPayload
+from managers.state.records.cluster_settings_revisions import ClusterSettings, SettingsChangeSource
+from managers.state.schema import NotFinalizedError, require_schema
+from p2p.api.admin.halt_and_daemons import ADMIN
+from p2p.api.auth_middleware import PRINCIPAL
+from p2p.api.leader_forwarder import FORWARDED_BY, ForwardedBodyRewriters
+from p2p.api.node_facade import NodeFacade
+from p2p.api.schemas import cluster_settings as records
+from p2p.auth.principals import Principal
+from p2p.transport.client.errors import parse_error_body
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
+from ringrift_core.config.cluster_settings_patch import (
+    SettingsPatch,
+    Values,
+    cluster_values,
+    effective_values,
+    explicitly_set_values,
+    parse_patch,
+    validate_patch,
+)
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import DEFAULT
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_catalog import all_settings
+from ringrift_core.game.config_key import ConfigKey
+
+CONFLICT = "revision_conflict"
+
+PatchPlanner = Callable[[ClusterSettings], SettingsPatch]
+
+
+class StartupSettings(Protocol):
+    """The cluster-wide values with which this node was started (p2p/node/push_settings_to_cluster.py)."""
+
+    explicit: Values
+    ignored: Values | None
+
+
+class SettingsApi:
+    """The handlers of the settings routes."""
+
+    def __init__(self, node: NodeFacade, local_values: StartupSettings) -> None:
+        self._node, self._local_values = node, local_values
+        self._write_lock = asyncio.Lock()  # concurrent requests build on each other instead of conflicting
+
+    @property
+    def handlers(self) -> Handlers:
+        """The handlers, by route."""
+        return {
+            "GET /config/cluster": self._get_settings,
+            "GET /config/history": self._get_history,
+            "POST /admin/config": self._change_settings,
+            "POST /admin/config/undo": self._undo_revision,
+            "POST /admin/config/games": self._apply_game_action,
+        }
+
+    async def _get_settings(self, request: web.Request) -> web.Response:
+        try:
+            revision, reason = _require_stored_settings(self._node.state).revision, ""
+        except (NotFinalizedError, RequestError) as error:
+            revision, reason = 0, str(error)
+        ignored, sources = self._local_values.ignored, self._node.setting_sources
+        if request[PRINCIPAL] is Principal.VIEWER:  # sources name files on this machine
+            sources = dict.fromkeys(explicitly_set_values(self._node.settings), "set")
+        return json_response(
+            records.ClusterConfig(
+                revision=revision,
+                writable=not reason,
+                reason=reason,
+                settings=_describe_settings(self._node.settings, sources),
+                local=dict(self._local_values.explicit),
+                ignored=None if ignored is None else tuple(ignored),
+            )
+        )
+
+    async def _get_history(self, _request: web.Request) -> web.Response:
+        entries = (
+            records.ConfigRevision(
+                **dict(revision.origin),
+                at=revision.at,
+                reason=revision.reason,
+                changes=_list_changes(revision.before, revision.after),
+            )
+            for revision in reversed((self._node.state.settings or ClusterSettings()).history)
+        )
+        return json_response(records.ConfigHistory(revisions=tuple(entries)))
+
+    async def _change_settings(self, request: web.Request) -> web.Response:
+        body = await parse_request_body(request, records.ConfigChangeRequest)
+        return await self.apply_change(
+            request, body, lambda settings: parse_patch(settings.values, body.set, body.unset, prune=body.prune)
+        )
+
+    async def _undo_revision(self, request: web.Request) -> web.Response:
+        body = await parse_request_body(request, records.UndoRevisionRequest)
+        number = _require_stored_settings(self._node.state).revision if body.undo is None else body.undo
+        body = body.model_copy(update={"reason": body.reason or f"reverts revision {number}"})
+        return await self.apply_change(
+            request, body, lambda settings: settings_patch_for_undo(settings, number), SettingsChangeSource.UNDO
+        )
+
+    async def _apply_game_action(self, request: web.Request) -> web.Response:
+        body = await parse_request_body(request, records.GameListChangeRequest)
+        game = str(ConfigKey.parse_typed(body.game))
+        node = self._node
+        return await self.apply_change(
+            request, body, lambda _: settings_patch_for_game(node.settings, body.action, game)
+        )
+
+    async def apply_change(
+        self,
+        request: web.Request,
+        body: records.SettingsWriteBase,
+        plan: PatchPlanner,
+        source: SettingsChangeSource = SettingsChangeSource.SET,
+        wrap: Callable[[ChangeSettings], CommandPayload] = lambda change: change,
+    ) -> web.Response:
+        """Validate and make the change that `plan` returns; `wrap` makes it a part of another command."""
+        async with self._write_lock:
+            settings = _require_stored_settings(self._node.state)
+            if body.revision not in {None, settings.revision}:
+                text = f"the settings are at revision {settings.revision}, not {body.revision}; review them and retry"
+                raise RequestError(text, 409, code=CONFLICT)
+            try:
+                patch = drop_redundant(settings, validate_patch(settings.values, plan(settings)))
+            except ConfigError as error:
+                raise RequestError(str(error)) from None
+            changed = patch != SettingsPatch() and not body.dry_run
+            if changed:
+                command = ChangeSettings(
+                    expected=settings.revision,
+                    values=dict(patch.values),
+                    unset=patch.unset,
+                    by=self._describe_author(request),
+                    source=source,
+                    reason=body.reason,
+                )
+                result = await self._node.local.write(wrap(command))
+                if not result.accepted:
+                    raise RequestError(f"nothing was changed: {result.reason}; try again", 409, code=CONFLICT)
+        changes = _list_changes(settings.select_values((*patch.values, *patch.unset)), patch.values)
+        revision = settings.revision + changed
+        response = records.ConfigChangeResult(changed=changed, revision=revision, dry_run=body.dry_run, changes=changes)
+        return json_response(response)
+
+    def _describe_author(self, request: web.Request) -> str:
+        """All admins share one token, so the history names the node that received the request."""
+        node = request.headers.get(FORWARDED_BY)
+        return f"{ADMIN} at {node if node in self._node.state.members else self._node.local.name}"
+
+
+def settings_old_leader_errors(node: NodeFacade) -> Mapping[str, ForwardedBodyRewriters]:
+    """Before finalization the leader may lack these routes; replace its "not found" with what to do."""
+
+    async def explain(content: bytes) -> bytes:
+        if (fault := parse_error_body(content)) is not None and fault.code == "not_found":
+            _require_stored_settings(node.state)
+        return content
+
+    paths = ("config", "config/undo", "config/games", "experiments")
+    return {f"POST /admin/{path}": ForwardedBodyRewriters(error=explain) for path in paths}
+
+
+def _require_stored_settings(state: ClusterState) -> ClusterSettings:
+    require_schema(state.schema_version, ClusterSettings.SINCE, "changing the settings of a running cluster")
+    if state.settings is None:
+        raise RequestError("the leader has not stored the cluster's initial settings yet; try again", 503)
+    return state.settings
+
+
+def _describe_settings(settings: Settings, provenance: Mapping[str, str]) -> tuple[records.ClusterSetting, ...]:
+    values, explicit, defaults = cluster_values(settings), explicitly_set_values(settings), effective_values({})
+    return tuple(
+        records.ClusterSetting(
+            key=key,
+            value=values[key],
+            default=defaults[key],
+            is_set=key in explicit,
+            source=provenance.get(key, DEFAULT),
+            allowed=setting.allowed,
+            meaning=setting.meaning,
+            types=tuple(sorted(setting.types)),
+            choices=setting.choices,
+        )
+        for key, setting in all_settings().items()
+        if key in values
+    )
+
+
+def _list_changes(before: Values, after: Values) -> tuple[records.SettingChange, ...]:
+    old, new = effective_values(before), effective_values(after)
+    return tuple(
+        records.SettingChange(key=key, before=old.get(key), after=new.get(key), is_set=key in after)
+        for key in sorted({*before, *after})
+    )

@@ -1,0 +1,208 @@
+"""Handlers that run a step of the loop on request (selfplay, training, sync, export) and show node rankings.
+
+The node also runs these steps automatically. The requests are for users who do not want to wait (training starts even
+without enough new games), or who want to know what prevents a step. Exported shards are never merged or deleted by
+the node, except by the next export.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Sequence
+
+from aiohttp import web
+
+from managers.deciders.audit.job_trust_and_quarantine import TrustPolicy
+from managers.deciders.scheduling.node_free_capacity import usable_gpus
+from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
+from managers.deciders.scheduling.queue_populator import SELFPLAY_PRIORITY
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.files.file_ref import FileRef
+from managers.files.local_shard_inventory import remove_shard, shard_path
+from managers.machine.node_folder import NodeFolder
+from managers.state.commands import Enqueue
+from managers.state.records.jobs import Job
+from managers.state.schema import require_schema
+from p2p.api.node_facade import NodeFacade
+from p2p.api.public.elo_and_config import parse_choice_param, parse_game_param
+from p2p.api.schemas import pipeline_triggers
+from p2p.api.schemas.requests import EmptyBody, SyncRequest, TrainRequest
+from p2p.api.schemas.responses import QueuedJobResponse, SyncPlanResponse, SyncResponse
+from p2p.file_services.file_exchange import PeerFileExchange
+from p2p.file_services.job_inputs import READY_S, JobInputFetcher
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM_DIGITS
+from ringrift_core.storage import copy_atomic, exists, fsync_folder, make_folder
+
+PROBLEMS_MAX = 10  # in a response
+SHARD_PATTERN = "[0-9a-f]" * STEM_DIGITS + ARRAYS_SUFFIX
+REQUESTED_PRIORITY = SELFPLAY_PRIORITY + 1  # before the loop's selfplay, after all other jobs
+SYNC_WAIT_S = 10.0
+PLANNED_MAX = 1000  # files in a response
+
+
+def shard_export_handlers(node: NodeFacade, inputs: JobInputFetcher) -> Handlers:
+    """The handler, by route."""
+    lock = asyncio.Lock()
+
+    async def export(request: web.Request) -> web.Response:
+        body = await parse_request_body(request, pipeline_triggers.ExportRequest)
+        game = str(ConfigKey(body.board_type, body.num_players))
+        async with asyncio.timeout(READY_S), lock:
+            window, problems = await inputs.fetch_replay_window(game)
+            shards = await asyncio.to_thread(_replace_exported_shards, node.folder, game, window)
+        if not window:
+            problems.append(f"the cluster has counted no games of {game} yet")
+        elif len(shards) < len(window):
+            problems.insert(0, f"{len(window) - len(shards)} of {len(window)} shards are missing; try again")
+        return json_response(
+            pipeline_triggers.ExportResponse(
+                output_path=str(node.folder.exports(game)),
+                shards=len(shards),
+                games=sum(shard.games for shard in shards),
+                samples=sum(shard.rows for shard in shards),
+                problems=tuple(problems[:PROBLEMS_MAX]),
+            )
+        )
+
+    return {"POST /admin/export": export}
+
+
+def _replace_exported_shards(folder: NodeFolder, game: str, window: Sequence[FileRef]) -> list[FileRef]:
+    """Copy the shards that are on this node and return them. They replace the previous export, if there are any."""
+    target, exported = folder.exports(game), dict[str, FileRef]()
+    make_folder(target)
+    for shard in window:
+        arrays = shard_path(folder, game, shard.stem)
+        files = (arrays, arrays.with_suffix(MANIFEST_SUFFIX))  # the manifest last, because it marks a shard as complete
+        if all(exists(target / path.name) or copy_atomic(path, target / path.name) for path in files):
+            exported[shard.stem] = shard
+    for path in target.glob(SHARD_PATTERN):
+        if exported and path.stem not in exported:
+            remove_shard(path)
+    fsync_folder(target)
+    return list(exported.values())
+
+
+def manual_job_handlers(node: NodeFacade) -> Handlers:
+    """The handlers, by route."""
+
+    async def selfplay(request: web.Request) -> web.Response:
+        body = await parse_request_body(request, pipeline_triggers.SelfplayRequest)
+        game = str(ConfigKey(body.board_type, body.num_players))
+        if game not in node.settings.games:
+            raise RequestError(f"this cluster does not train {game}; add it to the setting `games` first", 409)
+        command = _build_selfplay_job(node, game, body.num_games)
+        return await enqueue_job(node, pin_job_to_node(node, command, body.node))
+
+    async def scheduling(request: web.Request) -> web.Response:
+        game = parse_game_param(request) or node.settings.games[0]
+        is_training = parse_choice_param(request, "kind", ("selfplay", "training")) == "training"
+        command = node.build_training_job(game) if is_training else _build_selfplay_job(node, game, 0)
+        return json_response(_preview_node_schedules(node, command))
+
+    async def cleanup(request: web.Request) -> web.Response:
+        await parse_request_body(request, EmptyBody)
+        member = node.state.members.get(node.local.name)
+        if member is None or member.session != node.local.session:  # its state may still lack active jobs
+            raise RequestError("this node is still joining the cluster; try again", 503)
+        removed = await asyncio.to_thread(node.local.jobs.cleanup_completed_jobs, node.state)
+        return json_response(pipeline_triggers.CleanupResponse(removed=removed))
+
+    return {"POST /admin/selfplay": selfplay, "GET /admin/scheduling": scheduling, "POST /admin/jobs/cleanup": cleanup}
+
+
+def pin_job_to_node(node: NodeFacade, command: Enqueue, target: str | None) -> Enqueue:
+    """Pin a job to a node, by default the best one; RequestError if that is unknown or cannot run it."""
+    require_schema(node.state.schema_version, 2, "running a job on a chosen node")
+    chosen = next((ranked for ranked in _rank_nodes_for_job(node, command) if target in {None, ranked.node}), None)
+    if chosen is None:
+        raise RequestError(f"unknown node {target}; `ringrift-p2p nodes` lists them", 404)
+    if chosen.unfit:
+        raise RequestError(f"{chosen.node} cannot run a {command.task.kind} job: {chosen.unfit}", 409)
+    return command.model_copy(update={"pinned_node": chosen.node})
+
+
+async def enqueue_job(node: NodeFacade, command: Enqueue) -> web.Response:
+    """Queue a job and respond with its id."""
+    result = await node.local.write(command)
+    if result.job is None:
+        raise RequestError(result.reason or "it was refused", 409)
+    return json_response(QueuedJobResponse(job=result.job), 202)
+
+
+def _build_selfplay_job(node: NodeFacade, game: str, games: int) -> Enqueue:
+    task = SelfplayScheduler(node.settings).build_task(node.state, game).model_copy(update={"games": games})
+    return Enqueue(task=task, priority=REQUESTED_PRIORITY, attempts_max=node.settings.jobs.attempts_max)
+
+
+def _rank_nodes_for_job(node: NodeFacade, command: Enqueue) -> tuple[RankedNode, ...]:
+    job = Job(id="requested", task=command.task, priority=0, cores=command.cores, attempts_max=1, queued_at=0)
+    trust = TrustPolicy.from_settings(node.settings, node.local.membership.reliability.quarantined)
+    jobs = node.state.jobs.active.values()
+    pinned = Counter(other.pinned_node for other in jobs if other.pinned_node and other.kind == "selfplay")
+    return NodeSelector(node.state, node.local.unfit_nodes, trust).rank_nodes(job, pinned)
+
+
+def _preview_node_schedules(node: NodeFacade, command: Enqueue) -> pipeline_triggers.NodeRankingResponse:
+    scheduler, machines, rows = SelfplayScheduler(node.settings), node.local.machines, []
+    unfit = node.local.unfit_nodes
+    configs = scheduler.pick_config_per_node(node.state, node.clock(), unfit) if node.settings.active_games else {}
+    for ranked in _rank_nodes_for_job(node, command):
+        member = node.state.members[ranked.node]
+        usable = {"gpus": usable_gpus(member, machines.get(member.node)), "cores": member.cores if ranked.parts else 0}
+        targets = scheduler.get_hybrid_job_targets(member.model_copy(update=usable))
+        rows.append(
+            pipeline_triggers.NodeScoreAndPlan(
+                node_id=ranked.node,
+                score=ranked.score,
+                parts=dict(ranked.parts),
+                unfit=ranked.unfit,
+                next_config=configs.get(ranked.node),
+                gpu_jobs=targets.gpu,
+                cpu_jobs=targets.cpu,
+            )
+        )
+    return pipeline_triggers.NodeRankingResponse(nodes=tuple(rows))
+
+
+def file_sync_handlers(exchange: PeerFileExchange) -> Handlers:
+    """The handlers, by route."""
+
+    async def plan(_request: web.Request) -> web.Response:
+        planned = (file for replicator in exchange.replicators for file in replicator.planned_fetches())
+        files = await asyncio.to_thread(lambda: tuple(planned))
+        return json_response(SyncPlanResponse(files=files[:PLANNED_MAX], total=len(files)))
+
+    async def sync(request: web.Request) -> web.Response:
+        what = (await parse_request_body(request, SyncRequest)).what
+        passes = [it.passes for it in exchange.replicators if what in {"all", it.what}]
+        before, done = sum(it.fetched for it in passes), True
+        for it in passes:
+            done &= await it.trigger_and_await_pass(SYNC_WAIT_S / len(passes))
+        return json_response(
+            SyncResponse(
+                done=done,
+                files=sum(it.fetched for it in passes) - before,
+                nodes=tuple(sorted(exchange.live_peers())),
+                problems=tuple(problem for it in passes for problem in it.problems),
+            )
+        )
+
+    return {"GET /admin/sync": plan, "POST /admin/sync": sync}
+
+
+def start_training_handlers(node: NodeFacade) -> Handlers:
+    """The handler, by route."""
+
+    async def train(request: web.Request) -> web.Response:
+        body = await parse_request_body(request, TrainRequest)
+        game, state = str(ConfigKey(body.board_type, body.num_players)), node.state
+        running = next((it for it in state.jobs.active.values() if (it.kind, it.game) == ("training", game)), None)
+        if running is not None:
+            raise RequestError(f"training job {running.id} is in progress; try again when it has finished", 409)
+        command = node.build_training_job(game, body.size, body.node)
+        return await enqueue_job(node, command if body.node is None else pin_job_to_node(node, command, body.node))
+
+    return {"POST /admin/train": train}

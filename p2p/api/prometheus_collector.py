@@ -1,0 +1,252 @@
+"""Computes the Prometheus metrics for each scrape from the node's status and the replicated state.
+
+Counters of games, training runs, promotions and rollbacks come from the replicated state, so they survive restarts.
+Those with a fixed set of labels start at 0 for every label. docs/reference/metrics.md lists all metrics.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import product
+
+from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+from prometheus_client.metrics_core import Metric
+
+from managers.cluster.rented_gpu_waste_meter import WasteCause
+from managers.report.conditions_as_status_lists import CANONICAL
+from managers.report.diagnostics.problems_from_status import has_majority, unschedulable_nodes
+from managers.report.diagnostics.ranked_advice_builder import MEMBER_ROW, build_advice_rows
+from managers.report.status_records import GameStatus, NodeStatus
+from managers.runtime.health import HEALTHY_STATES
+from managers.state.cluster_state import ClusterState
+from managers.state.records.jobs import JobStatus
+from p2p.api.condition_duty_metrics import build_condition_gauge, collect_duty_metrics
+from p2p.api.request_metrics import NO_REQUESTS, RequestCounts
+from ringrift_core.config.schema import BOARD_TYPES
+
+GAMES = tuple(f"{board}_{players}p" for board in BOARD_TYPES for players in (2, 3, 4))
+RUN_OUTCOMES = ("succeeded", "failed", "cancelled", "lost")  # of training runs
+ROLLBACK_TRIGGERS = ("manual", "auto_elo", "auto_error")
+DIGEST_CHARS = 16  # of a net, in labels
+JOB_KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial")
+JOB_STAGES = {JobStatus.QUEUED: "waiting", JobStatus.LEASED: "assigned", JobStatus.RUNNING: "running"}
+PROBLEM_KINDS = (  # how the ids of managers/report/diagnostics/ranked_advice_builder.py begin
+    *("halted", "majority", "failing", "machines", "services", "danger", "gpus"),
+    *("stuck", "regression", "no games", "waits", "missing", "canonical", "held", "doubted", "lost", "waste"),
+    MEMBER_ROW,
+)
+
+
+class NodeMetricsCollector:
+    """Collects the metrics for one scrape."""
+
+    def __init__(
+        self, status: NodeStatus, state: ClusterState, counts: RequestCounts, baselines: Mapping[str, float]
+    ) -> None:
+        self._status = status
+        self._state = state
+        self._counts = counts
+        self._baselines = baselines
+
+    def collect(self) -> Iterator[Metric]:
+        """Every metric with its samples."""
+        yield from self._collect_lifetime_counters()
+        yield from self._collect_game_metrics()
+        yield from self._collect_model_metrics()
+        yield from self._collect_job_metrics()
+        yield from self._collect_member_metrics()
+        yield from self._collect_gpu_efficiency()
+        yield from self._collect_local_metrics()
+        yield from collect_duty_metrics(self._status.duties)
+        yield from self._collect_http_metrics()
+        yield build_condition_gauge(self._status.conditions)
+
+    def _collect_lifetime_counters(self) -> Iterator[Metric]:
+        synced = empty_counter("games_synced", "Total games played by each node.", ("host",))
+        hosts: dict[str, int] = {self._status.node_id: 0}
+        for learner in self._state.learners.values():
+            for node, count in learner.data.items():
+                hosts[node] = hosts.get(node, 0) + count.games
+        for host, games in hosts.items():
+            synced.add_metric([host], games)
+        yield synced
+        runs = empty_counter("training_runs", "Finished training runs, by outcome.", ("config", "status"))
+        for game, end in product(GAMES, RUN_OUTCOMES):
+            runs.add_metric([game, end], self._read_game_tally(game, f"training.{end}"))
+        yield runs
+        promotions = empty_counter("promotion", "Promotions of nets to champion.", ("config",))
+        for game in GAMES:
+            promotions.add_metric([game], self._count_promotions(game))
+        yield promotions
+        rollbacks = empty_counter("model_rollbacks", "Rollbacks of the production net.", ("model_id", "trigger"))
+        for game, trigger in product(GAMES, ROLLBACK_TRIGGERS):
+            rollbacks.add_metric([game, trigger], self._read_game_tally(game, f"rollback.{trigger}"))
+        yield rollbacks
+        decisions = empty_counter("promotion_decisions", "Decisions about candidates.", ("outcome",))
+        decisions.add_metric(["promoted"], sum(self._count_promotions(game) for game in GAMES))
+        decisions.add_metric(["rejected"], sum(self._read_game_tally(game, "verdict.failed") for game in GAMES))
+        decisions.add_metric(["undecided"], sum(self._read_game_tally(game, "verdict.undecided") for game in GAMES))
+        yield decisions
+
+    def _collect_game_metrics(self) -> Iterator[Metric]:
+        games = self._status.games
+        yield labeled_gauge(
+            "data_freshness_hours", "Age of the newest games.", "config", field_by_game(games, "freshness_h")
+        )
+        yield labeled_gauge(
+            "selfplay_games_per_hour", "Recent games per hour.", "config", field_by_game(games, "games_per_h")
+        )
+        losses = ((it.game, it.losses.get("total")) for it in games)
+        yield labeled_gauge("training_loss", "Total validation loss of the latest candidate.", "config", losses)
+
+    def _collect_model_metrics(self) -> Iterator[Metric]:
+        ratings = GaugeMetricFamily(
+            "ringrift_elo_rating", "Current Elo of each net and player.", labels=("model", "config")
+        )
+        best = []
+        for game, learner in self._state.learners.items():
+            known = {it.sha256: learner.rating(it.sha256) for it in learner.ratings}
+            for sha256, rating in known.items():
+                if rating is not None:
+                    ratings.add_metric([sha256[:DIGEST_CHARS], game], rating.elo)
+            best.append((game, max((it.elo for it in known.values() if it is not None), default=None)))
+        yield ratings
+        yield labeled_gauge("best_elo", "Highest current Elo of any net or player.", "config", best)
+        champions = [(it.game, it.champion) for it in self._status.games if it.champion is not None]
+        now = ((game, champion.elo) for game, champion in champions)
+        yield labeled_gauge("production_model_elo", "Current Elo of the champion.", "model_id", now)
+        margins = ((game, champion.elo_margin) for game, champion in champions)
+        yield labeled_gauge("production_model_elo_margin", "95 % margin of the champion's Elo.", "model_id", margins)
+        then = ((game, self._baselines.get(game, champion.elo_at_start)) for game, champion in champions)
+        yield labeled_gauge(
+            "production_model_baseline_elo", "Elo of the champion when it was promoted.", "model_id", then
+        )
+        meaning = "Unix time at which the champion was promoted."
+        since = GaugeMetricFamily(
+            "ringrift_production_model_since_seconds", meaning, labels=("model_id", "version", "how")
+        )
+        for game, champion in champions:
+            since.add_metric([game, f"v{champion.version}", champion.kind], champion.since)
+        yield since
+        paused = ((game.game, int(game.paused)) for game in self._status.games)
+        yield labeled_gauge("game_paused", "1 if the game is paused.", "config", paused)
+
+    def _collect_job_metrics(self) -> Iterator[Metric]:
+        jobs = self._state.jobs.active.values()
+        found = Counter((job.kind, job.status) for job in jobs)
+        by_stage = GaugeMetricFamily("ringrift_jobs", "Jobs that have not finished.", labels=("kind", "stage"))
+        for kind, (status, stage) in product(JOB_KINDS, JOB_STAGES.items()):
+            by_stage.add_metric([kind, stage], found[kind, status])
+        yield by_stage
+        running = [job.kind for job in jobs if job.status is JobStatus.RUNNING]
+        yield scalar_gauge("selfplay_jobs_running", "Selfplay jobs that are running.", running.count("selfplay"))
+        yield scalar_gauge("training_jobs_running", "Training jobs that are running.", running.count("training"))
+        waiting = sum(job.status is JobStatus.QUEUED for job in jobs)
+        yield scalar_gauge("work_queue_pending", "Jobs that are waiting for a node.", waiting)
+
+    def _collect_member_metrics(self) -> Iterator[Metric]:
+        status, idle = self._status, unschedulable_nodes(self._status)
+        members = self._state.members.values()
+        alive = {status.node_id, *status.alive_peers}
+        silent = ((it.node, it.node not in alive and not it.draining) for it in members)
+        yield labeled_gauge("node_silent", "Whether a node has unexpectedly stopped responding.", "host", silent)
+        is_idle = ((it.node, it.node in idle) for it in members)
+        yield labeled_gauge("node_idle", "Whether a node is idle when it should be getting jobs.", "host", is_idle)
+        problems = [it.id for it in build_advice_rows(status)]
+        counts = ((kind, sum(it.startswith(kind) for it in problems)) for kind in PROBLEM_KINDS)
+        yield labeled_gauge("troubles", "Current problems, as listed by `/advice`.", "kind", counts)
+        yield scalar_gauge("schema_version", "Schema version of the replicated state.", status.schema_version)
+        if not status.voters or status.node_id in status.voters:
+            has_quorum = has_majority(status)
+            yield scalar_gauge("majority", "Whether this voter can reach a majority of the voters.", has_quorum)
+
+    def _collect_gpu_efficiency(self) -> Iterator[Metric]:
+        if (efficiency := self._status.gpu_efficiency) is not None:
+            share = efficiency.share
+            yield scalar_gauge("gpu_efficiency_ratio", "Share of recent paid GPU time that reached training.", share)
+            wasted = ((cause.value, efficiency.wasted.get(cause, 0.0)) for cause in WasteCause)
+            yield labeled_gauge(
+                "gpu_waste_ratio", "Share of recent paid GPU time that was lost, by cause.", "cause", wasted
+            )
+
+    def _collect_local_metrics(self) -> Iterator[Metric]:
+        status, host = self._status, self._status.node_id
+        info = GaugeMetricFamily("ringrift_node_info", "Name and version of this node.", labels=("host", "version"))
+        info.add_metric([host, status.versions.ringrift], 1)
+        yield info
+        services = GaugeMetricFamily(
+            "ringrift_service_up", "Whether a service of this node is working.", labels=("host", "service")
+        )
+        for name, row in status.daemons.items():
+            services.add_metric([host, name], row.state in HEALTHY_STATES and not row.stalled)
+        yield services
+        meaning = "Whether the champion file installed on this node differs from the cluster's champion."
+        wrong = GaugeMetricFamily("ringrift_canonical_wrong", meaning, labels=("host", "config"))
+        found = {it.game for it in status.findings if it.what in CANONICAL}
+        for game in sorted({it.game for it in status.games} | found):
+            wrong.add_metric([host, game], game in found)
+        yield wrong
+        yield labeled_gauge(
+            "disk_free_bytes", "Free space on the node's disk.", "host", [(host, status.self.disk_free_bytes)]
+        )
+        yield labeled_gauge("disk_bytes", "Size of the node's disk.", "host", [(host, status.self.disk_bytes)])
+        yield scalar_gauge("uptime_seconds", "Seconds since the node was started.", self._status.uptime_s)
+
+    def _collect_http_metrics(self) -> Iterator[Metric]:
+        requests = empty_counter("http_requests", "Requests that were answered.", ("route", "method", "status"))
+        for labels, count in self._counts.requests.items():
+            requests.add_metric(labels, count)
+        yield requests
+        refusals = empty_counter("http_refusals", "Requests and connections that were refused.", ("code",))
+        for code, count in self._counts.refusals.items():
+            refusals.add_metric([code], count)
+        yield refusals
+        relayed = empty_counter("relayed_bytes", "Bytes that this node relayed between other nodes.", ())
+        relayed.add_metric([], self._counts.relayed_bytes)
+        yield relayed
+        yield scalar_gauge("event_loop_lag_seconds", "Longest event loop delay in the last minute.", self._counts.lag_s)
+        yield scalar_gauge("tasks", "Number of event loop tasks.", self._counts.tasks)
+
+    def _read_game_tally(self, game: str, name: str) -> int:
+        learner = self._state.learners.get(game)
+        return 0 if learner is None else learner.tally.get(name, 0)
+
+    def _count_promotions(self, game: str) -> int:
+        return self._read_game_tally(game, "promotion.gate") + self._read_game_tally(game, "promotion.manual")
+
+
+def render_metrics(
+    status: NodeStatus,
+    state: ClusterState,
+    counts: RequestCounts = NO_REQUESTS,
+    baselines: Mapping[str, float] | None = None,
+) -> bytes:
+    """The response to a scrape, in Prometheus' text format; `baselines`: the Elo that users have set, by game."""
+    registry = CollectorRegistry(auto_describe=False)
+    registry.register(NodeMetricsCollector(status, state, counts, baselines or {}))
+    return generate_latest(registry)
+
+
+def empty_counter(name: str, meaning: str, labels: tuple[str, ...]) -> CounterMetricFamily:
+    """A counter without samples; `_total` is added to its name."""
+    return CounterMetricFamily(f"ringrift_{name}", meaning, labels=labels)
+
+
+def labeled_gauge(name: str, meaning: str, label: str, values: Iterable[tuple[str, float | None]]) -> GaugeMetricFamily:
+    """A gauge with one label; unknown values (None) are left out."""
+    family = GaugeMetricFamily(f"ringrift_{name}", meaning, labels=(label,))
+    for subject, value in values:
+        if value is not None:
+            family.add_metric([subject], value)
+    return family
+
+
+def scalar_gauge(name: str, meaning: str, value: float) -> GaugeMetricFamily:
+    """A gauge with one value."""
+    return GaugeMetricFamily(f"ringrift_{name}", meaning, value=value)
+
+
+def field_by_game(games: Iterable[GameStatus], field: str) -> Iterator[tuple[str, float | None]]:
+    """The value of one field for every configuration."""
+    for game in games:
+        yield game.game, getattr(game, field)

@@ -1,0 +1,448 @@
+"""NonVoterConsensus: the replicated state at a node that does not vote, copied from a voter.
+
+    async with NonVoterConsensus(machine, calls, contacts, node, ...) as consensus: ...
+
+It sends long polls to one voter, one at a time, and moves on to the next voter when that fails. A proposal is sent to
+one voter after the other while there is time; commands are numbered, so a repeated one takes effect once. After a lost
+response the same command is sent again, not a new one. The result is returned once the command is applied here too.
+
+It keeps a copy of the state on the disk, in case the voters are lost, and tells the voters its version.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import TracebackType
+from typing import Protocol, Self
+
+from pydantic import ValidationError
+
+from managers.log.consensus_base_class import ConsensusBase, StateMachineProtocol
+from managers.runtime.cancellation import exit_task_group
+from managers.state.cluster_state import ClusterState, CommandResult, is_large_cluster
+from managers.state.ports import BusyError, LeaderAwareConsensus
+from managers.state.records.base import Count, StateRecord
+from managers.state.records.members import LEADER
+from managers.state.schema import SCHEMA_NEWEST
+from managers.state.versioned_codec import decode_result
+from p2p.consensus.nonvoter.poll_response_codec import (
+    RESPONSE_BYTES_MAX,
+    STATE_BYTES_MAX,
+    RecordBatch,
+    WatchSnapshotChunk,
+    decode_response,
+)
+from p2p.consensus.nonvoter.state_backup_file import write_state_copy
+from p2p.consensus.raft.effects import DivergenceKind
+from p2p.consensus.recent_divergences import RecentDivergences
+from p2p.transport.client.signed_calls import CallError, CallRefusedError
+from ringrift_core.backoff import backoff_s
+from ringrift_core.errors import InvalidArgumentError, StorageError
+
+COMMAND_BYTES_MAX = 1 << 20
+RESULT_BYTES_MAX = 1 << 20
+TRY_S = 10.0  # for one voter to add a command to the log
+WAITING_MAX = 1024  # proposals at once
+APPLY_BATCH = 64  # records, before others have a turn on the loop
+FORBIDDEN = 403  # HTTP status for a command that this node has no right to
+BUSY = "busy"  # error code of a voter that has too much to do
+SILENT_S = 10.0  # time without a response from any voter before `write_problem` reports it
+NAMED_MAX = 8  # voters named in an error message
+COPY_S = 60.0  # at least, between two copies: so much of the latest decisions may be lost with the voters
+COPY_BYTES_PER_S = 50_000  # at most, on average: a state of 10 MB is copied every 200 s, and costs 4 GB a day
+
+logger = logging.getLogger(__name__)
+
+
+class SignedRequestSender(Protocol):
+    """Signed calls to other nodes (p2p/transport/client/signed_calls.py)."""
+
+    async def request(
+        self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
+    ) -> bytes:
+        """Return the response; CallError when there is none."""
+
+
+class ProposeResponse(StateRecord):
+    """A voter's answer to a command: its result, and a version that includes it."""
+
+    result: CommandResult
+    version: Count
+
+
+@dataclass(frozen=True, slots=True)
+class NonVoterTiming:
+    """Timeouts and intervals in seconds."""
+
+    wait_s: float = 15.0  # of a long poll without updates
+    first_wait_s: float = 2.0  # the same at a voter that may have been locked out, and would never catch up
+    slack_s: float = 5.0  # for its response beyond that
+    snapshot_s: float = 60.0  # for a further part of a snapshot
+    interval_min_s: float = 0.1  # between two requests: a voter accepts 34 calls per second from a node
+    polls_per_s: float = 100.0  # of all non-voters together, as long as each can poll every `interval_max_s`
+    interval_max_s: float = 5.0
+    pause_min_s: float = 0.2  # after all voters have failed; doubles
+    pause_max_s: float = 5.0
+    startup_s: float = 15.0  # for the first state, or the next part of it
+    # How long the state here is kept while all voters that respond have an older one.
+    behind_s: float = 60.0
+
+
+class NoVoterReachedError(StorageError):
+    """No voter has sent the state of the cluster; it may be requested again."""
+
+    def __init__(self, message: str, codes: frozenset[str] = frozenset()) -> None:
+        super().__init__(message)
+        self.codes = codes  # with which voters have refused
+
+
+@dataclass(slots=True)
+class _VoterContactState:
+    since_s: float  # time of the last response, or of the start, on the loop's clock
+    failures: dict[str, str] = field(default_factory=dict)  # why requests have failed since then, by node
+    codes: frozenset[str] = frozenset()  # of those failures
+    turn: int = 0  # index of the voter to poll
+    voter: str = ""  # that responded last
+    behind_s: float | None = None  # since when all responding voters have an older state
+
+
+class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareConsensus[ClusterState, CommandResult]):
+    """The replicated state as copied from voters; `async with`, once only, loads the state and follows it."""
+
+    def __init__(
+        self,
+        machine: StateMachineProtocol[ClusterState, CommandResult],
+        calls: SignedRequestSender,
+        contacts: Iterable[str],
+        node: str,
+        chance: Callable[[], float],
+        timing: NonVoterTiming | None = None,
+        copy: Path | None = None,
+        *,
+        schema_min: int = 1,
+    ) -> None:
+        """`contacts` are polled while the state names no voter; `chance` returns random numbers from 0 to 1.
+
+        `copy` is the file for a copy of the state; None: there is none. `schema_min` is the state schema that the
+        cluster had in this node's last run.
+        """
+        super().__init__(machine)
+        self._calls = calls
+        self._contacts = tuple(dict.fromkeys(contacts))
+        self._node = node
+        self._random = chance
+        self._timing = timing or NonVoterTiming()
+        self._copy = copy
+        self._schema_min = schema_min
+        self._copied = 0  # version of the copy
+        self._contact = _VoterContactState(0.0)
+        self._tasks = asyncio.TaskGroup()
+        self._working: list[asyncio.Task[None]] = []
+        self._loaded = asyncio.Event()
+        self._serving = False
+        self._waiting = 0
+        self._awaited = 0  # the version that includes the latest command of this node
+        self._hurry = asyncio.Event()  # set when that version rises
+        self._needs_resync = False
+        self._offloaded_epoch = 0  # the latest epoch whose leader this node has left for another voter
+        self.outdated = RecentDivergences()
+        self._limit: asyncio.Timeout | None = None  # deadline for the first state
+        self._poll: tuple[str, asyncio.Timeout] | None = None  # the voter that is being polled, and the deadline
+
+    # ---- status ----
+
+    @property
+    def leader_term(self) -> None:
+        """Always None: a node that does not vote never leads."""
+        return
+
+    @property
+    def write_problem(self) -> str:
+        """Why the state cannot be written to; "" when no reason is known. For the event loop's thread only."""
+        silent_s = asyncio.get_running_loop().time() - self._contact.since_s
+        if silent_s < SILENT_S or not self._contact.failures:  # an idle long poll alone takes longer than SILENT_S
+            return ""
+        failures = [f"{node} ({reason})" for node, reason in self._contact.failures.items()]
+        shown = ", ".join(failures[:NAMED_MAX]) or ", ".join(self.voters[:NAMED_MAX]) or "none is known"
+        return f"no voter has responded for {silent_s:.0f} s: {shown}"
+
+    @property
+    def voters(self) -> tuple[str, ...]:
+        """The nodes to poll: the voters, or else the leader, or else the contacts; never this node."""
+        found = self._state.acting_voters
+        return tuple(it for it in found if it != self._node) or tuple(it for it in self._contacts if it != self._node)
+
+    # ---- proposals ----
+
+    async def propose(self, body: bytes, timeout_s: float) -> CommandResult:
+        """Send a command to a voter; return its result once it is applied here too (managers/state/ports.py).
+
+        A command that this node has no right to is returned as refused.
+        """
+        if not self._serving:
+            raise StorageError("this node has stopped receiving the cluster's state from the voters")
+        if len(body) > COMMAND_BYTES_MAX:
+            raise InvalidArgumentError(
+                f"a command of {len(body)} bytes is too large; the maximum is {COMMAND_BYTES_MAX}"
+            )
+        if self._waiting >= WAITING_MAX:
+            raise BusyError(f"{self._waiting} commands are waiting for the voters to respond; try again")
+        self._waiting += 1
+        try:
+            async with asyncio.timeout(timeout_s):
+                proposed = await self._forward_proposal(body, asyncio.get_running_loop().time() + timeout_s)
+                self._awaited = proposed.version
+                self._hurry.set()
+                while self._version < proposed.version:
+                    await self.changed(proposed.version - 1, timeout_s)
+                return decode_result(proposed.result)
+        finally:
+            self._waiting -= 1
+
+    async def _forward_proposal(self, body: bytes, end_s: float) -> ProposeResponse:
+        """Send a command to one voter after the other until one accepts it; StorageError when none does.
+
+        BusyError when all of them are busy.
+        """
+        loop, voters, turn = asyncio.get_running_loop(), self.voters, self._contact.turn
+        if not voters:
+            raise StorageError("no voter is known")
+        failures: list[str] = []
+        busy = 0
+        for offset in range(len(voters)):
+            voter = voters[(turn + offset) % len(voters)]
+            left_s = max(0.0, min(TRY_S, end_s - loop.time()))
+            try:
+                return await self._propose_to(voter, body, left_s)
+            except CallRefusedError as error:
+                if error.status == FORBIDDEN:
+                    refused = CommandResult(accepted=False, seq=self._state.seq, reason=str(error))
+                    return ProposeResponse(result=refused, version=0)
+                busy += error.code == BUSY
+                failures.append(str(error))
+            except CallError as error:
+                failures.append(str(error))
+            except ValidationError:
+                failures.append(f"{voter}: its response is not a valid result")
+        text = f"no voter confirmed the command: {'; '.join(failures[:NAMED_MAX])}"
+        raise BusyError(text) if busy == len(failures) else StorageError(text)
+
+    async def _propose_to(self, voter: str, body: bytes, left_s: float) -> ProposeResponse:
+        path = f"/cluster/propose?version={self._version}"
+        content = await self._calls.request(voter, "POST", path, body, timeout_s=left_s, bytes_max=RESULT_BYTES_MAX)
+        return ProposeResponse.model_validate_json(content)
+
+    def leave_voter(self, node: str) -> None:
+        """Poll another voter if `node` is the one being polled: it is not responding to others.
+
+        A voter without updates is silent for `wait_s` anyhow, so one that has vanished would be noticed late.
+        """
+        if self._poll is not None and self._poll[0] == node and not self._poll[1].expired():
+            self._poll[1].reschedule(asyncio.get_running_loop().time())
+
+    def renew(self) -> None:
+        """Reload the state with the next request, because it differs from that of the voters."""
+        self._needs_resync = True
+        self.outdated.record(self._node, DivergenceKind.OVERRULED)
+
+    # ---- start and end ----
+
+    async def __aenter__(self) -> Self:
+        """Load the state from a voter; NoVoterReachedError when none sends it in time."""
+        await self._tasks.__aenter__()
+        self._contact.since_s = asyncio.get_running_loop().time()
+        self._working = [self._tasks.create_task(self._replicate_loop(), name="watch")]
+        try:
+            async with asyncio.timeout(self._timing.startup_s) as self._limit:
+                await self._loaded.wait()
+        except BaseException as error:
+            self._working[0].cancel()
+            await exit_task_group(self._tasks, None)
+            if isinstance(error, TimeoutError):
+                failures = "; ".join(f"{node}: {reason}" for node, reason in self._contact.failures.items())
+                text = f"no voter is sending the cluster's state: {failures or 'nobody is known'}"
+                raise NoVoterReachedError(text, self._contact.codes) from None
+            raise
+        self._serving = True
+        if self._copy is not None:
+            self._working.append(self._tasks.create_task(self._save_copy_loop(self._copy), name="copy"))
+        return self
+
+    async def __aexit__(
+        self, _kind: type[BaseException] | None, error: BaseException | None, _trace: TracebackType | None
+    ) -> None:
+        self._serving = False
+        for task in self._working:
+            task.cancel()
+        await exit_task_group(self._tasks, error)
+
+    # ---- replication ----
+
+    async def _replicate_loop(self) -> None:
+        """Follow one voter until it fails, then the next; runs until cancelled."""
+        loop, timing = asyncio.get_running_loop(), self._timing
+        pause_s, failed = timing.pause_min_s, 0
+        while True:
+            voters = self.voters
+            if failed >= max(1, len(voters)):
+                await asyncio.sleep(pause_s * (0.5 + self._random()))
+                pause_s, failed = backoff_s(pause_s, 1, timing.pause_max_s), 0
+                continue
+            if not voters:
+                failed = 1
+                continue
+            voter, polled_s = voters[self._contact.turn % len(voters)], loop.time()
+            if self._should_avoid_polling_leader(voter):
+                self._contact.turn += 1
+            elif await self._poll_voter(voter):
+                pause_s, failed = timing.pause_min_s, 0
+                await self._wait_for_next_poll(polled_s)
+            else:
+                self._contact.turn += 1
+                failed += 1
+
+    def _should_avoid_polling_leader(self, voter: str) -> bool:
+        """Whether to turn to the next voter: in a large cluster each non-voter leaves a new leader once."""
+        leadership = self._state.roles.get(LEADER)
+        if leadership is None or leadership.node != voter or self._offloaded_epoch == self._state.epoch:
+            return False
+        if is_large_cluster(self._state):
+            self._offloaded_epoch = self._state.epoch
+        return self._offloaded_epoch == self._state.epoch
+
+    async def _wait_for_next_poll(self, polled_s: float) -> None:
+        """Wait before the next request: longer in a large cluster, unless a command of this node is not applied yet."""
+        timing, time = self._timing, asyncio.get_running_loop().time
+        await asyncio.sleep(max(0.0, polled_s + timing.interval_min_s - time()))
+        due_s = polled_s + min(timing.interval_max_s, len(self._state.members) / timing.polls_per_s)
+        if time() < due_s and self._version >= self._awaited:
+            self._hurry.clear()
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(due_s):
+                    await self._hurry.wait()
+
+    async def _poll_voter(self, voter: str) -> bool:
+        """Request updates from a voter and apply them; False when that fails."""
+        timing = self._timing
+        since = 0 if self._needs_resync else self._version
+        is_untested = voter != self._contact.voter and self._state.schema_version == SCHEMA_NEWEST
+        wait_s = min(timing.wait_s, timing.first_wait_s) if is_untested else timing.wait_s
+        path = f"/cluster/watch?since={since}&wait={wait_s:.0f}&copied={self._copied}"
+        try:
+            async with asyncio.timeout(None) as limit:
+                self._poll = voter, limit
+                try:
+                    response = await self._fetch_updates(voter, path, timing.wait_s + timing.slack_s)
+                finally:
+                    self._poll = None
+            if isinstance(response, RecordBatch):
+                await self._apply_records(response)
+            else:
+                await self._download_snapshot(voter, response)
+        except (CallError, StorageError, ValueError) as error:
+            self._record_failure(voter, str(error))
+            if isinstance(error, CallError) and not self._loaded.is_set():
+                self._contact.codes |= error.codes
+            return False
+        except TimeoutError:  # by `leave_voter`
+            self._record_failure(voter, "it is not responding")
+            return False
+        # Contacts are polled in order, since voters come first among them. Then non-voters spread over the voters.
+        turn = self._contact.turn + (0 if self._loaded.is_set() else int(self._random() * len(self.voters)))
+        self._contact = _VoterContactState(asyncio.get_running_loop().time(), turn=turn, voter=voter)
+        if self._state.schema_version < SCHEMA_NEWEST and isinstance(response, RecordBatch) and not response.payloads:
+            self._contact.turn += 1  # a voter that was locked out by a finalization never has updates
+        self._loaded.set()
+        return True
+
+    async def _fetch_updates(self, voter: str, path: str, timeout_s: float) -> RecordBatch | WatchSnapshotChunk:
+        path += "&zlib=1"  # voters of earlier releases ignore it
+        content = await self._calls.request(voter, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
+        return decode_response(content)
+
+    def _record_failure(self, voter: str, reason: str) -> None:
+        if voter not in self._contact.failures:
+            logger.warning("cannot follow %s: %s", voter, reason)
+        self._contact.failures[voter] = reason
+
+    async def _apply_records(self, batch: RecordBatch) -> None:
+        """Apply records; other tasks get their turn in between. ValueError unless they continue the state here."""
+        if batch.first != self._version + 1:
+            raise ValueError(
+                f"received records starting at version {batch.first}, but this node is at version {self._version}"
+            )
+        for number, body in enumerate(batch.payloads, 1):
+            self._apply(body)
+            if number % APPLY_BATCH == 0:
+                self._wake_waiters()
+                await asyncio.sleep(0)
+        if batch.payloads:
+            self._wake_waiters()
+
+    async def _download_snapshot(self, voter: str, chunk: WatchSnapshotChunk) -> None:
+        """Fetch the remaining parts of a snapshot and load it; ValueError when it is older than the state here.
+
+        An older one is still loaded once `_must_roll_back` allows it.
+        """
+        if chunk.version < self._version and not (self._needs_resync or self._must_roll_back()):
+            raise ValueError(f"its state is at version {chunk.version}, older than this node's version {self._version}")
+        content = bytearray()
+        version, total = chunk.version, chunk.total
+        while True:
+            if (chunk.version, chunk.total, chunk.offset) != (version, total, len(content)) or total > STATE_BYTES_MAX:
+                raise ValueError("it sent snapshot parts that do not fit together")
+            content += chunk.content
+            if self._limit is not None and not self._loaded.is_set() and not self._limit.expired():
+                self._limit.reschedule(asyncio.get_running_loop().time() + self._timing.startup_s)
+            if len(content) == total:
+                break
+            if not chunk.content:
+                raise ValueError("it sent an incomplete snapshot: one part is empty")
+            path = f"/cluster/watch?since={self._version}&wait=0&dump={version}&offset={len(content)}"
+            response = await self._fetch_updates(voter, path, self._timing.snapshot_s)
+            if not isinstance(response, WatchSnapshotChunk):
+                raise ValueError("the voter no longer has the snapshot")  # noqa: TRY004 - one exception for all that is malformed
+            chunk = response
+        state = await asyncio.to_thread(self._machine.load, bytes(content))
+        if state.schema_version < max(self._schema_min, self._state.schema_version if self._loaded.is_set() else 1):
+            raise ValueError("its state is from before the upgrade was finalized; upgrade RingRift there")
+        is_resync, self._needs_resync = self._needs_resync, False
+        if version < self._version and not is_resync:
+            logger.error(
+                "rolled back from version %d to %d: no voter with a newer state has responded for a long time",
+                self._version,
+                version,
+            )
+        if self._loaded.is_set():
+            self._replace_state(state, version)
+        else:
+            self._set_initial_state(state, version)
+        self._wake_waiters()
+
+    async def _save_copy_loop(self, path: Path) -> None:
+        """Copy the state to the disk whenever it has changed and a copy is due; runs until cancelled."""
+        problem, size = "", 0
+        while True:
+            version, state = self._version, self._state
+            if version != self._copied:
+                try:
+                    size = await asyncio.to_thread(self._write_state_copy, path, version, state)
+                    self._copied, problem = version, ""
+                except StorageError as error:
+                    if not problem:
+                        logger.warning("cannot save a copy of the state on this node: %s", error)
+                    problem = str(error)
+            await asyncio.sleep(max(COPY_S, size / COPY_BYTES_PER_S))
+
+    def _write_state_copy(self, path: Path, version: int, state: ClusterState) -> int:
+        return write_state_copy(path, version, self._machine.dump(state), state.voters)
+
+    def _must_roll_back(self) -> bool:
+        """Return whether all voters that responded in the last `behind_s` had an older state, so that theirs counts."""
+        now = asyncio.get_running_loop().time()
+        if self._contact.behind_s is None:
+            self._contact.behind_s = now
+        return now - self._contact.behind_s >= self._timing.behind_s

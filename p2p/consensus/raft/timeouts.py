@@ -1,0 +1,30 @@
+"""Raft timeouts."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class RaftTiming:
+    """Timeouts and intervals in seconds; `LAN` and `WAN` are the two that are used."""
+
+    period_s: float = 0.1  # between a leader's heartbeats
+    idle_s: float = 0.35  # between those of an idle leader, each to one follower (idle_heartbeat_pacer.py)
+    timeout_min_s: float = 0.9  # shortest time without a heartbeat until a follower starts a pre-vote
+    timeout_max_s: float = 1.5
+    fallback_s: float = 1.5  # without responses from a majority, until a leader steps down
+
+    @property
+    def leader_lease_s(self) -> float:
+        """How long a voter grants no pre-vote after contact with a leader."""
+        return self.timeout_min_s - 2 * self.period_s
+
+
+LAN = RaftTiming()
+# Each voter chooses for itself, so a leader's heartbeats must still suit followers that use LAN.
+WAN = RaftTiming(timeout_min_s=1.5, timeout_max_s=3.0, fallback_s=3.0)
+WAN_ROUND_TRIP_S = 0.04  # such paths cross the internet, where resent packets use up the margin of LAN
+
+
+def choose_lan_or_wan(current: RaftTiming, round_trip_s: float) -> RaftTiming:
+    """The timing for the longest round trip to another voter; back to LAN only at half the threshold."""
+    return WAN if round_trip_s >= WAN_ROUND_TRIP_S / (2 if current is WAN else 1) else LAN

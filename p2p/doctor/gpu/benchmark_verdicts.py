@@ -1,0 +1,230 @@
+"""Checks what was measured on GPUs: speed, sharing and memory, and causes with the figure that proves each. Pure."""
+
+from collections.abc import Iterator
+from math import ceil
+
+from managers.runtime.condition import Condition
+from p2p.doctor.check_result import fail, ok, warn
+from p2p.doctor.gpu.benchmark_result_records import GpuBenchmarkReport, GpuMeasurement, GpuSharingResult, JobThroughput
+
+SELFPLAY_BUSY = 0.9  # pass marks: share of the time in which the GPU computes
+TRAINING_BUSY = 0.7
+# of probabilities; with shipped nets bf16 differs by up to 0.012 on a CPU
+TOLERANCES = {"fp32": 0.01, "bf16": 0.05, "fp16": 0.05}
+FASTER = 1.1  # another precision is worth a line if it is faster by this factor
+FP16_FASTER = 1.25  # the same for fp16, which tuning chooses only for a clear gain
+FOREIGN_LOAD = 0.05  # share of the time in which other programs may compute
+FOREIGN_BYTES = 500_000_000  # of memory that another program may have
+RESERVED_BYTES = 2_000_000_000  # that a driver may keep for itself
+HOT_SHARE = 0.1  # of the time in which heat may slow a GPU down
+CORES_BUSY = 0.7  # of a job's core: below it, the job is waiting for something other than its core
+MACHINE_BUSY = 0.9  # share of all cores: above it the jobs wait for cores
+TRAINING_SHARE_MIN = 0.8  # of its speed alone
+BUSY_MIN = 0.9
+SELFPLAY_SHARE_MAX = 0.2  # of its speed alone; beside a slow run, selfplay with more has not yielded
+MB = 1_000_000
+GROWTH_BYTES_MAX = 5 * MB  # per net and process; a process plays with up to 40 nets
+REPORT_BUG = "rerun the test with --json, and include the output in a bug report"
+GB = 1e9
+
+
+def assess_gpu_benchmark(found: GpuBenchmarkReport) -> tuple[Condition, ...]:
+    """A line for each check and for each cause."""
+    if found.trouble or not found.gpus:
+        return (fail("gpu", found.trouble or "this machine has no NVIDIA GPU; see nvidia-smi"),)
+    return tuple(line for gpu in found.gpus for line in assess_gpu_measurement(gpu, found))
+
+
+def has_usable_gpu(found: GpuBenchmarkReport) -> bool:
+    """Whether a net computes on any GPU."""
+    return any(not gpu.net.trouble for gpu in found.gpus)
+
+
+def assess_gpu_measurement(gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Iterator[Condition]:
+    """The lines about one GPU."""
+    name = f"GPU {gpu.index}"
+    yield assess_gpu_matches_cpu(f"{name} net", gpu)
+    yield from report_foreign_gpu_use(f"{name} programs", gpu)
+    if gpu.net.trouble:
+        return
+    yield from warn_if_fp32_is_slower(f"{name} precision", gpu, found)
+    busy = estimate_utilization(gpu.selfplay, gpu.net.best_positions_per_s)
+    yield assess_selfplay_gpu_use(f"{name} selfplay", gpu, busy)
+    if busy < SELFPLAY_BUSY and not gpu.selfplay.trouble:
+        yield explain_gpu_underuse(f"{name} cause", gpu, busy, found)
+    yield assess_training_gpu_use(f"{name} training", gpu, found)
+    yield from assess_gpu_sharing(name, gpu)
+    if gpu.heat.slowed_share >= HOT_SHARE:
+        degrees = "overheated" if gpu.heat.celsius is None else f"reached {gpu.heat.celsius} °C"
+        text = f"it {degrees} and was thermally throttled {gpu.heat.slowed_share:.0%} of the time"
+        yield fail(f"{name} heat", text, "clean its fans, or improve the airflow")
+
+
+def estimate_utilization(work: JobThroughput, bare_per_s: float) -> float:
+    """The share of the time in which a GPU computed; by its speed if the driver does not report it."""
+    if work.busy_share is not None:
+        return work.busy_share
+    return min(1.0, work.per_s / bare_per_s) if bare_per_s else 0.0
+
+
+def assess_gpu_matches_cpu(name: str, gpu: GpuMeasurement) -> Condition:
+    """Whether the net computes there, with the results of the CPU."""
+    if gpu.net.trouble:
+        return fail(name, f"{gpu.name}: {gpu.net.trouble}")
+    most = ", ".join(f"{difference:.4f} in {precision}" for precision, difference in gpu.net.differences.items())
+    wrong = [it for it, difference in gpu.net.differences.items() if not difference <= TOLERANCES[it]]  # nan is wrong
+    if wrong:
+        allowed = ", ".join(f"{TOLERANCES[it]:g} in {it}" for it in wrong)
+        text = f"{gpu.name}: incorrect results: they differ from the CPU's by up to {most} (tolerance: {allowed})"
+        return fail(name, text, "do not use this GPU until a different driver or PyTorch version fixes the problem")
+    return ok(name, f"{gpu.name}: same results as the CPU (largest difference: {most})")
+
+
+def assess_selfplay_gpu_use(name: str, gpu: GpuMeasurement, busy: float) -> Condition:
+    """Whether selfplay keeps the GPU busy."""
+    work = gpu.selfplay
+    if work.trouble:
+        return fail(name, work.trouble, "selfplay could not be measured; fix this error and rerun the test")
+    text = (
+        f"{format_utilization(work, busy)} with {format_job_count(work.jobs)}: {work.per_s:,.0f} positions/s, "
+        f"{work.games_per_h or 0:,.0f} games/h (the net alone: {gpu.net.best_positions_per_s:,.0f} positions/s)"
+    )
+    if busy < SELFPLAY_BUSY:
+        return fail(name, text, f"at least {SELFPLAY_BUSY:.0%} is expected; the next line explains why")
+    return ok(name, text)
+
+
+def explain_gpu_underuse(name: str, gpu: GpuMeasurement, busy: float, found: GpuBenchmarkReport) -> Condition:
+    """The cause for a GPU that waits for selfplay."""
+    work, possible = gpu.selfplay, max(1, found.cores // sum(not it.net.trouble for it in found.gpus))
+    wanted = possible if found.slots is None else min(found.slots, possible)
+    jobs = format_job_count(work.jobs)
+    if work.jobs < wanted and work.limit != "load":
+        return explain_few_selfplay_jobs(name, gpu, wanted)
+    if wanted < possible:
+        limit = f"only {jobs} may use the GPU (jobs.gpu_slots_per_device is {found.slots})"
+        text = f"{limit}, but {possible} cores are free"
+        return fail(name, text, "set jobs.gpu_slots_per_device to auto")
+    if work.cores_busy < CORES_BUSY * work.jobs and work.machine_busy_share >= MACHINE_BUSY:
+        text = f"other programs are using the cores: {jobs} had only {work.cores_busy:.1f} of {found.cores} cores"
+        return fail(name, text, "stop the other programs and repeat the test")
+    if work.cores_busy < CORES_BUSY * work.jobs:
+        text = f"cause unclear: {jobs} used only {work.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
+        return fail(name, text, REPORT_BUG)
+    if work.jobs < wanted:
+        text = f"only {jobs} of {wanted} had started; a node keeps adding jobs until the GPU is full"
+        return fail(name, text, "run `ringrift-p2p doctor` beside a running node to see the GPU's load")
+    needed = ceil(work.jobs * SELFPLAY_BUSY / max(busy, 0.01))
+    text = f"{possible} cores are not enough for this GPU: a {found.size} net needs about {needed}"
+    return fail(name, text, "use more cores per GPU, or a larger net: `ringrift net new` can grow your current one")
+
+
+def explain_few_selfplay_jobs(name: str, gpu: GpuMeasurement, wanted: int) -> Condition:
+    """The cause for fewer selfplay jobs than the cores and the settings allow."""
+    enough = f"is enough for {format_job_count(gpu.selfplay.jobs)}, not for {wanted}"
+    if gpu.selfplay.limit == "exclusive":
+        text = "the GPU's compute mode allows only one process"
+        return fail(name, text, f"run `sudo nvidia-smi -i {gpu.index} -c DEFAULT`")
+    if gpu.selfplay.limit == "host_memory":
+        return fail(name, f"this machine's memory {enough}", "add memory, or raise the container's limit")
+    free = "unknown" if gpu.memory_free_bytes is None else f"{gpu.memory_free_bytes / GB:.1f} GB"
+    return fail(name, f"free GPU memory ({free}) {enough}", "stop other programs that use GPU memory")
+
+
+def assess_training_gpu_use(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Condition:
+    """Whether training keeps the GPU busy."""
+    work, bare = gpu.training, gpu.net.best_samples_per_s
+    if work.trouble:
+        return fail(name, work.trouble, "training could not be measured; fix this error and rerun the test")
+    busy = estimate_utilization(work, bare)
+    text = f"{format_utilization(work, busy)}: {work.per_s:,.0f} samples/s (the net alone: {bare:,.0f} samples/s)"
+    if busy < TRAINING_BUSY:
+        advice = f"raise training.batch_size (it is {found.batch})"
+        if work.cores_busy >= CORES_BUSY * found.threads:  # it waits for samples, which its cores prepare
+            advice = f"set training.threads above {found.threads}, so that more cores prepare samples"
+        return fail(name, text, f"at least {TRAINING_BUSY:.0%} is expected: {advice}")
+    return ok(name, text)
+
+
+def warn_if_fp32_is_slower(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Iterator[Condition]:
+    """Lines for jobs that compute in fp32 although bf16 or fp16 is faster there."""
+    retune = f"delete the folder {found.choices} to rerun the precision benchmark"
+    for what, used, speeds, advice in (
+        ("selfplay", gpu.net.precision, gpu.net.positions_per_s, retune),
+        ("training", found.precision, gpu.net.samples_per_s, "set training.precision to auto"),
+    ):
+        fp32 = speeds.get("fp32", 0.0)
+        reduced = "fp16" if speeds.get("fp16", 0.0) > FP16_FASTER * max(fp32, speeds.get("bf16", 0.0)) else "bf16"
+        speed = speeds.get(reduced, 0.0)
+        if used == "fp32" and speed > FASTER * fp32 > 0:
+            unit = "positions" if what == "selfplay" else "samples"
+            faster = f"{reduced} is {speed / fp32:.1f} times as fast ({speed:,.0f}/s)"
+            yield fail(name, f"{what} uses fp32 ({fp32:,.0f} {unit}/s), but {faster}", advice)
+
+
+def assess_gpu_sharing(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
+    """The lines about a GPU on which both kinds of job ran."""
+    if gpu.sharing is not None and not gpu.selfplay.trouble and not gpu.training.trouble:
+        yield _assess_shared_gpu_speed(f"{name} sharing", gpu, gpu.sharing)
+        yield _assess_memory_growth(f"{name} memory", gpu, gpu.sharing)
+
+
+def _assess_shared_gpu_speed(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
+    share, busy = sharing.training_share, sharing.training.busy_share
+    if sharing.selfplay.trouble:
+        return fail(name, f"selfplay failed after a new net or beside training: {sharing.selfplay.trouble}", REPORT_BUG)
+    if share is None:
+        return warn(name, "training made too few steps to be measured", "rerun the test with a smaller --size")
+    text = f"beside selfplay, training runs at {share:.0%} of its speed alone"
+    if not sharing.selfplay.jobs:
+        text = "selfplay leaves the GPU during training"
+    if busy is not None:
+        text += f", and the GPU is {busy:.0%} busy"
+    if sharing.selfplay.jobs and share < TRAINING_SHARE_MIN:
+        advice = "selfplay has paused, so look for other programs that use the GPU or the cores"
+        if sharing.selfplay.per_s > SELFPLAY_SHARE_MAX * gpu.selfplay.per_s:
+            advice = f"selfplay does not yield; lower jobs.gpu_slots_per_device, or {REPORT_BUG}"
+        return warn(name, text, f"at least {TRAINING_SHARE_MIN:.0%} of its speed is expected: {advice}")
+    if busy is not None and busy < BUSY_MIN:
+        advice = "raise training.batch_size or the net's size"
+        return warn(name, text, f"at least {BUSY_MIN:.0%} busy is expected: {advice}")
+    return ok(name, text)
+
+
+def _assess_memory_growth(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
+    growth = sharing.growth_per_net_bytes
+    if gpu.memory_free_bytes is None:
+        return ok(name, "not measured: the driver does not report this GPU's memory")
+    if growth is None:
+        return warn(name, "not measured: selfplay was too slow to switch nets", "rerun the test with a smaller --size")
+    text = f"GPU memory grows by {growth / MB:,.0f} MB per net ({sharing.net_changes} changes of net)"
+    if growth > GROWTH_BYTES_MAX * gpu.selfplay.jobs:
+        advice = f"this can crowd out training; lower jobs.gpu_slots_per_device to slow it down, then {REPORT_BUG}"
+        return warn(name, text, advice)
+    return ok(name, text)
+
+
+def report_foreign_gpu_use(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
+    """A line if other programs use the GPU."""
+    load = gpu.load_before or 0.0
+    large = [it for it in gpu.programs if (it.memory_bytes or 0) >= FOREIGN_BYTES or load >= FOREIGN_LOAD]
+    used = 0 if gpu.memory_bytes is None or gpu.memory_free_bytes is None else gpu.memory_bytes - gpu.memory_free_bytes
+    if not large and load < FOREIGN_LOAD and used < RESERVED_BYTES:
+        return
+    shown = [
+        f"{it.name or 'a program'} (process {it.pid})"
+        + ("" if it.memory_bytes is None else f" is using {it.memory_bytes / GB:.1f} GB of GPU memory")
+        for it in large[:3]
+    ] or [f"an unidentified program is using {used / GB:.1f} GB of GPU memory"]
+    text = f"{', '.join(shown)}; the GPU was {load:.0%} busy before this test"
+    yield fail(name, text, "stop the program; to pause a RingRift node: ringrift-p2p nodes pause NODE --for 15m")
+
+
+def format_utilization(work: JobThroughput, busy: float) -> str:
+    """How busy the GPU was, and how that is known."""
+    return f"{busy:.0%} busy" if work.busy_share is not None else f"about {busy:.0%} busy, judging by its speed,"
+
+
+def format_job_count(count: int) -> str:
+    """A number of jobs in words."""
+    return f"{count} job{'' if count == 1 else 's'}"

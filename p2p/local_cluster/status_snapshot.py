@@ -1,0 +1,123 @@
+"""The state of a local cluster at one moment, and what can be derived from it. No I/O.
+
+Facts about the cluster come from the leader's status, or without a leader from any node that responds; facts about a
+node come from its own status. Nothing is measured here.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from managers.events.transition_text import ActivityLine, short_digest
+from managers.report.status_records import JobStatusRow, NodeStatus
+from p2p.local_cluster.node_launch_plan import NodeLaunchPlan
+
+STARTUP_S = 60.0  # for all nodes to start and elect a leader, on a busy machine
+
+
+@dataclass(frozen=True, slots=True)
+class LocalNodeSnapshot:
+    """The state of one node."""
+
+    plan: NodeLaunchPlan
+    process: str  # state of its process: starting, running, starts again, ...
+    pid: int | None
+    restarts: int
+    status: NodeStatus | None  # its latest response; None: it is not responding
+    silence_reason: str = ""  # why it is not responding
+
+    @property
+    def is_healthy(self) -> bool:
+        """Whether it is responding and not failing."""
+        return self.status is not None and self.status.health.status != "failing"
+
+
+@dataclass(frozen=True, slots=True)
+class LocalClusterSnapshot:
+    """The state of all nodes."""
+
+    nodes: tuple[LocalNodeSnapshot, ...]
+    games: tuple[str, ...]  # configurations that are trained
+    uptime_s: float
+    goal: str = ""  # what the cluster runs until; "": no goal
+    ready: str = ""  # once the goal is reached and the cluster continues: where to play its champion
+    kernels: str = ""  # a note while the compiler runs
+    has_started: bool = False  # an earlier view was past `is_starting`
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether the nodes are still finding each other, so that a missing majority is no cause for alarm."""
+        is_up = self.has_started or all(node.is_healthy for node in self.nodes)
+        return not is_up and self.uptime_s < STARTUP_S and not any(node.restarts for node in self.nodes)
+
+    @property
+    def leader_status(self) -> NodeStatus | None:
+        """The status of the leader, or without one of any node that responds; None if none does."""
+        statuses = [node.status for node in self.nodes if node.status is not None]
+        return max(statuses, key=lambda it: (it.role == "leader", it.epoch), default=None)
+
+    @property
+    def cluster_ids(self) -> tuple[str, ...]:
+        """The ids of the clusters that the nodes belong to: one, once they have found each other."""
+        ids = (node.status.cluster_id for node in self.nodes if node.status is not None)
+        return tuple(dict.fromkeys(it for it in ids if it))
+
+    @property
+    def games_per_s(self) -> float | None:
+        """Selfplay games per second of all nodes together; None if not measured yet."""
+        games = () if self.leader_status is None else self.leader_status.games
+        rates = [it.games_per_h for it in games if it.games_per_h is not None]
+        return sum(rates) / 3600 if rates else None
+
+    def games_per_h(self, node: LocalNodeSnapshot) -> float | None:
+        """Selfplay games per hour of a node; None if not measured yet. Only the other nodes' statuses list a node."""
+        if len(self.nodes) == 1:
+            return None if self.games_per_s is None else 3600 * self.games_per_s
+        statuses = (self.leader_status, *(it.status for it in self.nodes))
+        rows = (row for status in statuses if status is not None for row in status.peers)
+        return next((row.games_per_h for row in rows if row.node_id == node.plan.name), None)
+
+
+class ActivityLineDeduplicator:
+    """Picks the new outcomes out of the leader's statuses, so that each is shown once, even when the leader changes."""
+
+    def __init__(self) -> None:
+        self._shown: tuple[ActivityLine, ...] = ()
+
+    def filter_new(self, status: NodeStatus | None) -> list[ActivityLine]:
+        """The outcomes that are new since the last status."""
+        if status is None:
+            return []
+        before, self._shown = self._shown, status.recent
+        return [it for it in status.recent if it not in before]
+
+
+def describe_missing_champions(view: LocalClusterSnapshot) -> Iterator[str]:
+    """What is missing until every game has a champion that every node has installed."""
+    leading = view.leader_status
+    if leading is None:
+        yield "no node has responded yet"
+        return
+    for game in view.games:
+        champion = leading.champions.get(game)
+        if champion is None:
+            yield f"{game} has no champion yet"
+            continue
+        late = [node.plan.name for node in view.nodes if installed_champion(node, game) != champion.sha256]
+        if late:
+            yield f"the {game} champion {short_digest(champion.sha256)} is not installed on {', '.join(late)}"
+
+
+def installed_champion(node: LocalNodeSnapshot, game: str) -> str | None:
+    """The digest of the champion if a node reports that it has installed it; None if it has none, or an older one."""
+    status = node.status
+    champion = None if status is None else status.champions.get(game)
+    if status is None or champion is None:
+        return None
+    where = status.model_distribution.get(champion.sha256)
+    return champion.sha256 if where is not None and node.plan.name in where.nodes else None
+
+
+def running_jobs(node: LocalNodeSnapshot) -> Sequence[JobStatusRow]:
+    """The jobs that run on a node, from its own status: only that has their latest progress."""
+    status = node.status
+    return () if status is None else [it for it in status.jobs if it.node == node.plan.name and it.status == "running"]

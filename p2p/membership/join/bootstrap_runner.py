@@ -1,0 +1,347 @@
+"""JoinService: runs the bootstrap of a node and its admission, and serves requests until the node is in a cluster.
+
+    async with serve_on_listeners(ServerDependencies(service.handlers(), ...), ...):
+        result = await service.run()
+
+found_or_join_decision.py decides; this module does the I/O: one queue of events, and a task for each request to a peer. An adopted
+id is on the disk before any response contains it.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+from aiohttp import web
+
+from managers.runtime.cancellation import exit_task_group
+from managers.state.commands import Join
+from managers.state.ports import BusyError
+from managers.state.records.base import StateRecord
+from managers.state.versioned_codec import is_old_style_guest_name
+from p2p.auth.node_key import NodeKey
+from p2p.membership.join.admission import TEMPORARY_CODES, JoinRequest, JoinResponse, sign_join_request
+from p2p.membership.join.found_or_join_decision import (
+    CONTACTS_MAX,
+    AdoptedClusterId,
+    AdoptedIdSaved,
+    BootstrapEvent,
+    BootstrapResult,
+    BootstrapTick,
+    CheckReachability,
+    ClusterBootstrap,
+    ClusterIdProposed,
+    FinishBootstrap,
+    FoundOrJoin,
+    NodeContact,
+    NodeInfo,
+    PeerQueryFailed,
+    PeerResponded,
+    QueryPeer,
+    ReachabilityChecked,
+    SaveAdoptedId,
+    SendNodeInfo,
+)
+from p2p.membership.join.pre_join_client import PeerError
+from p2p.transport.client.failure_reasons import TLS_ERROR_CODES
+from p2p.transport.server.error_responses import parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
+from ringrift_core.errors import RingriftError
+
+TICK_S = 0.25
+EVENTS_MAX = 1024  # pending at most; further proposals are told to retry
+TICKETS_MAX = 64
+RESPONSE_S = 8.0  # for a proposal to be stored and get its response
+RETRY_AFTER_FAILURE_S = 5.0  # after an admission with which the node could not start
+JOIN_PAUSE_S = 2.0  # between two rounds of requests to join
+SESSIONS_TRIED_MAX = 3  # at one member
+RETRYABLE_CODES = frozenset(
+    {"no_credential", "wrong_token", "other_audience", "old_session", "replayed", "refused", *TLS_ERROR_CODES}
+)
+
+logger = logging.getLogger(__name__)
+
+
+class BootstrapClient(Protocol):
+    """Calls by address (pre_join_client.py)."""
+
+    async def fetch_node_info(self, address: str) -> NodeInfo:
+        """Request a peer's node info; PeerError if it does not respond."""
+
+    async def propose_cluster_id(self, address: str, adoption: AdoptedClusterId, own: str) -> NodeInfo:
+        """Propose a cluster id to a peer; `own` is the address by which lists of peers name this node."""
+
+    async def request_join(self, address: str, request: JoinRequest) -> JoinResponse:
+        """Ask a member to admit this node."""
+
+
+class JoiningHealth(StateRecord):
+    """The response of `/health` while the node is waiting for a cluster."""
+
+    status: str = "joining"
+    reasons: tuple[str, ...] = ()
+    degraded: tuple[str, ...] = ()
+    node_id: str
+    uptime_s: float
+    waits_for: str
+
+
+class JoiningStatus(StateRecord):
+    """The response of `/status` while the node is waiting for a cluster."""
+
+    running: bool = True
+    status: str = "joining"
+    node_id: str
+    role: str = "none"
+    cluster_id: str | None  # that it has adopted
+    waits_for: str
+    peers: tuple[str, ...]  # addresses that it queries
+
+
+@dataclass(frozen=True, slots=True)
+class JoinDependencies:
+    """What the service needs of the node that joins."""
+
+    key: NodeKey
+    build_record: Callable[[int], Awaitable[Join]]  # its record for a session
+    session: int  # the first that it tries
+    save_adoption: Callable[[AdoptedClusterId], Awaitable[None]]  # on the disk when it returns
+    save_admission: Callable[[tuple[NodeContact, ...], int], Awaitable[None]]  # likewise: contacts and session
+    # finds out where others reach this node; False if they tried and failed
+    check_reachability: Callable[[Iterable[str], Sequence[str]], Awaitable[bool]]
+    wall: Callable[[], float]  # unix seconds
+    nonce: Callable[[], bytes]  # 12 random bytes
+    on_waiting: Callable[[str], None]  # called with what the node is waiting for, whenever that changes
+
+
+class JoinService:
+    """Joins a node to a cluster; `run` returns once it is a member."""
+
+    def __init__(
+        self, core: ClusterBootstrap, peers: BootstrapClient, newcomer: JoinDependencies, last_error: str = ""
+    ) -> None:
+        """`last_error` is why the start after the last admission failed; `run` then waits RETRY_AFTER_FAILURE_S."""
+        self._core = core
+        self._peers = peers
+        self._newcomer = newcomer
+        self._events: asyncio.Queue[BootstrapEvent] = asyncio.Queue(EVENTS_MAX)
+        self._tickets: dict[int, asyncio.Future[NodeInfo]] = {}
+        self._ticket = 0
+        self._querying: set[str] = set()
+        self._group = asyncio.TaskGroup()
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._shown = ""
+        self._admission_wait = last_error  # why no member has admitted it yet
+        self._since_s = 0.0
+
+    @property
+    def wait_reason(self) -> str:
+        """What this node is waiting for."""
+        return self._admission_wait or self._core.waits_for
+
+    def build_http_handlers(self) -> Handlers:
+        """The handlers of a node that is waiting to join: health, status, node info, and cluster id proposals."""
+        node, peers = self._core.inputs.node, self._core.inputs.peers
+
+        async def health(_request: web.Request) -> web.Response:
+            uptime_s = asyncio.get_running_loop().time() - self._since_s
+            return json_response(JoiningHealth(node_id=node, uptime_s=uptime_s, waits_for=self.wait_reason))
+
+        async def status(_request: web.Request) -> web.Response:
+            adopted = None if self._core.adopted is None else self._core.adopted.cluster_id
+            return json_response(
+                JoiningStatus(node_id=node, cluster_id=adopted, waits_for=self.wait_reason, peers=peers)
+            )
+
+        async def who(_request: web.Request) -> web.Response:
+            return json_response(self._core.node_info)
+
+        async def adopt(request: web.Request) -> web.Response:
+            adoption = await parse_request_body(request, AdoptedClusterId)
+            return json_response(await self.handle_id_proposal(adoption, request.query.get("from", "")))
+
+        return {
+            "GET /health": health,
+            "GET /health/": health,
+            "GET /status": status,
+            "GET /cluster/who": who,
+            "POST /cluster/adopt": adopt,
+        }
+
+    async def handle_id_proposal(self, adoption: AdoptedClusterId, address: str = "") -> NodeInfo:
+        """Process a cluster id that another node proposes; return this node's info once that is on the disk.
+
+        `address` is that by which lists of peers name the other node; "" if it does not know.
+        """
+        if len(self._tickets) >= TICKETS_MAX or self._events.full():
+            raise BusyError("too many cluster id proposals are pending on this node; try again later")
+        self._ticket += 1
+        ticket = self._ticket
+        response: asyncio.Future[NodeInfo] = asyncio.get_running_loop().create_future()
+        self._tickets[ticket] = response
+        try:
+            self._events.put_nowait(ClusterIdProposed(adoption, ticket, address))
+            async with asyncio.timeout(RESPONSE_S):
+                return await response
+        finally:
+            self._tickets.pop(ticket, None)
+
+    async def run(self) -> BootstrapResult:
+        """Wait until this node is in a cluster.
+
+        StorageError if the adopted id cannot be stored, RingriftError if a member refuses this node permanently.
+        """
+        loop = asyncio.get_running_loop()
+        self._since_s, entered = loop.time(), loop.create_future()
+        if self._admission_wait:
+            self._report_wait_reason()
+            await asyncio.sleep(RETRY_AFTER_FAILURE_S)
+            self._admission_wait = ""
+        await self._group.__aenter__()
+        error: BaseException | None = None
+        self._spawn_task(self._tick_loop())
+        self._spawn_task(self._process_events(entered))
+        try:
+            result: BootstrapResult = await entered
+            if self._core.reached is None:
+                await self._check_own_reachability()  # its record says so from the beginning
+            return result if result.kind is FoundOrJoin.FOUNDER else await self._join_via_contacts(result)
+        except BaseException as raised:
+            error = raised
+            raise
+        finally:
+            for task in tuple(self._tasks):
+                task.cancel()
+            await exit_task_group(self._group, error)
+
+    def _spawn_task(self, work: Coroutine[object, object, None]) -> None:
+        task = self._group.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _tick_loop(self) -> None:
+        while True:
+            if not self._events.full():
+                self._events.put_nowait(BootstrapTick())
+            await asyncio.sleep(TICK_S)
+
+    async def _process_events(self, entered: "asyncio.Future[BootstrapResult]") -> None:
+        """Process events in turn, also while the node asks a member to admit it."""
+        loop = asyncio.get_running_loop()
+        while True:
+            pending = self._core.step(loop.time(), await self._events.get())
+            while pending:
+                effect = pending.pop(0)
+                match effect:
+                    case SaveAdoptedId(adoption):
+                        try:
+                            await self._newcomer.save_adoption(adoption)
+                        except RingriftError as error:
+                            entered.set_exception(error)
+                            return
+                        logger.info("adopted the cluster %s, proposed by %s", adoption.cluster_id, adoption.proposer)
+                        pending += self._core.step(loop.time(), AdoptedIdSaved(adoption))
+                    case QueryPeer(address) if address not in self._querying:
+                        self._querying.add(address)
+                        self._spawn_task(self._query_peer(effect))
+                    case CheckReachability():
+                        self._spawn_task(self._check_own_reachability())
+                    case SendNodeInfo(ticket, info) if (response := self._tickets.get(ticket)) and not response.done():
+                        response.set_result(info)
+                    case FinishBootstrap(result):
+                        entered.set_result(result)
+                    case _:
+                        pass
+            self._report_wait_reason()
+
+    async def _query_peer(self, query: QueryPeer) -> None:
+        try:
+            if query.adoption is None:
+                info = await self._peers.fetch_node_info(query.address)
+            else:
+                info = await self._peers.propose_cluster_id(query.address, query.adoption, self._core.inputs.address)
+            event: BootstrapEvent = PeerResponded(query.address, info)
+        except PeerError as error:
+            event = PeerQueryFailed(query.address, str(error))
+        finally:
+            self._querying.discard(query.address)
+        await self._events.put(event)
+
+    async def _check_own_reachability(self) -> None:
+        reached = await self._newcomer.check_reachability(self._core.own, self._core.responsive_peers)
+        await self._events.put(ReachabilityChecked(reached))
+
+    def _report_wait_reason(self) -> None:
+        text = self.wait_reason
+        if (namesake := self._core.name_conflict_address) is not None:
+            node = self._core.inputs.node
+            text = f"for you to rename this node: another node at {namesake} is also called {node}: use --node-id"
+        if text != self._shown:
+            self._shown = text
+            logger.info("waiting %s", text)
+            self._newcomer.on_waiting(text)
+
+    # ---- admission ----
+
+    async def _join_via_contacts(self, result: BootstrapResult) -> BootstrapResult:
+        """Ask one contact after the other to admit this node, until one does."""
+        contacts = result.contacts
+        while True:
+            for contact in contacts:
+                try:
+                    admitted = await self._request_admission(contact, result.cluster_id)
+                except PeerError as error:
+                    if error.code and error.code not in TEMPORARY_CODES | RETRYABLE_CODES:
+                        raise
+                    self._admission_wait = f"for a member to admit it: {error}"
+                    self._report_wait_reason()
+                    continue
+                for warning in admitted.remarks:
+                    logger.warning("%s", warning)
+                found = _extract_contacts(admitted, contact)
+                await self._newcomer.save_admission(found, admitted.session)
+                return replace(result, contacts=found, session=admitted.session)
+            await asyncio.sleep(JOIN_PAUSE_S)
+            contacts = await self._discover_contacts(contacts)
+
+    async def _request_admission(self, contact: NodeContact, cluster_id: str) -> JoinResponse:
+        session, newcomer = self._newcomer.session, self._newcomer
+        for _ in range(SESSIONS_TRIED_MAX):
+            record = await newcomer.build_record(session)
+            request = sign_join_request(record, contact.node, newcomer.key, now=newcomer.wall(), nonce=newcomer.nonce())
+            try:
+                admitted = await self._peers.request_join(contact.address, request)
+            except PeerError as error:
+                known = error.details.get("session")
+                if error.code != "old_session" or not isinstance(known, int | float):
+                    raise
+                session = int(known) + 1
+                continue
+            if admitted.cluster_id != cluster_id:
+                raise PeerError(f"{contact.address} now belongs to a different cluster ({admitted.cluster_id})", "busy")
+            return admitted
+        raise PeerError(f"{contact.address} keeps rejecting this node's session number as outdated", "busy")
+
+    async def _discover_contacts(self, contacts: tuple[NodeContact, ...]) -> tuple[NodeContact, ...]:
+        """The contacts, and further ones from their node infos."""
+        found = {contact.node: contact for contact in contacts}
+        for contact in contacts:
+            try:
+                info = await self._peers.fetch_node_info(contact.address)
+            except PeerError:
+                continue
+            for named in info.contacts:
+                found.setdefault(named.node, named)
+        return tuple(found.values())[:CONTACTS_MAX]
+
+
+def _extract_contacts(admitted: JoinResponse, contacted: NodeContact) -> tuple[NodeContact, ...]:
+    """The contacts for later requests, voters first; that of the admitting member has the address that worked."""
+    found = {contacted.node: contacted}
+    # Earlier releases also list guests, which must not see the cluster token.
+    for member in (info for info in admitted.members if not is_old_style_guest_name(info.node)):
+        for address in member.addresses[:1]:
+            found.setdefault(member.node, NodeContact(node=member.node, address=address))
+    votes = {member.node for member in admitted.members if member.voter}
+    return tuple(sorted(found.values(), key=lambda it: it.node not in votes))[:CONTACTS_MAX]

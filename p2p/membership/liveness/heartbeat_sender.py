@@ -1,0 +1,227 @@
+"""HeartbeatSender: nodes report to the leader on their machines and the progress of their jobs.
+
+    heartbeat = HeartbeatSender(node, calls, consensus, report, clocks, lease_s, hear=..., is_calm=...)
+    Service(name="HEARTBEAT", run=heartbeat.run)
+
+They do so four times per lease, at once when the leader changes, and only twice per lease while they are idle, that is,
+while they have no jobs and gossip shows all nodes who is online.
+
+Older nodes refuse the gauges of jobs. So a node requests them in its query, which older leaders ignore, and sends its
+own once the leader has responded that it reads them. The EXTENDED_FIELDS fields are negotiated in the same way.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+from pydantic import Field, ValidationError
+
+from managers.cluster.heartbeat_response_summary import LeaderSummary
+from managers.cluster.leader_heartbeat_table import EXTENDED_FIELDS, OPTIONAL_FIELDS, SECONDS_MAX, NodeReport
+from managers.log.consensus_base_class import Listener, SnapshotListener
+from managers.runtime.every import every
+from managers.runtime.service import Beat
+from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.field_plausibility_bounds import OUT_OF_BOUNDS, describe_out_of_bounds
+from managers.state.records.base import Count, StateRecord
+from managers.state.records.members import LEADER, RoleLease
+from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
+from p2p.transport.client.signed_calls import CallError, CallRefusedError
+
+BEATS_PER_LEASE = 4
+IDLE_SKIPS = 1  # heartbeats that an idle node skips after each
+RESPONSE_BYTES_MAX = 1 << 19  # with the summary of the most nodes and jobs
+CALL_MAX_S = 60.0  # for one request, however long the lease is
+INTERVAL_MIN_S = 0.2  # between two, however often the leader changes
+BAD_BODY = 400  # status with which a leader refuses a report that it cannot read
+GAUGES = "gauges"  # in the query
+EXTENDED_QUERY = "extended"
+PATH = f"/cluster/heartbeat?{GAUGES}=1&{EXTENDED_QUERY}=1"
+NO_GAUGES: Mapping[str, Any] = {"jobs": {"__all__": {"word": {"gauge"}}}}  # to exclude from a report
+UNHEARD = "this node's heartbeats are not reaching the leader"
+
+logger = logging.getLogger(__name__)
+
+
+class HeartbeatResponse(StateRecord):
+    """The leader's answer to a heartbeat, with its summary of the cluster."""
+
+    epoch: Count
+    wall: float  # unix seconds, by the leader's machine
+    known: bool  # whether the node is a member in that session
+    word: LeaderSummary = LeaderSummary()
+    reads_gauges: bool = Field(default=False, exclude_if=lambda it: not it)  # only for nodes that request gauges
+    reads_extended: bool = Field(default=False, exclude_if=lambda reads: not reads)  # likewise
+
+
+class ObservableState(Protocol):
+    """The replicated state on this node, and calls when it changes."""
+
+    @property
+    def state(self) -> ClusterState:
+        """The latest state."""
+
+    def on_applied(self, listener: Listener[ClusterState, CommandResult]) -> None:
+        """Call `listener` after each command."""
+
+    def on_snapshot(self, listener: SnapshotListener[ClusterState]) -> None:
+        """Call `listener` when a snapshot replaces the state."""
+
+
+@dataclass(frozen=True, slots=True)
+class Clocks:
+    """The two clocks of this machine, in seconds."""
+
+    wall: Callable[[], float]  # unix, by this machine
+    monotonic: Callable[[], float]
+
+
+@dataclass(frozen=True, slots=True)
+class RoundTripAndSkew:
+    """Round trip to the leader and difference of the clocks, measured by the latest heartbeat."""
+
+    round_trip_s: float | None = None
+    clock_ahead_s: float | None = None  # of this node's clock
+
+
+class HeartbeatSender:
+    """Sends the heartbeats of one node and keeps the leader's latest response."""
+
+    def __init__(
+        self,
+        node: str,
+        calls: SignedRequestSender,
+        consensus: ObservableState,
+        report: Callable[[RoundTripAndSkew], NodeReport],
+        clocks: Clocks,
+        lease_s: float | Callable[[], float],
+        *,
+        hear: Callable[[str, LeaderSummary | None, float], None] = lambda _leader, _summary, _at: None,
+        is_calm: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """`report` makes the content of a heartbeat. `hear` gets the leader, its summary and the time of the response.
+
+        The summary is None if the leader refused the heartbeat. `is_calm`: whether the leader can do without most of
+        them. All three run on the event loop's thread, so they must be quick.
+        """
+        self._node = node
+        self._calls = calls
+        self._consensus = consensus
+        self._report = report
+        self._clocks = clocks
+        self._on_response = hear
+        self._is_idle = is_calm
+        self._skips_left = 0  # heartbeats to skip while this node is idle
+        self._get_lease_s = lease_s if callable(lease_s) else lambda: lease_s
+        self._measured = RoundTripAndSkew()
+        self._wake = asyncio.Event()
+        self._response: HeartbeatResponse | None = None
+        self._minimal_leader = ("", 0)  # node and session of the leader that has refused a whole report
+        self._reads_gauges = ("", 0)  # the same of the leader that reads the gauges of jobs
+        self._reads_extended = ("", 0)  # and of the one that reads the EXTENDED_FIELDS fields
+        self.trouble = ""  # why the latest heartbeat did not reach the leader
+        self.refusals: frozenset[str] = frozenset()  # codes with which that one was refused
+        consensus.on_applied(self._on_applied)
+        consensus.on_snapshot(self._on_snapshot)
+
+    @property
+    def answer(self) -> HeartbeatResponse | None:
+        """The leader's latest response; None before the first one, and while this node leads."""
+        return self._response
+
+    @property
+    def _interval_s(self) -> float:
+        return self._get_lease_s() / BEATS_PER_LEASE
+
+    def wake(self) -> None:
+        """Send a heartbeat soon, because something has changed that the leader acts on."""
+        self._skips_left = 0
+        self._wake.set()
+
+    async def run(self, beat: Beat) -> None:
+        """Send heartbeats until cancelled."""
+        await every(
+            lambda: self._interval_s,
+            self._send_if_due,
+            timeout_s=2 * CALL_MAX_S + 10.0,
+            wake=self._wake,
+            min_interval_s=min(INTERVAL_MIN_S, self._interval_s),
+            beat=beat,
+        )
+
+    async def _send_if_due(self) -> None:
+        if self._skips_left and self._is_idle():
+            self._skips_left -= 1
+            return
+        self._skips_left = IDLE_SKIPS if self._is_idle() else 0
+        await self.send()
+
+    async def send(self) -> None:
+        """Send one heartbeat, unless this node is the leader or knows of none."""
+        leadership = self._consensus.state.roles.get(LEADER)
+        if leadership is None or leadership.node == self._node:
+            self._response, self.trouble, self.refusals = None, "", frozenset()
+            return
+        try:
+            response = await self._send_compatible_report(leadership)
+        except (CallError, ValidationError) as error:
+            if isinstance(error, CallRefusedError):  # it is online nevertheless
+                self._on_response(leadership.node, None, self._clocks.monotonic())
+            reason = str(error) if isinstance(error, CallError) else f"{leadership.node}: its response is invalid"
+            self._record_failure(reason)
+            self.refusals = error.codes if isinstance(error, CallError) else frozenset()
+            return
+        self._response, self.trouble, self.refusals = response, "", frozenset()
+        self._on_response(leadership.node, response.word, self._clocks.monotonic())
+
+    async def _send_compatible_report(self, leader: RoleLease) -> HeartbeatResponse:
+        """Send the whole report, or one without the optional fields, which an older leader refuses."""
+        session = (leader.node, leader.session)
+        if self._minimal_leader != session:
+            try:
+                return await self._post_report(session)
+            except CallRefusedError as error:
+                if error.status != BAD_BODY:
+                    raise
+                if error.code != OUT_OF_BOUNDS:  # that may be a transient driver glitch
+                    self._minimal_leader = session
+        return await self._post_report(session, OPTIONAL_FIELDS)
+
+    async def _post_report(self, session: tuple[str, int], without: Collection[str] = ()) -> HeartbeatResponse:
+        leader, report = session[0], self._report(self._measured)
+        if self._reads_extended != session or without:
+            without = (*without, *EXTENDED_FIELDS)
+        left_out = {**dict.fromkeys(without, True), **({} if self._reads_gauges == session else NO_GAUGES)}
+        body = report.model_dump_json(exclude=left_out, exclude_defaults=True).encode()
+        wall, began = self._clocks.wall(), self._clocks.monotonic()
+        content = await self._calls.request(
+            leader, "POST", PATH, body, timeout_s=min(self._interval_s, CALL_MAX_S), bytes_max=RESPONSE_BYTES_MAX
+        )
+        response = HeartbeatResponse.model_validate_json(content)
+        if excess := describe_out_of_bounds(response):
+            raise CallError(leader, excess)
+        if response.reads_gauges:
+            self._reads_gauges = session
+        if response.reads_extended:
+            self._reads_extended = session
+        round_trip_s = self._clocks.monotonic() - began
+        ahead_s = wall + round_trip_s / 2 - response.wall  # more than a report can say where a clock has no battery
+        self._measured = RoundTripAndSkew(round_trip_s, max(-SECONDS_MAX, min(SECONDS_MAX, ahead_s)))
+        return response
+
+    def _record_failure(self, reason: str) -> None:
+        self._skips_left = 0
+        if not self.trouble:
+            logger.warning("%s: %s", UNHEARD, reason)
+        self.trouble = reason
+
+    def _on_snapshot(self, _version: int, before: ClusterState, after: ClusterState) -> None:
+        if before.epoch != after.epoch or before.settings != after.settings:
+            self.wake()
+
+    def _on_applied(self, before: ClusterState, after: ClusterState, _result: CommandResult) -> None:
+        has_new_leader = before.roles.get(LEADER) != after.roles.get(LEADER) and before.epoch != after.epoch
+        if has_new_leader or before.settings is not after.settings:  # the lease may be shorter now
+            self.wake()

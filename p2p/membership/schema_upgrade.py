@@ -1,0 +1,110 @@
+"""SchemaUpgrade: finds out which members support the newest state schema, and finalizes the upgrade.
+
+The check only spares operators a mistake. Safety does not depend on it: a node that is downgraded a moment later is
+locked out like any other (docs/design/upgrades.md).
+"""
+
+import asyncio
+import time
+from collections.abc import Iterable
+from contextlib import suppress
+
+from pydantic import ValidationError
+
+from managers.local_node import LocalNode
+from managers.state.commands import FinalizeUpgrade
+from managers.state.schema import SCHEMA_NEWEST
+from p2p.auth.outdated_node_fence import SCHEMA_TOO_OLD
+from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
+from p2p.membership.schema_upgrade_status import (
+    FinalizeResponse,
+    SupportedSchema,
+    UpgradeStatus,
+    build_finalize_response,
+    build_upgrade_status,
+    describe_blockers,
+    members_with_status,
+)
+from p2p.transport.client.signed_calls import CallError, CallRefusedError
+from p2p.transport.server.error_responses import RequestError
+from ringrift_core.errors import RingriftError
+
+SCHEMA_ROUTE = "/cluster/schema"
+PROBE_S = 3.0  # for all members together
+PROBES_MAX = 64  # at once
+RESPONSE_BYTES_MAX = 1024
+CHECK_S = 5.0  # between two checks whether this node is too old
+
+
+class SchemaUpgrade:
+    """The upgrade of the cluster, as one node sees it."""
+
+    def __init__(self, local: LocalNode, calls: SignedRequestSender) -> None:
+        self._local = local
+        self._calls = calls
+        self._support = local.membership.schemas
+        self._probe_slots = asyncio.Semaphore(PROBES_MAX)
+
+    def record_node_schema(self, node: str, schema: int) -> None:
+        """Record the newest schema that a node supports."""
+        self._support.record(self._local.state, node, schema, time.monotonic())
+
+    async def status(self) -> UpgradeStatus:
+        """The status of all members; queries those that have not called this node within a lease."""
+        since = time.monotonic() - self._local.settings.jobs.lease_seconds
+        unknown = {node for node, schema in self._member_schema_versions(since).items() if schema is None}
+        await self._probe_schemas(unknown - self._local.silent_nodes.keys())
+        return build_upgrade_status(self._local.state.schema_version, self._member_schema_versions(since))
+
+    async def require_members_ready(self, *, ignore_offline: bool) -> UpgradeStatus:
+        """The status; RequestError, which names them, if members prevent finalizing."""
+        status = await self.status()
+        if blockers := describe_blockers(status.members, ignore_offline=ignore_offline):
+            raise RequestError(f"the upgrade cannot be finalized yet. {blockers}", 409, code="members_not_ready")
+        return status
+
+    async def finalize(self, *, ignore_offline: bool) -> FinalizeResponse:
+        """Switch to the newest schema; idempotent. Only for the leader. StorageError if the outcome is unknown."""
+        if self._local.state.schema_version >= SCHEMA_NEWEST:
+            return build_finalize_response(changed=False)
+        status = await self.require_members_ready(ignore_offline=ignore_offline)
+        result = await self._local.write(FinalizeUpgrade(schema_version=SCHEMA_NEWEST))
+        if self._local.state.schema_version < SCHEMA_NEWEST:
+            raise RequestError(f"the upgrade was not finalized: {result.reason}", 409)
+        return build_finalize_response(changed=result.accepted, ignored=members_with_status(status.members, "offline"))
+
+    async def raise_when_outdated(self) -> None:
+        """Raise RingriftError once a voter says that the cluster has been finalized by a later release."""
+        while True:
+            await asyncio.sleep(CHECK_S)
+            if not self._local.consensus.write_problem:
+                continue
+            for voter in sorted({*self._local.state.acting_voters} - {self._local.name}):
+                try:
+                    await self._fetch_schema(voter)
+                except CallError as error:
+                    if SCHEMA_TOO_OLD in error.codes:
+                        raise RingriftError(f"refused by {error}") from None
+
+    def _member_schema_versions(self, since: float) -> dict[str, int | None]:
+        state = self._local.state
+        supported = {node: self._support.newest_supported(state, node, since) for node in state.members}
+        return supported | {self._local.name: SCHEMA_NEWEST}
+
+    async def _probe_schemas(self, nodes: Iterable[str]) -> None:
+        with suppress(TimeoutError):  # the remaining members are listed as offline
+            async with asyncio.timeout(PROBE_S):
+                await asyncio.gather(*map(self._probe_schema, nodes))
+
+    async def _probe_schema(self, node: str) -> None:
+        try:
+            async with self._probe_slots:
+                response = SupportedSchema.model_validate_json(await self._fetch_schema(node), extra="ignore")
+        except (CallError, ValidationError) as error:
+            if isinstance(error, CallRefusedError) and error.code == "not_found":  # the route came with schema 2
+                self.record_node_schema(node, 1)
+            return
+        self.record_node_schema(node, response.supported_schema)
+
+    async def _fetch_schema(self, node: str) -> bytes:
+        return await self._calls.request(node, "GET", SCHEMA_ROUTE, timeout_s=PROBE_S, bytes_max=RESPONSE_BYTES_MAX)

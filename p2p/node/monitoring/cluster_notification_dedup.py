@@ -1,0 +1,114 @@
+"""ClusterNotificationSender: lets the nodes of a cluster send each notification once, without needing a quorum.
+
+A receiver is served by the first node of `rank_senders` that responds and has its URL. Nodes call each other only
+while a notification is due. The two sides of a partition each send their own view.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Iterator
+from http import HTTPStatus
+
+from pydantic import ValidationError
+
+from managers.local_node import LocalNode
+from managers.report.diagnostics.headline import describe_new_champion
+from managers.report.diagnostics.notification_planning import NOTIFY_AFTER_S, Notification, NotificationLogEntry
+from managers.report.diagnostics.outages import RESTART_S, OutageDetector
+from managers.report.status_cache import StatusCache
+from managers.runtime.condition import Condition, ConditionType, Severity
+from managers.state.cluster_state import ClusterState
+from managers.state.records.members import LEADER
+from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
+from p2p.notify.notifier import Notifier, StandaloneSenderPolicy
+from p2p.notify.schemas import LOGS_BYTES_MAX, SentNotificationLogs
+from p2p.transport.client.signed_calls import CallError, CallRefusedError
+
+ROUTE = "/cluster/notifications"
+SENDERS_MAX = 7  # five voters, and two nodes that can report the loss of them all
+CALL_TIMEOUT_S = 3.0
+
+logger = logging.getLogger(__name__)
+
+
+class ClusterNotificationSender(StandaloneSenderPolicy):
+    """A node as one of the possible senders of its cluster."""
+
+    def __init__(
+        self,
+        node: LocalNode,
+        calls: SignedRequestSender,
+        board: StatusCache,
+        outages: OutageDetector,
+        link: Callable[[], str],
+    ) -> None:
+        super().__init__(node.name, link)
+        self._node, self._calls, self._board, self._outages = node, calls, board, outages
+        self._announced_until = node.clock()
+
+    def cluster_id(self) -> str:
+        """The id of the cluster."""
+        return self._node.state.cluster_id
+
+    def is_primary(self) -> bool:
+        """Whether this node leads."""
+        return self._node.is_leader
+
+    def notify_after_s(self, condition: Condition, /) -> float | None:
+        """Restarts get time to finish."""
+        if condition.type is ConditionType.NODE_DOWN:
+            return NOTIFY_AFTER_S
+        if _is_routine_for_rentals(condition, self._node.state):
+            return None
+        return RESTART_S if self._outages.is_any_node_restarting else NOTIFY_AFTER_S
+
+    def announcements(self) -> Iterator[Notification]:
+        """The champions that were promoted since this node started, unless an old leader has announced them."""
+        for game in self._board.status.games:
+            champion = game.champion
+            if champion is not None and champion.kind != "rollback" and champion.since > self._announced_until:
+                entries = {f"champion {game.game}": NotificationLogEntry(at=champion.since)}
+                yield Notification("champion", describe_new_champion(game.game, champion), entries)
+
+    async def sync_sent_logs(self, notifier: Notifier, /) -> Collection[str]:
+        """Exchange logs with the other senders; returns the receivers of those with a higher rank."""
+        senders = rank_senders(self._node.state)
+        if self.name not in senders:
+            return notifier.sent_logs.logs.keys()
+        peers = (peer for peer in senders if peer != self.name)
+        receivers = await asyncio.gather(*(self._exchange_sent_logs(peer, notifier) for peer in peers))
+        return {digest for digests in receivers[: senders.index(self.name)] for digest in digests}
+
+    async def _exchange_sent_logs(self, peer: str, notifier: Notifier) -> Collection[str]:
+        own = notifier.sent_logs
+        body = own.model_dump_json(exclude_defaults=True).encode()
+        try:
+            content = await self._calls.request(
+                peer, "POST", ROUTE, body, timeout_s=CALL_TIMEOUT_S, bytes_max=LOGS_BYTES_MAX
+            )
+            response = SentNotificationLogs.model_validate_json(content)
+        except (CallError, ValidationError) as error:
+            logger.debug("cannot exchange notification logs: %s", error)
+            # Release 0.3.0 lacks the route, and sends by the same ranking without exchanging logs
+            is_old = isinstance(error, CallRefusedError) and error.status == HTTPStatus.NOT_FOUND
+            if is_old and peer == rank_senders(self._node.state)[0]:
+                self._announced_until = self._node.clock()
+            return own.logs.keys() if is_old else ()
+        notifier.merge_sent_logs(response)
+        return response.logs.keys()
+
+
+def _is_routine_for_rentals(condition: Condition, state: ClusterState) -> bool:
+    """Whether a condition is a normal part of working with rented machines."""
+    if condition.type is ConditionType.STATE_NOT_REPLICATED:
+        return len(state.members) > 1 and len(rank_senders(state)) == 1
+    if condition.severity is Severity.CRITICAL or not state.is_known_guest(condition.node):
+        return False
+    return condition.forwarded or condition.type not in {ConditionType.RESULTS_REJECTED, ConditionType.IMPLAUSIBLE_DATA}
+
+
+def rank_senders(state: ClusterState) -> list[str]:
+    """The nodes that may notify: the leader, the other voters, then the owner's other nodes."""
+    leader = [state.roles[LEADER].node] if LEADER in state.roles else []
+    others = sorted((member.spot, member.node) for member in state.members.values() if not member.is_guest)
+    return list(dict.fromkeys([*leader, *state.voters, *(node for _, node in others)]))[:SENDERS_MAX]

@@ -1,0 +1,144 @@
+"""RUN_COPIES: has another node keep a copy of each training that runs here, so that a lost machine costs few steps.
+
+After a saved state, the second node that rendezvous hashing chooses for the job downloads the run as one file. Each run
+is copied within a traffic budget (learning/rental_traffic_budgets.py), that of an audited guest to its successor on their
+ring. A node that is about to start a training requests such a copy from the others (peer_checkpoint_restorer.py).
+"""
+
+import asyncio
+import logging
+from dataclasses import replace
+
+from managers.deciders.learning.rental_traffic_budgets import run_backup_interval_s
+from managers.runtime.every import every
+from managers.runtime.service import Beat, Service
+from managers.state.ports import JobMessage
+from managers.state.records.jobs import Job
+from p2p.exchange.file_exchange_context import FileExchangeContext
+from p2p.exchange.file_manifest_messages import RunCopyRef
+from p2p.exchange.replication.shard_replica_placement import LiveNodes, choose_replica_nodes
+from p2p.training.run_copy_store import RunCopyStore
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import remove_temporary_files
+from ringrift_core.training.run_files.migration_archive import estimate_archive_bytes_max, read_archive_header
+
+POLL_S = 5.0
+STEP_S = 3600.0  # for all runs that wait
+OFFER_S = 1200.0  # for one copy to be downloaded
+OFFERS_MAX = 3  # nodes, until one takes a copy
+
+logger = logging.getLogger(__name__)
+
+
+class RunReplicator:
+    """Gives copies of this node's trainings to others, and keeps those of theirs."""
+
+    def __init__(self, files: FileExchangeContext) -> None:
+        self._files, self._node = files, files.node
+        self.store = RunCopyStore(self._node.folder)
+        self._assignees: dict[str, str] = {}  # the node that has each training, or had it last
+        self._saved: set[str] = set()  # jobs with a state that no other node has
+        self._next_at: dict[str, float] = {}  # when the next copy of a running job may be made
+        self._offering = asyncio.Lock()
+        self._wake = asyncio.Event()
+        self.service = Service(name="RUN_COPIES", run=self._run, progress_s=2 * STEP_S)
+
+    def on_checkpoint_report(self, job: Job, report: JobMessage) -> None:
+        """Offer the state that a training reports as saved."""
+        if job.kind == "training" and report.get("event") == "saved":
+            self._saved.add(job.id)
+            self._wake.set()
+
+    async def replicate_saved_runs(self, *, at_once: bool = False) -> None:
+        """Have another node copy each run with a new state; `at_once`: also those that were copied just now.
+
+        The last state of a training that was given back is copied in any case.
+        """
+        async with self._offering:
+            active = self._track_active_trainings()
+            for name in [*self._saved]:
+                job = active.get(name)
+                if job is None:
+                    self._saved.discard(name)
+                    self._next_at.pop(name, None)
+                elif at_once or job.node != self._files.live_nodes().me or await self._is_copy_due(job):
+                    await self._replicate_run(job)
+
+    async def prepare_newest_copy(self, name: str) -> RunCopyRef | None:
+        """Return the newest copy of a training that this node has, ready to be downloaded; StorageError of the disk."""
+        job = self._track_active_trainings().get(name)
+        if job is None:
+            return None
+        ref = await asyncio.to_thread(self.store.pack_run_if_newer, job)
+        if ref is not None:
+            self._files.catalogue.add_unlisted_file(ref.sha256, self.store.path(ref.sha256))
+        return ref
+
+    async def download_offered_copy(self, node: str, name: str, ref: RunCopyRef) -> None:
+        """Download a copy from the node that has a training, or had it last.
+
+        StorageError if the training is not that node's or the copy not one of it, FetchError if it does not come.
+        """
+        job = self._track_active_trainings().get(name)
+        if job is None or self._assignees.get(name) != node:
+            raise StorageError(f"{name} is not a training job assigned to {node}")
+        path = await self._files.fetcher.fetch(ref.sha256, "run", job.game, [node], throttle=self._files.throttle)
+        if (await asyncio.to_thread(read_archive_header, path)).job != name:
+            await asyncio.to_thread(self.store.delete, ref.sha256)
+            raise StorageError(f"the copied training run does not belong to job {name}")
+        await asyncio.to_thread(self.store.delete_other_copies, name, ref.sha256)
+
+    async def _run(self, beat: Beat) -> None:
+        async def poll() -> None:
+            self._track_active_trainings()
+            await asyncio.to_thread(self.store.discard_ended, self._node.state)
+            await self.replicate_saved_runs()
+
+        await asyncio.to_thread(remove_temporary_files, self._node.folder.run_copies)
+        await every(POLL_S, poll, timeout_s=STEP_S, wake=self._wake, min_interval_s=1.0, beat=beat)
+
+    def _track_active_trainings(self) -> dict[str, Job]:
+        """Return the trainings that have not ended, and record who has them."""
+        found = {name: job for name, job in self._node.state.jobs.active.items() if job.kind == "training"}
+        self._assignees = {name: job.node or self._assignees.get(name, "") for name, job in found.items()}
+        return found
+
+    async def _is_copy_due(self, job: Job) -> bool:
+        """Whether the budget allows a copy; most runs of large nets on rented machines end before their first one."""
+        node = self._node
+        if job.id in self._next_at or not node.state.is_rented(node.name):
+            return asyncio.get_running_loop().time() >= self._next_at.get(job.id, 0.0)
+        try:
+            size_bytes = await asyncio.to_thread(estimate_archive_bytes_max, node.folder.run(job.id))
+        except StorageError:  # a contest has no state to copy; `_replicate_run` reports real faults
+            return True
+        running_s = node.state.now - (job.started_at or node.state.now)
+        return running_s >= run_backup_interval_s(node.state, node.name, size_bytes)
+
+    async def _replicate_run(self, job: Job) -> None:
+        alive = self._files.live_nodes()
+        if alive.nodes == {alive.me}:
+            return
+        self._saved.discard(job.id)
+        try:
+            ref = await self.prepare_newest_copy(job.id)
+        except StorageError as error:
+            logger.warning("RUN_COPIES: %s: %s", job.id, error)
+            return
+        if ref is None:
+            return
+        interval_s = run_backup_interval_s(self._node.state, alive.me, ref.size_bytes)
+        self._next_at[job.id] = asyncio.get_running_loop().time() + interval_s
+        path, body = f"/cluster/runs/{job.id}", ref.model_dump_json().encode()
+        for _ in range(OFFERS_MAX):
+            node = choose_copy_holder(job.id, alive)
+            if node is None or await self._files.offer_file(f"the run of {job.id}", [node], path, body, OFFER_S):
+                return
+            alive = replace(alive, nodes=alive.nodes - {node}, audited=alive.audited - {node})
+
+
+def choose_copy_holder(job: str, alive: LiveNodes) -> str | None:
+    """The node that should hold the copy of a run on this one; None if there is no other. Pure."""
+    if alive.me in alive.audited and (guests := alive.guest_ring.successors([alive.me])):
+        return min(guests)
+    return next((node for node in choose_replica_nodes(job, [alive.me], alive) if node != alive.me), None)

@@ -1,0 +1,151 @@
+"""Parses, validates and compares changes of cluster-wide settings, as flat values by dotted key."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import cache
+from pathlib import Path
+from typing import cast
+
+from ringrift_core.config import setting_scopes
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import read_file_with_profile
+from ringrift_core.config.readers.strict_yaml import ConfigEntry, parse_yaml
+from ringrift_core.config.schema import ALIASES, Settings
+from ringrift_core.config.settings_catalog import all_sections, all_settings, format_yaml_value, get_setting
+from ringrift_core.config.yaml_coercion import coerce_entry
+
+DIFFERENCES_SHOWN_MAX = 3  # differences in one message
+UNCHANGED = "nothing was changed"
+
+Scalar = bool | int | float | str
+Value = Scalar | tuple[Scalar, ...] | None
+Values = Mapping[str, Value]
+
+
+@dataclass(frozen=True, slots=True)
+class SettingsPatch:
+    """Values to set, and keys to return to their defaults."""
+
+    values: Values = field(default_factory=dict)
+    unset: tuple[str, ...] = ()
+
+
+def parse_patch(current: Values, values: Values, unset: Iterable[str], *, prune: bool = False) -> SettingsPatch:
+    """Resolve the keys of a request and parse values that are text; `prune` unsets all others. ConfigError."""
+    entries = [(_resolve_key(key), value) for key, value in values.items()]
+    removed = [key if key in current else _resolve_key(key) for key in unset]  # another release may have set it
+    keys = [*(key for key, _ in entries), *removed]
+    if repeated := [key for key in keys if keys.count(key) > 1]:
+        raise ConfigError(f"{repeated[0]} is given twice; keep one")
+    if prune:
+        removed += [key for key in current if key not in keys]
+    return SettingsPatch({key: _parse_value(key, value) for key, value in entries}, tuple(removed))
+
+
+def validate_patch(current: Values, patch: SettingsPatch) -> SettingsPatch:
+    """Check the whole configuration that a change leaves, and normalize the new values; ConfigError.
+
+    Current values that this release cannot use do not block a change of others.
+    """
+    usable, _ = setting_scopes.split_valid_values(current)
+    remaining = {key: value for key, value in usable.items() if key not in patch.unset}
+    try:
+        normalized = cluster_values(setting_scopes.validate_cluster_values({**remaining, **patch.values}))
+    except ConfigError as error:
+        lines = (line.removeprefix(f"{setting_scopes.CLUSTER_SOURCE}: ") for line in str(error).split("\n"))
+        raise ConfigError(". ".join(lines)) from None
+    return SettingsPatch({key: normalized[key] for key in patch.values}, patch.unset)
+
+
+def reject_per_node_key(key: str) -> None:
+    """ConfigError, with what to do instead, if the key is that of a per-node setting."""
+    if key == "profile":
+        raise ConfigError("profile is a per-node setting; to use its values, `config apply` a file that names it")
+    if key in all_settings() and setting_scopes.get_scope(key) is setting_scopes.SettingScope.NODE:
+        raise ConfigError(
+            f"{key} is a per-node setting; restart that node with --set {key}=VALUE, or with the value in its file"
+        )
+
+
+def read_cluster_file(file: Path) -> tuple[Values, tuple[str, ...]]:
+    """The cluster-wide values of a settings file and its profile, and warnings about the others; ConfigError."""
+    entries, migration = read_file_with_profile(file)
+    values = {
+        key: _entry_to_value(key, entry) for key, entry in entries.items() if key in setting_scopes.cluster_keys()
+    }
+    if not values and "profile" not in entries:
+        raise ConfigError(f"{file} has no cluster-wide settings; {UNCHANGED}")
+    skipped = ", ".join(key for key in entries if key not in values and key != "profile")
+    per_node = [f"skipping per-node settings, which apply at a node's start: {skipped}"] if skipped else []
+    return values, (*migration.warnings, *per_node)
+
+
+def cluster_values(settings: Settings) -> Values:
+    """All cluster-wide values of some settings."""
+    return {key: cast("Value", get_setting(settings, key)) for key in setting_scopes.cluster_keys()}
+
+
+def explicitly_set_values(settings: Settings) -> Values:
+    """The cluster-wide values that any source has set."""
+    return cast("Values", setting_scopes.explicit_cluster_values(settings))
+
+
+def effective_values(explicit: Values) -> Values:
+    """Explicit values, and the defaults of all other cluster-wide settings."""
+    return {**_cluster_defaults(), **explicit}
+
+
+def flatten_cluster_values(tree: Mapping[str, object]) -> dict[str, object]:
+    """The cluster-wide values in nested sections, unchecked."""
+    keys = setting_scopes.cluster_keys()
+    return {key: value for key, value in setting_scopes.flatten_sections(tree, "") if key in keys}
+
+
+def find_differences(local: Values, in_force: Values) -> Values:
+    """The local values that differ from those in force."""
+    return {key: value for key, value in local.items() if in_force.get(key, value) != value}
+
+
+def find_overridden_values(explicit: Values, in_force: Values) -> Values:
+    """The explicit values of a node that have no effect, not even on its own jobs."""
+    differences = find_differences(explicit, in_force)
+    return {key: value for key, value in differences.items() if key not in setting_scopes.MACHINE_OVERRIDES}
+
+
+def describe_differences(local: Values, in_force: Values, owner: str) -> str:
+    """Name the first few local values, each with the value that `owner` has."""
+    named = [
+        f"{key} is {format_yaml_value(value)} ({owner}: {format_yaml_value(in_force[key])})"
+        for key, value in local.items()
+    ]
+    more = f", and {len(named) - DIFFERENCES_SHOWN_MAX} more" if len(named) > DIFFERENCES_SHOWN_MAX else ""
+    return ", ".join(named[:DIFFERENCES_SHOWN_MAX]) + more
+
+
+@cache
+def _cluster_defaults() -> Values:
+    return cluster_values(setting_scopes.validate_cluster_values({}))
+
+
+def _resolve_key(typed: str) -> str:
+    key = ALIASES.get(typed, typed)
+    if key in all_sections():
+        raise ConfigError(f"{key} is a section; name one of its settings, which `ringrift-p2p config {key}` lists")
+    if setting_scopes.get_scope(key) is setting_scopes.SettingScope.NODE:
+        reject_per_node_key(key)
+    return key
+
+
+def _parse_value(key: str, value: Value) -> Value:
+    entry = parse_yaml(value, f"the value of {key}") if isinstance(value, str) else ConfigEntry(value, UNCHANGED)
+    if entry is None:
+        raise ConfigError(f"{key} has no value; use {all_settings()[key].allowed}, or unset it")
+    coerced = coerce_entry(ConfigEntry(entry.value, UNCHANGED, written=entry.written), all_settings()[key])
+    return _entry_to_value(key, coerced)
+
+
+def _entry_to_value(key: str, entry: ConfigEntry) -> Value:
+    items = entry.value if isinstance(entry.value, tuple) else (entry.value,)
+    if entry.value is not None and not all(isinstance(item, Scalar) for item in items):
+        raise ConfigError(f"{entry.source}: {key} has an invalid value; use {all_settings()[key].allowed}")
+    return cast("Value", entry.value)

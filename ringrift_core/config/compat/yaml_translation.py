@@ -1,0 +1,113 @@
+"""Translates `unified_loop.yaml` and `promotion_daemon.yaml` of the original AI service.
+
+That service had hundreds of options, which varied by version, so they cannot all be listed. One known name identifies
+a file, and its other unknown names are then ignored too, unless they are typos of ours. A name is mapped only if
+meaning and unit are the same. `auto_scaling` is never mapped, so that loading a file cannot spend money.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from fnmatch import fnmatchcase
+
+from ringrift_core.config.compat.migration_report import MigrationReport, is_typo
+from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
+from ringrift_core.config.input_coercion import coerce_value
+from ringrift_core.config.readers.strict_yaml import ConfigEntry
+from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, RETIRED_BACKENDS
+from ringrift_core.config.settings_catalog import all_sections, all_settings
+
+Leaves = Sequence[tuple[str, ConfigEntry]]  # with dotted paths, which a faulty file may repeat
+
+RENAMED = {
+    "gauntlet.games_per_baseline": "evaluation.games",
+    "notifications.slack_webhook": "notify.url",
+    "p2p_daemon.known_peers": "node.peers",
+    "promotion.min_win_rate": "promotion.heuristic_win_rate",
+    "tournament.shadow_games": "evaluation.shadow_games_per_config",
+    "verbose": "monitoring.debug",
+}
+SWITCHES = {"metrics_enabled": "node.metrics_port", "training.use_ema": "training.ema_decay"}  # false sets these to 0
+SBATCH_PREFIXES = {"slurm.account": "--account=", "slurm.qos": "--qos=", "slurm.extra_sbatch_args": ""}
+TARGETS = RENAMED | SWITCHES | dict.fromkeys(SBATCH_PREFIXES, "slurm.options")
+MARKERS = {  # the sections that both programs have, with patterns for names that only the original has
+    "": "version log_dir elo_db data_manifest_db dry_run tier_calibration",
+    "curriculum": "min_games_for_weight",
+    "evaluation": "adaptive_interval_* baseline_models elo_k_factor full_tournament_* min_games_for_elo",
+    "promotion": "confidence_level cooldown_seconds elo_threshold min_games regression_test significance_level "
+    "sync_to_cluster",
+    "safety": "data_quality_score_min overfit_threshold parity_failure_rate_max",
+    "selfplay": "*_type_weights default_games_per_config gpu_mcts max_concurrent_workers mcts_simulations min_games_* "
+    "noise_fraction temperature",
+    "slurm": "*_selfplay *_tournament *_training job_dir log_dir setup_commands shared_root venv_activate",
+    "training": "*_script focal_gamma hex_encoder_version m??_batch_size prefer_gpu_hosts sampling_weights swa_* "
+    "use_knowledge_distill use_mixed_precision use_progressive_batch use_swa validation_split warm_start warmup_epochs",
+    "monitoring": "",
+    "rollback": "",
+}
+PLACEHOLDER = re.compile(r"\$\{(\w+)\}")
+
+
+def translate_settings(leaves: Leaves, file: str, environment: Mapping[str, str]) -> tuple[Leaves, MigrationReport]:
+    """The entries of a file under our names; typos are passed on, so that the caller reports them."""
+    if not any(_is_old_format_marker(path, entry) for path, entry in leaves):
+        return leaves, MigrationReport()
+    own = [(path, entry) for path, entry in leaves if not _is_original_entry(path, entry)]
+    explicit = {ALIASES.get(path, path) for path, _ in own}
+    translated: dict[str, ConfigEntry] = {}
+    mapped, ignored = {}, []
+    for path, entry in _expand_mapped_sections([leaf for leaf in leaves if _is_original_entry(*leaf)]):
+        target = TARGETS.get(path, "")
+        applies = bool(target) and (target not in explicit or path in SWITCHES)
+        value = _translate_entry(path, entry, translated.get(target), environment) if applies else None
+        if value is None:
+            ignored.append(path)
+        else:
+            mapped[path], translated[target] = target, replace(value, source=f"{entry.source} ({path})")
+    own = [(path, entry) for path, entry in own if ALIASES.get(path, path) not in translated]
+    return [*own, *translated.items()], MigrationReport(file, mapped, tuple(ignored))
+
+
+def _is_old_format_marker(path: str, entry: ConfigEntry) -> bool:
+    """Whether an entry is known from the original service, and is not valid in our format."""
+    if path in all_settings():
+        return path == "execution_backend" and str(entry.value).lower() in RETIRED_BACKENDS
+    section, _, name = path.rpartition(".")
+    if path in TARGETS or path.partition(".")[0] in RETIRED_SECTIONS:
+        return True
+    return any(fnmatchcase(name, pattern) for pattern in MARKERS.get(section, "").split())
+
+
+def _is_original_entry(path: str, entry: ConfigEntry) -> bool:
+    """Whether an entry, in a file that has a marker, belongs to the original service."""
+    if _is_old_format_marker(path, entry):
+        return True
+    known = (*all_settings(), *all_sections(), *ALIASES, CONFIGURATIONS)
+    return path not in known and path.rpartition(".")[0] in MARKERS and not is_typo(path, known)
+
+
+def _expand_mapped_sections(leaves: Leaves) -> Iterator[tuple[str, ConfigEntry]]:
+    """Open the sections that contain a mapped name; the others are reported as a whole."""
+    for path, entry in leaves:
+        children = {f"{path}.{name}": child for name, child in (entry.below or {}).items()}
+        yield from children.items() if children.keys() & TARGETS.keys() else [(path, entry)]
+
+
+def _translate_entry(
+    path: str, entry: ConfigEntry, previous: ConfigEntry | None, environment: Mapping[str, str]
+) -> ConfigEntry | None:
+    """The entry for our setting, which may already have a `previous` one; None if the value sets nothing."""
+    if TARGETS[path] == "notify.url" and (placeholder := PLACEHOLDER.fullmatch(str(entry.value))):
+        entry = ConfigEntry(environment.get(placeholder[1]), entry.source)
+    if entry.value in (None, "", ()):
+        return None
+    if path in SWITCHES:
+        return ConfigEntry(0, entry.source) if coerce_value(entry.value, {"type": "boolean"}) is False else None
+    if path in SBATCH_PREFIXES:
+        words = entry.value if isinstance(entry.value, tuple) else (entry.written or entry.value,)
+        text = SBATCH_PREFIXES[path] + " ".join(map(str, words))
+        text = re.sub(r"(?<!\S)(--[\w-]+) +(?=[^-\s])", r"\1=", text)  # each of our options is one word
+        text = re.sub(r"(?<!\S)(-\w) +(?=[^-\s])", r"\1", text)
+        options = previous.value if previous is not None and isinstance(previous.value, tuple) else ()
+        return ConfigEntry((*options, *text.split()), entry.source)
+    return entry

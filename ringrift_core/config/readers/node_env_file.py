@@ -1,0 +1,204 @@
+"""Reads `node.conf`: a node's environment variables in a file, in the format of systemd's EnvironmentFile.
+
+    # the machine in the cellar
+    RINGRIFT_NODE_ID=gpu-node-1
+    RINGRIFT_P2P_PORT="8770"
+
+Lines are NAME=VALUE with names from the table in environment.py; a line that starts with `#` or `;` is a comment. A
+blank and `#` after a value also start a comment, except after a folder without quotes, whose name may contain them.
+Quotes and backslashes work as in systemd; a value over several lines is refused. Messages never quote a whole line,
+because it may hold a secret. compat/env_translation.py translates the names of the original AI service.
+"""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from difflib import get_close_matches
+from pathlib import Path
+
+from ringrift_core.config.compat.env_translation import (
+    RENAMED,
+    TRANSLATED,
+    find_old_variable_names,
+    translate_variables,
+)
+from ringrift_core.config.compat.migration_report import MigrationReport
+from ringrift_core.config.environment import (
+    SIMILARITY_MIN,
+    TEXT,
+    VARIABLES,
+    ConfigError,
+    catch_config_error,
+    clean_env_value,
+    format_for_message,
+    raise_collected_errors,
+    read_variable,
+)
+from ringrift_core.config.readers.strict_yaml import ConfigEntry, read_settings_text
+
+NODE_CONF = Path("/etc/ringrift/node.conf")
+FILE_BYTES_MAX = 1 << 16
+BLANKS = " \t"
+EXPORT = re.compile("^export[ \t]+")  # allowed before a name, as in files for a shell
+COMMENT = re.compile("[ \t]+#")
+DOUBLE_QUOTE_ESCAPES = '"\\`$'  # characters that a backslash escapes in double quotes; before others it is kept
+
+
+class _MultilineError(ConfigError):
+    """A value continues on the next line."""
+
+
+@dataclass(frozen=True, slots=True)
+class Assignment:
+    """The value in one line, and where the line is."""
+
+    text: str
+    source: str  # "FILE:LINE"
+
+
+@dataclass(frozen=True, slots=True)
+class NodeConf:
+    """The content of a file."""
+
+    variables: Mapping[str, Assignment]  # by name, without empty values
+    settings: Mapping[str, ConfigEntry]  # settings that they override, by dotted path
+    migration: MigrationReport = field(default_factory=MigrationReport)
+
+    def env_only_warnings(self, environment: Mapping[str, str]) -> list[str]:
+        """Warnings about variables that are read only from the environment, unless it has the same value."""
+        return [
+            f"{it.source}: {name} only takes effect as an environment variable; set it in the environment, or "
+            "start the node with EnvironmentFile="
+            for name, it in self.variables.items()
+            if VARIABLES[name].setting is None and environment.get(name) != it.text
+        ]
+
+
+EMPTY_CONF = NodeConf({}, {})
+
+
+def read_node_conf(path: Path) -> NodeConf:
+    """Read a file; ConfigError lists all invalid lines. Only the file at the standard path may be missing."""
+    errors: list[str] = []
+    conf = parse_node_conf(path, errors)
+    raise_collected_errors(errors)
+    return conf
+
+
+def parse_node_conf(path: Path, errors: list[str]) -> NodeConf:
+    """The valid lines of a file; the others are added to `errors`. ConfigError if the file cannot be read."""
+    name = str(path) if str(path).isprintable() else repr(str(path))
+    content = read_settings_text(path, name, "a file with lines such as RINGRIFT_NODE_ID=gpu-1", FILE_BYTES_MAX)
+    if content is None and path != NODE_CONF:
+        raise ConfigError(f"{name}: this file does not exist; use the path of an existing one, or create it")
+    if content is None:
+        return EMPTY_CONF
+    numbered = ((f"{name}:{number}", _strip_line(line)) for number, line in enumerate(content.split("\n"), 1))
+    lines = {source: line for source, line in numbered if line and line[0] not in "#;"}
+    original = find_old_variable_names(_parse_variable_name(line) for line in lines.values() if "=" in line)
+    assignments = _parse_lines(lines, set(original), errors)
+    translated, migration = translate_variables({key: value.text for key, value in assignments.items()}, original, name)
+    variables = {RENAMED[key]: Assignment(text, assignments[key].source) for key, text in translated.items()}
+    variables |= {key: assignment for key, assignment in assignments.items() if key in VARIABLES}
+    entries = []
+    for variable, assignment in variables.items():
+        with catch_config_error(errors):
+            entries.append(_to_setting_entry(variable, assignment))
+    return NodeConf(variables, dict(filter(None, entries)), migration)
+
+
+def _parse_lines(lines: Mapping[str, str], original: set[str], errors: list[str]) -> dict[str, Assignment]:
+    """The values that are not empty, by name. Those of ignored variables are not validated."""
+    assignments: dict[str, Assignment] = {}
+    ignored = original - TRANSLATED
+    for source, line in lines.items():
+        if (error := _find_multiline_error(line, source)) is not None:
+            errors.append(error)
+            break  # the next lines may be the rest of a secret, and must not be quoted as names
+        if _parse_variable_name(line) in ignored:
+            continue
+        with catch_config_error(errors):
+            name, text = _parse_assignment(line, source)
+            if name in assignments and not original:  # the original's scripts append lines, and the last one applies
+                raise ConfigError(f"{source}: {name} is already set in {assignments[name].source}; keep one of them")
+            assignments[name] = Assignment(text, source)
+    return {name: assignment for name, assignment in assignments.items() if assignment.text}
+
+
+def _find_multiline_error(line: str, source: str) -> str | None:
+    try:
+        _unquote_value(line.partition("=")[2].lstrip(BLANKS), source)
+    except ConfigError as error:
+        return str(error) if isinstance(error, _MultilineError) else None
+    return None
+
+
+def _parse_variable_name(line: str) -> str:
+    return EXPORT.sub("", line.partition("=")[0]).strip(BLANKS)
+
+
+def _parse_assignment(line: str, source: str) -> tuple[str, str]:
+    name, (_, equals, after) = _parse_variable_name(line), line.partition("=")
+    if not equals:
+        raise ConfigError(f"{source}: this line is not a setting; use NAME=VALUE, or put `#` before a comment")
+    if name not in VARIABLES and name not in TRANSLATED:
+        near = get_close_matches(name.upper(), [*VARIABLES, *RENAMED], 1, SIMILARITY_MIN)
+        advice = f"; did you mean {near[0]}?" if near else "; docs/reference/configuration.md lists all variables"
+        raise ConfigError(f"{source}: unknown variable {format_for_message(name)}{advice}")
+    text = _unquote_value(after.lstrip(BLANKS), source)
+    if name in TRANSLATED or VARIABLES[name].kind is not TEXT:
+        text = clean_env_value(text)
+    if not text.isprintable():
+        raise ConfigError(f"{source}: {name} contains a control character; use printable text only")
+    return name, text
+
+
+def _strip_line(line: str) -> str:
+    """A line without blanks at its ends, except one that a backslash escapes at the end."""
+    stripped = line.strip(BLANKS)
+    escaped = (len(stripped) - len(stripped.rstrip("\\"))) % 2
+    return line.lstrip(BLANKS)[: len(stripped) + escaped]
+
+
+def _unquote_value(text: str, source: str) -> str:
+    """A value without its quotes and escaping backslashes."""
+    quote = text[:1]
+    if quote not in {"'", '"'}:
+        return _unescape(text, source)
+    value, at = "", 1
+    while at < len(text) and text[at] != quote:
+        if quote == '"' and text[at] == "\\" and text[at + 1 : at + 2] in DOUBLE_QUOTE_ESCAPES:
+            at += 1
+        value += text[at : at + 1]
+        at += 1
+    if at >= len(text):
+        raise _MultilineError(f"{source}: a quote is not closed; close it on the same line")
+    if at != len(text) - 1 and not COMMENT.match(text, at + 1):
+        raise ConfigError(
+            f"{source}: there is text after the closing quote; remove it, or start it with ` #` to make it a comment"
+        )
+    return value
+
+
+def _unescape(text: str, source: str) -> str:
+    value, at = "", 0
+    while at < len(text):
+        if text[at] == "\\":
+            at += 1
+            if at == len(text):
+                raise _MultilineError(f"{source}: the line ends with a backslash; put the value on one line")
+        value += text[at]
+        at += 1
+    return value
+
+
+def _to_setting_entry(name: str, assignment: Assignment) -> tuple[str, ConfigEntry] | None:
+    """The path and entry of the setting that a variable overrides; None when it overrides none or is secret."""
+    if VARIABLES[name].secret:
+        return None
+    try:
+        value = read_variable(name, {name: assignment.text})
+    except ConfigError as error:
+        raise ConfigError(f"{assignment.source}: {error}") from None
+    path = VARIABLES[name].setting
+    return None if path is None or value is None else (path, ConfigEntry(value, f"{assignment.source} ({name})"))

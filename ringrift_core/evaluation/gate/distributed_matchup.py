@@ -1,0 +1,229 @@
+"""Plays a gauntlet's matchup in chunks, here or on other nodes, and checks the parts that those deliver.
+
+While a helper (another node) plays a chunk, this process plays others that are missing. If the next chunk in order is
+still missing after twice the time that this process needs for one, it plays that chunk itself. Each such timeout halves
+the following waits, until a helper delivers. So the test sees the same chunks in the same order as without help, and
+helpers that are slow, vanish or lie cost some time but never change a verdict.
+
+A helper delivers a part: a stored match with the purpose "part". It is accepted if its agents, book and seed are the
+matchup's, its openings and rotations are the chunk's, and every game replays to its recorded end.
+"""
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from time import monotonic, sleep
+from typing import Protocol
+
+from ringrift_core.errors import StorageError
+from ringrift_core.evaluation.gate.delegated_chunks_file import read_delegated_chunks
+from ringrift_core.evaluation.gate.verify_stored_matches import check_match
+from ringrift_core.evaluation.matches.batched_match_runner import MatchGameRecord
+from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries, is_complete_chunk
+from ringrift_core.evaluation.matches.match_file_format import StoredMatch, read_match
+
+PART_PURPOSE = "part"  # stored with the matches
+ChunkRange = tuple[int, int]  # number of the first block, and of the one after the last
+AHEAD_MAX = 16  # missing chunks offered to helpers: twice as many as may help (evaluation.split_max)
+TIMEOUT_FACTOR = 2.0  # a helper's time since it was first seen playing a chunk, in multiples of this process' own time
+GRACE = 0.5  # minimum wait once the chunk is needed, in the same unit
+UNMEASURED_S = 30.0  # assumed own time for a chunk until this process has played one
+PAUSE_S = 0.2  # between two checks for finished parts
+
+
+class RemoteChunkSource(Protocol):
+    """Gives access to the chunks that other processes play."""
+
+    def delegated_chunks(self, matchup: int) -> Mapping[ChunkRange, Path | None]:
+        """The chunks of a matchup that others play or have played, each with its path once it is finished."""
+
+    def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGameRecord]:
+        """The games of a finished chunk; empty if they fail the checks."""
+
+
+class NullChunkSource:
+    """Parts of a gauntlet that runs without the help of other processes."""
+
+    def delegated_chunks(self, _matchup: int) -> Mapping[ChunkRange, Path | None]:
+        """Return no chunks."""
+        return {}
+
+    def load_games(self, _path: Path, _series: MatchSeries, _chunk: ChunkRange) -> Sequence[MatchGameRecord]:
+        """Return no games."""
+        return ()
+
+
+NO_PART_SOURCE = NullChunkSource()
+
+
+class FileChunkSource:
+    """The parts that an offer file lists (delegated_chunks_file.py); a damaged file counts as empty."""
+
+    def __init__(self, path: Path, refused: Callable[[str, str], None]) -> None:
+        """`refused` is called with the file name and the reason, once for each file that fails the checks."""
+        self._path = path
+        self._on_rejected = refused
+        self._rejected: set[Path] = set()
+
+    def delegated_chunks(self, matchup: int) -> Mapping[ChunkRange, Path | None]:
+        """Read the offer file again and return its chunks of a matchup, without rejected ones."""
+        try:
+            parts = read_delegated_chunks(self._path).parts
+        except StorageError as error:
+            self._reject_file(self._path, str(error))
+            return {}
+        found = {(it.first, it.last): None if it.file is None else Path(it.file) for it in parts if it.row == matchup}
+        return {chunk: path for chunk, path in found.items() if path not in self._rejected}
+
+    def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGameRecord]:
+        """Check and replay the games of a part; if they fail, report that and return none."""
+        try:
+            return verify_helper_chunk(read_match(path), series, chunk)
+        except StorageError as error:
+            self._reject_file(path, str(error))
+            return ()
+
+    def _reject_file(self, path: Path, reason: str) -> None:
+        if path not in self._rejected:
+            self._rejected.add(path)
+            self._on_rejected(path.name, reason)
+
+
+@dataclass(frozen=True, slots=True)
+class ChunkStarted:
+    """A chunk that this process begins to play, and other missing chunks that helpers may play."""
+
+    matchup: int
+    chunk: ChunkRange
+    ahead: tuple[ChunkRange, ...]  # in their order, without `chunk`; AHEAD_MAX at most
+
+
+@dataclass(frozen=True, slots=True)
+class HelperHooks:
+    """The parts that helpers play, and functions that report what this process plays and uses."""
+
+    parts: RemoteChunkSource = NO_PART_SOURCE
+    on_chunk_started: Callable[[ChunkStarted], None] = lambda _: None  # called before this process plays a chunk
+    on_part_used: Callable[[], None] = lambda: None  # called after a helper's part was used for a chunk
+    clock: Callable[[], float] = monotonic
+    sleep: Callable[[float], None] = sleep
+
+
+NO_HELPERS = HelperHooks()
+
+
+class AdaptiveHelperTimeout:
+    """Measures how fast this process plays and adapts the waits for helpers; shared by all matchups of a gauntlet."""
+
+    def __init__(self) -> None:
+        self.wait_factor = 1.0  # factor of the waits: halved by each timeout, 1 again after each part that arrives
+        self._block_s: float | None = None
+
+    def record_local_duration(self, blocks: int, took_s: float) -> None:
+        """Record how long this process took to play `blocks` blocks."""
+        self._block_s = took_s / blocks
+
+    def estimate_local_s(self, blocks: int) -> float:
+        """Estimated time that this process needs for `blocks` blocks."""
+        return UNMEASURED_S if self._block_s is None else self._block_s * blocks
+
+
+def choose_next_chunk(missing: Sequence[int], claimed: Collection[int], *, overdue: bool) -> int | None:
+    """Choose which of the missing chunks, given in order, this process plays now; None: wait for helpers.
+
+    Helpers play the `claimed` chunks; `overdue` says that their time for the first missing one is up.
+    """
+    if overdue or missing[0] not in claimed:
+        return missing[0]
+    return next((number for number in missing if number not in claimed), None)
+
+
+class MatchupRunner:
+    """Plays one matchup; iterate over it to get the games chunk by chunk, and stop after any chunk."""
+
+    def __init__(
+        self,
+        matchup: int,
+        series: MatchSeries,
+        chunks: Sequence[ChunkRange],
+        helpers: HelperHooks,
+        timeout: AdaptiveHelperTimeout,
+    ) -> None:
+        self._matchup = matchup
+        self._series = series
+        self._chunks = chunks
+        self._helpers = helpers
+        self._timeout = timeout
+        self._known = {i: list(games) for i, chunk in enumerate(chunks) if (games := series.stored_games(*chunk))}
+        self._claimed_at: dict[int, float] = {}  # when a helper was first seen playing a chunk
+
+    def __iter__(self) -> Iterator[list[MatchGameRecord]]:
+        for number in range(len(self._chunks)):
+            yield self._get_or_play_chunk(number)
+
+    def _get_or_play_chunk(self, number: int) -> list[MatchGameRecord]:
+        """The games of a chunk, played if necessary; those of all earlier chunks are known already."""
+        needed_at = self._helpers.clock()
+        while number not in self._known:
+            claimed = self._collect_helper_chunks()
+            if number in self._known:
+                break
+            missing = [it for it in range(number, len(self._chunks)) if it not in self._known]
+            choice = choose_next_chunk(missing, claimed, overdue=self._is_helper_overdue(number, needed_at))
+            if choice is None:
+                self._series.watch.beat()
+                self._helpers.sleep(PAUSE_S)
+                continue
+            if choice in claimed:
+                self._timeout.wait_factor /= 2
+            self._play_chunk(choice, missing)
+        return self._known[number]
+
+    def _is_helper_overdue(self, number: int, needed_at: float) -> bool:
+        first, last = self._chunks[number]
+        now, own_s = self._helpers.clock(), self._timeout.estimate_local_s(last - first) * self._timeout.wait_factor
+        return now - self._claimed_at.get(number, now) >= TIMEOUT_FACTOR * own_s and now - needed_at >= GRACE * own_s
+
+    def _collect_helper_chunks(self) -> Collection[int]:
+        """Use the chunks that helpers have finished; return those that they are still playing."""
+        claimed = []
+        offered = self._helpers.parts.delegated_chunks(self._matchup)
+        for number, chunk in enumerate(self._chunks):
+            if number in self._known or chunk not in offered:
+                continue
+            path = offered[chunk]
+            if path is None:
+                claimed.append(number)
+                self._claimed_at.setdefault(number, self._helpers.clock())
+            elif games := self._helpers.parts.load_games(path, self._series, chunk):
+                self._series.watch.store.save(self._series.name, chunk[0], games)
+                self._known[number] = list(games)
+                self._timeout.wait_factor = 1.0
+                self._helpers.on_part_used()
+        return claimed
+
+    def _play_chunk(self, number: int, missing: Sequence[int]) -> None:
+        chunk = self._chunks[number]
+        ahead = tuple(self._chunks[it] for it in missing if it != number)[:AHEAD_MAX]
+        self._helpers.on_chunk_started(ChunkStarted(self._matchup, chunk, ahead))
+        began = self._helpers.clock()
+        self._known[number] = self._series.play(*chunk)
+        self._timeout.record_local_duration(chunk[1] - chunk[0], self._helpers.clock() - began)
+
+
+def verify_helper_chunk(match: StoredMatch, series: MatchSeries, chunk: ChunkRange) -> list[MatchGameRecord]:
+    """Check and replay a part and return its games; StorageError if they are not those of this chunk and series."""
+    expected = (str(series.book.key), [agent.id for agent in series.identities], series.book.record, series.seed[0])
+    if (match.config_key, [agent.id for agent in match.agents], match.book, match.seed) != expected:
+        raise StorageError(
+            "this partial result belongs to another match: its game, agents, opening book or seed differs"
+        )
+    games = [MatchGameRecord(**dict(game)) for game in match.games]
+    openings, players = series.openings[slice(*chunk)], series.book.key.players
+    if match.purpose != PART_PURPOSE or not is_complete_chunk(games, openings, players):
+        raise StorageError(
+            f"this partial result does not contain the games of blocks {chunk[0]} to {chunk[1] - 1}, which were "
+            "requested"
+        )
+    check_match(match)
+    return games

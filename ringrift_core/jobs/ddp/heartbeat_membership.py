@@ -1,0 +1,99 @@
+"""The membership of a group, in a TCPStore on its host: helpers write heartbeats, the host writes generations.
+
+Heartbeats take the same path as gradients, so they identify a cut link even if the nodes still reach each other.
+"""
+
+from contextlib import suppress
+from datetime import timedelta
+from itertools import count
+from threading import Event, Thread
+from time import monotonic
+
+from pydantic import ValidationError
+from torch.distributed import DistError, PrefixStore, TCPStore  # type: ignore[attr-defined]
+
+from ringrift_core.jobs.ddp.group_messages import GroupEndpoint, GroupGeneration, HelperHeartbeat
+from ringrift_core.jobs.ddp.trusted_interface_binding import NetworkInterface, serve_tcp_store
+
+HEARTBEAT_S = 0.25
+LOST_S = 20.0  # without a heartbeat
+LEAVE_S = 2.0  # for the last heartbeat
+REGISTRATIONS_MAX = 256  # in one job
+REGISTRATIONS, GENERATION = "registrations", "generation"  # keys; that of a heartbeat is its registration's number
+
+
+class GroupMembership:
+    """The host's view of its helpers."""
+
+    def __init__(self, interface: NetworkInterface, seed: int) -> None:
+        """The run's `seed` keeps out helpers of an earlier run that had the same port."""
+        descriptor, port = interface.listen_on_free_port()
+        self.endpoint = GroupEndpoint(address=interface.address, port=port)
+        self.helpers: dict[str, HelperHeartbeat] = {}  # by registration; a requeued job registers again
+        self.generation = GroupGeneration()
+        self._store = PrefixStore(str(seed), serve_tcp_store(descriptor))
+        self._heard_at: dict[str, float] = {}
+        self._removed: set[str] = set()
+        self.publish_generation()
+
+    def publish_generation(self, helpers: tuple[str, ...] = (), port: int = 1) -> None:
+        """Begin the next generation; helpers end the ranks of the previous one."""
+        self.generation = GroupGeneration(number=self.generation.number + 1, helpers=helpers, port=port)
+        self._store.set(GENERATION, self.generation.model_dump_json())
+
+    def read_heartbeats(self) -> None:
+        """Read the heartbeats; a helper with invalid ones counts as silent."""
+        for key in map(str, range(1, min(self._store.add(REGISTRATIONS, 0), REGISTRATIONS_MAX) + 1)):
+            with suppress(ValidationError):
+                if key not in self._removed and self._store.check([key]):
+                    status = HelperHeartbeat.model_validate_json(self._store.get(key))
+                    if status != self.helpers.get(key):
+                        self.helpers[key], self._heard_at[key] = status, monotonic()
+
+    def is_silent(self, key: str) -> bool:
+        """Whether a helper's heartbeats have stopped."""
+        return monotonic() - self._heard_at[key] > LOST_S
+
+    def remove(self, key: str) -> None:
+        """Ignore a helper from now on."""
+        self._removed.add(key)
+        del self.helpers[key]
+
+
+class HelperHeartbeatThread(Thread):
+    """Sends a helper's heartbeats and reads the generation; a thread, because calls block on a cut link."""
+
+    def __init__(self, endpoint: GroupEndpoint, seed: int, status: HelperHeartbeat) -> None:
+        super().__init__(daemon=True)
+        self.generation: GroupGeneration | None = None  # None until the host has responded
+        self.key = ""  # of its registration
+        self.seen_generation = status.generation
+        self._endpoint, self._seed, self._status = endpoint, seed, status
+        self._heard_at = monotonic()
+        self._leaving = Event()
+        self.start()
+
+    @property
+    def silent_s(self) -> float:
+        """The time since the host's latest response."""
+        return monotonic() - self._heard_at
+
+    def run(self) -> None:
+        """Exchange heartbeats until `leave`; errors show as silence."""
+        with suppress(DistError, ValidationError):
+            client = TCPStore(self._endpoint.address, self._endpoint.port, timeout=timedelta(seconds=LOST_S))
+            store = PrefixStore(str(self._seed), client)
+            self.key = str(store.add(REGISTRATIONS, 1))
+            for beat in count():
+                has_left = self._leaving.wait(HEARTBEAT_S)
+                changes = {"beat": beat, "generation": self.seen_generation, "has_left": has_left}
+                store.set(self.key, self._status.model_copy(update=changes).model_dump_json())
+                self.generation = GroupGeneration.model_validate_json(store.get(GENERATION))
+                self._heard_at = monotonic()
+                if has_left:
+                    return
+
+    def leave(self) -> None:
+        """Notify the host that it need not wait for this helper."""
+        self._leaving.set()
+        self.join(LEAVE_S)

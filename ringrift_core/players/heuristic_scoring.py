@@ -1,0 +1,157 @@
+"""Scores positions and decisions for heuristic-v1 and the greedy player (docs/design/players.md).
+
+Both look one ply ahead with the same kernel and different weights. heuristic-v1 is frozen: it defines Elo 1200 in
+gauntlets, so its weights and kernels must not change. HEURISTIC_V1_DIGEST (names.py) is a hash of its behaviour, which
+tests/unit/players/test_heuristic_scoring.py recomputes.
+"""
+
+from dataclasses import dataclass
+from math import sqrt
+
+import numpy as np
+import numpy.typing as npt
+
+from ringrift_core.game.batch import IntArray
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules import jit
+from ringrift_core.game.state_vector import scratch_length
+from ringrift_core.players.kernels import heuristic_position_score, one_ply_lookahead
+from ringrift_core.search.evaluator import Evaluation, Positions
+
+
+@dataclass(frozen=True, slots=True)
+class FeatureWeights:
+    """Feature weights, separate for two players and for more, because with more players most regions can be claimed."""
+
+    by_feature: dict[
+        int, tuple[int, int]
+    ]  # index in kernels/heuristic_position_score.py: (two players, more); absent: 0
+
+    def to_array(self, players: int) -> IntArray:
+        """The weights as the kernels take them, [features]."""
+        column = 0 if players == 2 else 1
+        return np.array(
+            [self.by_feature.get(index, (0, 0))[column] for index in range(heuristic_position_score.WEIGHTS)], np.int64
+        )
+
+
+GREEDY = FeatureWeights(
+    {
+        heuristic_position_score.ELIMINATED: (10, 10),
+        heuristic_position_score.TERRITORY: (5, 5),
+        heuristic_position_score.CAP: (1, 1),
+    }
+)
+"""Counts material only: eliminated rings, territory and caps."""
+
+# Set by hand, then tuned by hill climbing on square8 and hex8: a mutation of some weights was kept if it won more games
+# from new openings against random and greedy players and against the previous weights. The large boards were not used.
+HEURISTIC_V1 = FeatureWeights(
+    {
+        heuristic_position_score.ELIMINATED: (104, 5),
+        heuristic_position_score.ELIMINATED_NEAR: (111, 12),
+        heuristic_position_score.TERRITORY: (39, 27),
+        heuristic_position_score.TERRITORY_NEAR: (31, 11),
+        heuristic_position_score.MARKER: (3, 12),
+        heuristic_position_score.PAIR: (2, 6),
+        heuristic_position_score.TRIPLE: (3, -7),
+        heuristic_position_score.STACK: (43, 50),
+        heuristic_position_score.CAP: (9, 3),
+        heuristic_position_score.HEIGHT: (6, 0),
+        heuristic_position_score.HAND: (11, 20),
+        heuristic_position_score.BURIED: (2, 0),
+        heuristic_position_score.OPEN_RAY: (8, 2),
+        heuristic_position_score.HIT_NEXT: (18, 110),
+        heuristic_position_score.HIT_LATER: (5, 1),
+        heuristic_position_score.STUCK: (-13, -9),
+        heuristic_position_score.LAST_ROUND: (4, 93),
+        heuristic_position_score.BARE: (-30, -21),
+        heuristic_position_score.FROZEN: (-140, -485),
+        heuristic_position_score.CLAIM_NEXT: (31, 20),
+        heuristic_position_score.CLAIM_LATER: (8, 8),
+        heuristic_position_score.WALLS: (4, 2),
+        heuristic_position_score.SNARE_NEXT: (650, 650),
+        heuristic_position_score.SNARE_LATER: (18, 300),
+        heuristic_position_score.NEAR_NEXT: (174, 174),
+        heuristic_position_score.NEAR_LATER: (81, 131),
+        heuristic_position_score.CUT_NEXT: (0, 60),
+    }
+)
+
+# Softmax temperatures, in units of score, chosen for the strength of the search (docs/design/players.md): with a lower
+# value temperature the search overrides the policy too early, with a higher one never.
+VALUE_TEMPERATURE = 250
+RINGS_OF_TEMPERATURE = 18  # rings per player for which VALUE_TEMPERATURE holds: scores grow with the number of rings
+POLICY_TEMPERATURE = 150
+LOGIT_MIN = -12.0  # keeps logits finite, as the search needs: a losing decision has a probability of some millionths
+GAIN_MAX = 20_000  # limits the gain in score that counts for the value of a position; an immediate win reaches it
+
+
+@dataclass(frozen=True, slots=True)
+class HeuristicScores:
+    """Integer scores of k positions and of their legal decisions."""
+
+    scores: IntArray  # [legal ids] of each decision, for the agent that decides, in the order of `Positions.legal`
+    values: IntArray  # [k, players] of the position, for each seat
+
+
+def score_positions(weights: FeatureWeights, positions: Positions) -> HeuristicScores:
+    """Score positions and each of their legal decisions."""
+    ids = positions.legal.ids
+    scores = np.zeros(len(ids), np.int64)
+    values = np.zeros((len(positions), 4), np.int64)
+    board = positions.board
+    states = np.require(positions.states, np.int16, ("C", "W"))
+    table = weights.to_array(positions.players)
+    one_ply_lookahead.score_decisions(
+        jit.as_kernel_arg(board.flat),
+        jit.as_kernel_arg(states),
+        jit.as_kernel_arg(positions.rows),
+        jit.as_kernel_arg(table),
+        jit.as_kernel_arg(np.zeros(scratch_length(board), np.int16)),
+        jit.as_kernel_arg(np.zeros(states.shape[1], np.int16)),
+        jit.as_kernel_arg(np.zeros(board.actions.size, np.uint16)),
+        jit.as_kernel_arg(ids),
+        jit.as_kernel_arg(positions.legal.offsets),
+        jit.as_kernel_arg(scores),
+        jit.as_kernel_arg(values),
+        jit.as_kernel_arg(np.zeros((3, 4), np.int64)),
+    )
+    return HeuristicScores(scores, values[:, : positions.players])
+
+
+class HeuristicEvaluator:
+    """heuristic-v1 as an evaluator for the search: turns its scores into probabilities with fixed temperatures."""
+
+    def evaluate(self, positions: Positions) -> Evaluation:
+        """Logits from the decisions' scores; values as a softmax of the seats' scores after the best decision."""
+        scored = score_positions(HEURISTIC_V1, positions)
+        scores = scored.scores.astype(np.float64)
+        highest = np.maximum.reduceat(scores, positions.legal.offsets[:-1]) if len(positions) else scores
+        logits = (scores - np.repeat(highest, np.diff(positions.legal.offsets))) / POLICY_TEMPERATURE
+        rings = positions.board.shape.rings_per_player
+        temperature = VALUE_TEMPERATURE * sqrt(rings / RINGS_OF_TEMPERATURE)
+        seat_values = values_after_best_move(positions, scored.values, highest) / temperature
+        odds = np.exp(seat_values - seat_values.max(axis=1, keepdims=True)) if len(positions) else seat_values
+        values = odds / odds.sum(axis=1, keepdims=True)
+        return Evaluation(np.maximum(logits, LOGIT_MIN).astype(np.float32), values.astype(np.float32))
+
+
+def values_after_best_move(
+    positions: Positions, values: IntArray, highest: npt.NDArray[np.float64]
+) -> npt.NDArray[np.float64]:
+    """Values [k, players] of the positions, with the mover's value changed by what its best decision gains.
+
+    The score of a decision is twice the mover's value minus the best and the mean value of its opponents
+    (kernels/one_ply_lookahead.py), so half of the gain in score is added to the mover's value.
+    """
+    seat_values = values.astype(np.float64)
+    rows = np.arange(len(seat_values))
+    mover = positions.states[positions.rows, at.PLAYER].astype(np.int64) - 1
+    others = seat_values.copy()
+    others[rows, mover] = 0
+    mean = others.sum(axis=1) / (positions.players - 1)
+    others[rows, mover] = -np.inf
+    standing = 2 * seat_values[rows, mover] - others.max(axis=1, initial=-np.inf) - mean
+    seat_values[rows, mover] += np.clip(highest - standing, -GAIN_MAX, GAIN_MAX) / 2
+    return seat_values

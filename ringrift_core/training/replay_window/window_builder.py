@@ -1,0 +1,240 @@
+"""Commits the window of a training run: the list of shards that it reads (docs/formats/training.md).
+
+shard_selector.py chooses them; here they are checked, and an unusable one is replaced by the next. Samples of the
+heuristic count only while nets have made few. The list names its shards by digest and a run reads exactly those, so the
+same window and seed give the same net.
+"""
+
+import hashlib
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import Annotated, Literal, Self
+
+from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
+
+from ringrift_core.errors import StorageError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.incompatible_data_detection import reject_original_data
+from ringrift_core.selfplay.shard_io import Shard
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, GAMES_MAX, SAMPLES_MAX, STEM_DIGITS
+from ringrift_core.storage import read_bounded
+from ringrift_core.training.replay_window.lazy_manifest_scanner import ScannedShard, ShardScanner
+from ringrift_core.training.replay_window.shard_selector import WHOLE_WINDOW, ShardSelector
+from ringrift_core.training.replay_window.shard_validator import ShardValidator, read_first_intact_copy
+from ringrift_core.training.run_files.folder_layout_and_lock import WINDOW_BYTES_MAX
+
+NET_SAMPLES_MIN = 40_000  # from nets: with this many, a window has none from the heuristic, which have less to teach
+
+Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
+Count = Annotated[int, Field(ge=0, le=1 << 53)]  # exact as a float
+
+
+class BaseWindowRecord(BaseModel):
+    """Base of the records in a window's file."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+
+class WindowShard(BaseWindowRecord):
+    """A shard of the window."""
+
+    sha256: Digest  # of the `.npz`
+    games: Annotated[int, Field(ge=1, le=GAMES_MAX)]
+    samples: Annotated[int, Field(ge=1, le=SAMPLES_MAX)]
+    duplicates: tuple[Count, ...] = ()  # numbers of the games that are also earlier in this shard or in a newer one
+    searched_by_net: bool  # False: by rules of thumb, whose root values say little about the winner
+
+    @model_validator(mode="after")
+    def _check_duplicate_indices(self) -> Self:
+        if any(number >= self.games for number in self.duplicates):
+            raise ValueError(f"duplicates: a game number is out of range; the shard has {self.games} games")
+        return self
+
+    @property
+    def file_name(self) -> str:
+        """Its file name."""
+        return f"{self.sha256[:STEM_DIGITS]}{ARRAYS_SUFFIX}"
+
+
+class RejectedShard(BaseWindowRecord):
+    """A shard that was left out, and why."""
+
+    file: str
+    reason: str
+
+
+class ReplayWindow(BaseWindowRecord):
+    """A committed window. Totals count all shards in the store that were not refused, also those outside the window."""
+
+    form: Literal["ringrift.window/1"] = "ringrift.window/1"
+    config_key: str
+    rules_digest: Digest
+    shards: Annotated[tuple[WindowShard, ...], Field(min_length=1)]  # the newest first
+    newest_at: datetime
+    oldest_at: datetime
+    games_total: Count
+    rows_total: Count
+    evaluations_total: Count  # positions that nets evaluated in selfplay
+    refused: tuple[RejectedShard, ...] = ()
+
+    @model_validator(mode="after")
+    def _check_unique_shards(self) -> Self:
+        if len({shard.sha256 for shard in self.shards}) < len(self.shards):
+            raise ValueError("a shard is listed twice")
+        return self
+
+    @property
+    def sample_count(self) -> int:
+        """Samples in the window, duplicates included."""
+        return sum(shard.samples for shard in self.shards)
+
+    @property
+    def game_count(self) -> int:
+        """Games in the window, duplicates included."""
+        return sum(shard.games for shard in self.shards)
+
+    def to_json(self) -> bytes:
+        """The window as JSON."""
+        return self.model_dump_json(indent=1).encode()
+
+    @property
+    def sha256(self) -> str:
+        """The digest of its JSON, which identifies the window."""
+        return hashlib.sha256(self.to_json()).hexdigest()
+
+
+def read_window(path: Path) -> ReplayWindow:
+    """Read a committed window; StorageError when the file is not a window."""
+    try:
+        return ReplayWindow.model_validate_json(read_bounded(path, WINDOW_BYTES_MAX), strict=True)
+    except ValidationError as error:
+        first = error.errors()[0]
+        detail = f"{'.'.join(map(str, first['loc']))}: {first['msg']}"
+        raise StorageError(f"{path}: not a valid window (the list of shards to train on): {detail}") from None
+
+
+@dataclass(frozen=True, slots=True)
+class ShardReader:
+    """Reads the shards in several folders; a folder holds many."""
+
+    folders: tuple[Path, ...]
+
+    def read(self, wanted: WindowShard) -> Shard:
+        """Read a shard of a window; StorageError when no folder has it with the digest and counts in the window."""
+        paths = [folder / wanted.file_name for folder in self.folders if (folder / wanted.file_name).exists()]
+        if not paths:
+            raise StorageError(
+                f"{wanted.file_name} is part of this run's training data, but was not found in "
+                f"{', '.join(map(str, self.folders))}; restore it, or start a new run"
+            )
+        shard = read_first_intact_copy(paths)
+        counts = shard.manifest.counts
+        if (shard.manifest.blob.sha256, counts.games, counts.samples) != (wanted.sha256, wanted.games, wanted.samples):
+            raise StorageError(
+                f"{paths[0]} differs from the shard listed in this run's training data; restore the original, or "
+                "start a new run"
+            )
+        return shard
+
+
+@dataclass(frozen=True, slots=True)
+class GeneratedDataTotals:
+    """How much data had been generated when a net was trained, according to its checkpoint."""
+
+    samples: int = 0
+    evaluations: int = 0
+
+
+def build_replay_window(
+    store: ShardReader,
+    key: ConfigKey,
+    now: datetime,
+    age_max: timedelta | None,
+    choice: ShardSelector = WHOLE_WINDOW,
+    past: GeneratedDataTotals = GeneratedDataTotals(),
+    cores: int = 1,
+) -> ReplayWindow:
+    """Choose the window of a store; StorageError when there is nothing to train on.
+
+    When the `choice` has no `rows_made`, the samples in the store count. Damaged or foreign shards are
+    refused and listed, with the reason. `age_max` limits the age of the newest shard: data that no longer grows is
+    treated as a fault. `past` is that of the parent net. Replaying the games takes most of the time, on all `cores`.
+    """
+    scanner, rows_made = ShardScanner(store.folders, key), choice.rows_made
+    if not rows_made:
+        scanner.read_all_manifests()
+        choice = replace(choice, rows_made=sum(it.rows for it in scanner.scanned_shards))
+    with ThreadPoolExecutor(cores) as pool:
+        validator = ShardValidator(pool, cores)
+        ordered = validator.iter_validating_ahead(_prefer_net_over_heuristic(scanner.iter_by_priority(choice)))
+        chosen = choice.select_shards(ordered, validator.is_usable)
+        pool.shutdown(cancel_futures=True)
+    refused = sorted([*((path.name, reason) for path, reason in scanner.refused.items()), *validator.refused.values()])
+    if not chosen:
+        where = f"no rows of {key} to train on in {', '.join(map(str, store.folders))}"
+        if not refused:
+            reject_original_data(store.folders)
+            raise StorageError(f"{where}; create some with `ringrift selfplay`")
+        raise StorageError(f"{where}; {refused[0][0]}: {refused[0][1]}")
+    newest = chosen[0].manifest.header.created_at
+    if age_max is not None and now - newest > age_max:
+        hours = (now - newest).total_seconds() / 3600
+        raise StorageError(
+            f"the newest shard of {key} is {hours:.0f} hours old (limit: {age_max.total_seconds() / 3600:.0f}): "
+            "play new games, or use --max-age-hours 0 to train on old ones"
+        )
+    known = [it for it in scanner.scanned_shards if it.sha256 not in validator.refused]
+    rows_total = sum(it.rows for it in known)
+    if rows_total < rows_made:
+        rows_total, known = rows_made, chosen  # how many others were read depends on the cores
+    return ReplayWindow(
+        config_key=str(key),
+        rules_digest=RULES_DIGEST,
+        shards=tuple(_to_window_shard(it, validator.duplicates[it.sha256]) for it in chosen),
+        newest_at=newest,
+        oldest_at=chosen[-1].manifest.header.created_at,
+        games_total=sum(it.manifest.counts.games for it in known) * rows_total // sum(it.rows for it in known),
+        rows_total=rows_total,
+        evaluations_total=_estimate_total_net_evals(known, rows_total, past),
+        refused=tuple(RejectedShard(file=file, reason=reason) for file, reason in refused),
+    )
+
+
+def _to_window_shard(it: ScannedShard, duplicates: tuple[int, ...]) -> WindowShard:
+    return WindowShard(
+        sha256=it.sha256,
+        games=it.manifest.counts.games,
+        samples=it.rows,
+        duplicates=duplicates,
+        searched_by_net=it.manifest.searched_by_net,
+    )
+
+
+def _prefer_net_over_heuristic(shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:
+    """The shards that nets have made; then those of the heuristic, if nets have made few samples."""
+    others, samples = list[ScannedShard](), 0
+    for it in shards:
+        if it.manifest.searched_by_net:
+            samples += it.rows
+            yield it
+        else:
+            others.append(it)
+    if samples < NET_SAMPLES_MIN:
+        yield from others
+
+
+def _estimate_total_net_evals(shards: list[ScannedShard], rows_total: int, past: GeneratedDataTotals) -> int:
+    """Positions that nets evaluated in all selfplay, for which `shards` were read.
+
+    Where these are not all, the samples made since the parent was trained count as much as those of nets in `shards`.
+    """
+    by_nets = [it for it in shards if it.manifest.searched_by_net]
+    counted = sum(it.manifest.header.evaluations for it in by_nets)
+    if sum(it.rows for it in shards) >= rows_total:
+        return counted
+    since = past if past.samples <= rows_total else GeneratedDataTotals()
+    return since.evaluations + (rows_total - since.samples) * counted // max(1, sum(it.rows for it in by_nets))

@@ -1,0 +1,109 @@
+"""Names the files in a training run's folder, and locks the folder (docs/formats/training.md)."""
+
+import fcntl
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from ringrift_core.config.net_sizes import NET_VERSION
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import exists, read_bounded, write_atomic
+
+RUN_FILE = "run.json"
+WINDOW_FILE = "window.json"
+STATE_FILE = "state.pt"
+CANDIDATE_FILE = "candidate.pth"
+LOCK_FILE = "lock"
+METRICS_FILE = "train.jsonl"  # losses
+SAVED_FILE = "saved.json"  # the step of the saved state, for readers that do not load the state
+SAVED_FORMAT = "ringrift.saved-step/1"
+TUNED_FILE = "tuned.json"  # precision and threads, measured on the machine where the run last ran
+RUN_BYTES_MAX = 1 << 20
+SAVED_BYTES_MAX = 1 << 10
+WINDOW_BYTES_MAX = 1 << 28
+METRICS_BYTES_MAX = 1 << 28
+CHANGEABLE_FIELDS = frozenset({  # fields of a spec that may change when a run is resumed, perhaps on another machine
+    "data", "out", "parent", "registry", "rival", "max_age_hours", "save_every", "device", "precision", "threads",
+    "rounds", "helps", "group", "recent_window",
+})  # fmt: skip
+
+
+def parse_immutable_settings(content: bytes) -> object:
+    """The content of a `run.json` without the settings that may change; None if it is not JSON."""
+    try:
+        run = json.loads(content)
+    except (ValueError, RecursionError):
+        return None
+    match run:
+        case {"spec": dict(spec)}:
+            return run | {"spec": {name: value for name, value in spec.items() if name not in CHANGEABLE_FIELDS}}
+    return run
+
+
+def read_run_settings(path: Path) -> Mapping[str, Any]:
+    """The spec in a run's `run.json`, empty if the file is missing; StorageError when it is damaged."""
+    if not exists(path):
+        return {}
+    with suppress(ValueError, RecursionError):
+        match json.loads(read_bounded(path, RUN_BYTES_MAX)):
+            case {"spec": {"seed": int()} as spec}:
+                settings: Mapping[str, Any] = spec
+                return settings
+    raise StorageError(f"{path}: damaged; choose another folder")
+
+
+def run_or_newest_net_version(folder: Path) -> int:
+    """The net version of the run that has begun in a folder, else the newest."""
+    match exists(folder / RUN_FILE) and parse_immutable_settings(read_bounded(folder / RUN_FILE, RUN_BYTES_MAX)):
+        case {"spec": {"net_version": int(version)}} if 1 <= version <= NET_VERSION:
+            return version
+        case {"spec": _}:
+            return 1
+    return NET_VERSION
+
+
+def read_window_shard_digests(folder: Path) -> tuple[str, ...]:
+    """The digests of the shards that a run reads, empty before it has a window; StorageError when that is damaged.
+
+    Without checking the rest of the window, which needs the compiler (replay_window/window_builder.py).
+    """
+    path = folder / WINDOW_FILE
+    if not exists(path):
+        return ()
+    try:
+        return tuple(str(shard["sha256"]) for shard in json.loads(read_bounded(path, WINDOW_BYTES_MAX))["shards"])
+    except (ValueError, TypeError, LookupError, RecursionError):
+        raise StorageError(f"{path}: damaged") from None
+
+
+def write_saved_step(folder: Path, step: int) -> None:
+    """Record the step of the state that a run has just saved."""
+    write_atomic(folder / SAVED_FILE, json.dumps({"form": SAVED_FORMAT, "step": step}).encode())
+
+
+def read_saved_step(folder: Path) -> int:
+    """The step of a run's saved state, or of the one before; 0 when none is recorded."""
+    with suppress(StorageError, ValueError, RecursionError):
+        match json.loads(read_bounded(folder / SAVED_FILE, SAVED_BYTES_MAX)):
+            case {"step": int(step), **other} if other.get("form", SAVED_FORMAT) == SAVED_FORMAT:
+                return max(0, step)
+    return 0
+
+
+@contextmanager
+def lock_run_folder(folder: Path) -> Iterator[None]:
+    """Lock a folder for this process; StorageError when another one has locked it. The lock ends with its process."""
+    try:
+        lock = (folder / LOCK_FILE).open("w", encoding="utf-8")
+    except OSError as error:
+        raise StorageError(f"{folder / LOCK_FILE}: cannot be written ({error.strerror})") from error
+    with lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError:
+            raise StorageError(
+                f"{folder}: another process is training in this folder: wait for it, or choose another folder"
+            ) from None
+        yield

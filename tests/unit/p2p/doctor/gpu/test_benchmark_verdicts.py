@@ -1,0 +1,221 @@
+"""Every fault of a GPU is planted in the measured figures, and named with what to do."""
+
+from typing import Any
+
+import pytest
+
+from managers.runtime.condition import Severity
+from p2p.doctor.gpu.benchmark_result_records import GpuBenchmarkReport
+from p2p.doctor.gpu.benchmark_verdicts import assess_gpu_benchmark, has_usable_gpu
+from p2p.doctor.gpu.job_and_gpu_monitors import JobMonitor
+from p2p.doctor.gpu.speed_and_memory_meter import memory_growth_per_net_swap
+
+GB = 10**9
+HEALTHY: dict[str, Any] = {
+    "index": 0, "name": "H100", "uuid": "GPU-a", "memory_bytes": 80 * GB, "memory_free_bytes": 79 * GB,
+    "load_before": 0.0,
+    "net": {
+        "computed_on": "GPU-a", "differences": {"fp32": 0.001, "bf16": 0.012}, "precision": "bf16",
+        "positions_per_s": {"fp32": 200_000, "bf16": 380_000}, "samples_per_s": {"fp32": 25_000, "bf16": 47_000},
+    },
+    "selfplay": {"jobs": 16, "per_s": 370_000, "games_per_h": 1_400_000, "busy_share": 0.97, "cores_busy": 13.0},
+    "training": {"jobs": 1, "per_s": 40_000, "busy_share": 0.84, "cores_busy": 1.0},
+}  # fmt: skip
+
+
+def found(changes: dict[str, dict[str, Any]], **machine: Any) -> GpuBenchmarkReport:
+    """A machine with one GPU and 16 cores; `changes` are by part of the GPU, "" for the GPU itself."""
+    gpu = {name: part | changes.get(name, {}) if isinstance(part, dict) else part for name, part in HEALTHY.items()}
+    form = {"game": "hex8_2p", "size": "small", "cores": 16, "choices": "/cache/tuning", **machine}
+    return GpuBenchmarkReport.model_validate({**form, "gpus": [gpu | changes.get("", {})]})
+
+
+def test_a_healthy_gpu_passes():
+    lines = assess_gpu_benchmark(found({}))
+    assert [(it.subject, it.severity) for it in lines] == [
+        (f"GPU 0 {it}", Severity.INFO) for it in ("net", "selfplay", "training")
+    ]
+    assert lines[1].message.startswith("97% busy with 16 jobs: 370,000 positions/s, 1,400,000 games/h")
+
+
+@pytest.mark.parametrize(
+    ("changes", "machine", "check", "text", "advice"),
+    [
+        (
+            {"selfplay": {"jobs": 1, "busy_share": 0.16}}, {"slots": 1}, "cause",
+            "only 1 job may use the GPU (jobs.gpu_slots_per_device is 1), but 16 cores are free",
+            "set jobs.gpu_slots_per_device to auto",
+        ),
+        (
+            {"net": {"precision": "fp32"}}, {}, "precision",
+            "selfplay uses fp32 (200,000 positions/s), but bf16 is 1.9 times as fast (380,000/s)",
+            "delete the folder /cache/tuning",
+        ),
+        (
+            {}, {"precision": "fp32"}, "precision",
+            "training uses fp32 (25,000 samples/s), but bf16 is 1.9 times as fast (47,000/s)",
+            "set training.precision to auto",
+        ),
+        (
+            {"": {"programs": [{"pid": 7, "name": "blender", "memory_bytes": 5 * GB}], "load_before": 0.63}}, {},
+            "programs", "blender (process 7) is using 5.0 GB of GPU memory; the GPU was 63% busy before this test",
+            "stop the program",
+        ),
+        (
+            {"": {"memory_free_bytes": 60 * GB}}, {}, "programs",
+            "an unidentified program is using 20.0 GB", "stop the program",
+        ),
+        (
+            {"selfplay": {"jobs": 5, "busy_share": 0.5}, "": {"memory_free_bytes": 79 * GB}}, {}, "cause",
+            "free GPU memory (79.0 GB) is enough for 5 jobs, not for 16", "stop other programs that use GPU memory",
+        ),
+        (
+            {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 15.0}}, {"size": "nano"}, "cause",
+            "16 cores are not enough for this GPU: a nano net needs about 43", "use more cores per GPU",
+        ),
+        (
+            {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 3.0}}, {}, "cause",
+            "cause unclear: 16 jobs used only 3.0 cores while the GPU was 34% busy", "rerun the test with --json",
+        ),
+        (
+            {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 3.0, "machine_busy_share": 0.99}}, {}, "cause",
+            "other programs are using the cores: 16 jobs had only 3.0 of 16 cores", "stop the other programs",
+        ),
+        (
+            {"training": {"busy_share": 0.22, "per_s": 10_000}}, {}, "training",
+            "22% busy: 10,000 samples/s (the net alone: 47,000 samples/s)",
+            "at least 70% is expected: set training.threads above 1",
+        ),
+        (
+            {"training": {"busy_share": 0.22, "cores_busy": 0.3}}, {}, "training", "22% busy",
+            "at least 70% is expected: raise training.batch_size (it is 256)",
+        ),
+        (
+            {"net": {"differences": {"fp32": 0.001, "bf16": 0.4}}}, {}, "net",
+            "H100: incorrect results: they differ from the CPU's by up to 0.0010 in fp32, 0.4000 in bf16 "
+            "(tolerance: 0.05 in bf16",
+            "do not use this GPU",
+        ),
+        ({"net": {"differences": {"fp32": float("nan")}}}, {}, "net", "H100: incorrect results", "do not use this GPU"),
+        (
+            {"": {"heat": {"celsius": 91, "slowed_share": 0.43}}}, {}, "heat",
+            "it reached 91 °C and was thermally throttled 43% of the time", "clean its fans",
+        ),
+        (
+            {"selfplay": {"trouble": "a job ran on the wrong device: it was granted GPU-a but is running "
+            "on CPU cores"}},
+            {}, "selfplay", "a job ran on the wrong device", "selfplay could not be measured",
+        ),
+        ({"training": {"trouble": "a job "
+        "ended: no memory"}}, {}, "training", "a job ended: no memory", "training could"),
+    ],
+)  # fmt: skip
+def test_each_fault_is_named_with_its_figure_and_what_to_do(
+    changes: dict[str, Any], machine: dict[str, Any], check: str, text: str, advice: str
+):
+    measured = found(changes, **machine)
+    failed = {it.subject: it for it in assess_gpu_benchmark(measured) if it.severity is Severity.CRITICAL}
+    line = failed[f"GPU 0 {check}"]
+    assert (line.message[: len(text)], line.remedy[: len(advice)]) == (text, advice)
+    assert failed.keys() <= {f"GPU 0 {check}", "GPU 0 selfplay"}
+    assert has_usable_gpu(measured)
+
+
+def test_cores_that_do_not_divide_evenly_are_no_lack_of_memory():
+    one = found({"selfplay": {"jobs": 5, "busy_share": 0.5, "cores_busy": 5.0}})
+    three = one.model_copy(update={"gpus": one.gpus * 3})
+    assert {it.message.partition(":")[0] for it in assess_gpu_benchmark(three) if it.subject == "GPU 0 cause"} == {
+        "5 cores are not enough for this GPU"
+    }
+
+
+def test_without_a_reported_load_the_speed_of_the_net_alone_counts():
+    lines = assess_gpu_benchmark(found({"selfplay": {"busy_share": None, "per_s": 190_000, "cores_busy": 15.0}}))
+    assert lines[1].message.startswith("about 50% busy, judging by its speed, with 16 jobs: 190,000 positions/s")
+    assert (lines[1].severity, lines[2].subject) == (Severity.CRITICAL, "GPU 0 cause")
+
+
+def test_a_net_that_does_not_compute_is_the_only_fault():
+    trouble = "PyTorch 2.13.0+cpu is built without CUDA; reinstall it"
+    measured = found({"net": {"trouble": trouble}})
+    (line,) = assess_gpu_benchmark(measured)
+    assert (line.subject, line.message) == ("GPU 0 net", f"H100: {trouble}")
+    assert not has_usable_gpu(measured)
+
+
+def test_a_machine_without_a_usable_gpu_says_why():
+    (line,) = assess_gpu_benchmark(GpuBenchmarkReport(trouble="the NVIDIA driver was upgraded; restart the machine"))
+    assert line.message == "the NVIDIA driver was upgraded; restart the machine"
+    assert assess_gpu_benchmark(GpuBenchmarkReport())[0].message == "this machine has no NVIDIA GPU; see nvidia-smi"
+    assert not has_usable_gpu(GpuBenchmarkReport())
+
+
+SHARING = {
+    "selfplay": {"jobs": 16, "per_s": 20_000}, "training": {"jobs": 1, "busy_share": 0.95}, "training_share": 0.91,
+    "net_changes": 10, "growth_per_net_bytes": 0,
+}  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("changes", "check", "level", "words"),
+    [
+        ({}, "sharing", Severity.INFO, "training runs at 91% of its speed alone, and the GPU is 95% busy"),
+        ({}, "memory", Severity.INFO, "grows by 0 MB per net (10 changes of net)"),
+        ({"selfplay": {"jobs": 0}}, "sharing", Severity.INFO, "selfplay leaves the GPU"),
+        (
+            {"training_share": 0.08, "selfplay": {"jobs": 16, "per_s": 340_000}},
+            "sharing",
+            Severity.WARNING,
+            "does not yield",
+        ),
+        ({"training_share": 0.79}, "sharing", Severity.WARNING, "look for other programs"),
+        ({"training_share": None}, "sharing", Severity.WARNING, "too few steps"),
+        ({"training": {"busy_share": 0.8}}, "sharing", Severity.WARNING, "raise training.batch_size"),
+        ({"selfplay": {"trouble": "a job ended: out of memory"}}, "sharing", Severity.CRITICAL, "out of memory"),
+        ({"growth_per_net_bytes": 16 * 86_000_000}, "memory", Severity.WARNING, "grows by 1,376 MB per net"),
+        ({"growth_per_net_bytes": None}, "memory", Severity.WARNING, "not measured"),
+    ],
+)
+def test_sharing_and_memory_growth_are_reported(changes, check, level, words):
+    lines = {line.subject: line for line in assess_gpu_benchmark(found({"": {"sharing": SHARING | changes}}))}
+    line = lines.pop(f"GPU 0 {check}")
+    assert line.severity == level
+    assert words in f"{line.message}; {line.remedy}"
+    assert {other.severity for other in lines.values()} == {Severity.INFO}
+
+
+@pytest.mark.parametrize(
+    ("limit", "words"),
+    [
+        ("exclusive", "compute mode"),
+        ("host_memory", "this machine's memory"),
+        ("gpu_memory", "free GPU memory"),
+        ("load", "keeps adding jobs"),
+    ],
+)
+def test_the_limit_on_selfplay_jobs_is_named(limit, words):
+    lines = assess_gpu_benchmark(found({"selfplay": {"jobs": 1, "busy_share": 0.2, "limit": limit}}))
+    assert words in next(line.message for line in lines if line.subject == "GPU 0 cause")
+
+
+@pytest.mark.parametrize(
+    ("free_bytes", "growth"),
+    [([90, 80, 70, 60], 10), ([90, 20, 20, 20], 0), ([90, 80, 95, 70], 10), ([90, 80], None), ([None] * 4, None)],
+)
+def test_only_memory_that_most_nets_take_counts_as_growth(free_bytes, growth):
+    assert memory_growth_per_net_swap(free_bytes) == growth
+
+
+def test_memory_that_paused_jobs_return_and_take_again_is_not_growth():
+    assert memory_growth_per_net_swap([100, 340, 280, 220]) == 0
+    assert memory_growth_per_net_swap([200, 100, 340, 280, 220], skipped=2) == 0
+    assert memory_growth_per_net_swap([100, 90, 80, 70, 70, 70], skipped=3) == 0
+
+
+@pytest.mark.parametrize(
+    ("slots", "has_grown"),
+    [([64, 64, 64], False), ([128, 64, 128], False), ([64, 64, 128], True), ([64, 128, 128], True)],
+)
+def test_a_job_that_adds_games_is_told_from_one_that_leaks(slots, has_grown):
+    watch = JobMonitor("selfplay", None, reports=[(at, {"slots": count}) for at, count in enumerate(slots)])
+    assert watch.has_batch_grown(since=1.5) == has_grown
