@@ -4,6 +4,6 @@ RingRift itself never imports this package, so a program may have its own `confi
 Open first: ringrift_core/config/settings_sections.py.
 """
 
-from ringrift_core.released_names import install_old_import_hook
+from ringrift_core.released_names import install_released_names
 
-install_old_import_hook("config")
+install_released_names("config")

@@ -5,7 +5,7 @@ Imports no other package of RingRift. Open first: game/__init__.py.
 """
 
 from ringrift_core.own_packages import install_import_finder
-from ringrift_core.released_names import install_old_import_hook
+from ringrift_core.released_names import install_released_names
 
 install_import_finder()
-install_old_import_hook("managers", "p2p", "ringrift_core")
+install_released_names("managers", "p2p", "ringrift_core")

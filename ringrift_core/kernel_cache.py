@@ -38,13 +38,6 @@ from ringrift_core.nn.kernels import (
 )
 from ringrift_core.nn.tactics.kernels import compute_all_features  # noqa: F401
 from ringrift_core.players.kernels import one_ply_lookahead  # noqa: F401
-from ringrift_core.search.kernels import (
-    graph_leaf_batching,
-    graph_results,
-    tree_simulations,
-    win_in_turn_solver,
-    winning_action_dfs,
-)
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
 
 FIRST_GAMES = (

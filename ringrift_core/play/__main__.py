@@ -202,7 +202,7 @@ def main() -> None:
     if can_cache() and not is_compiled(KernelSet.ALL):
         handler.missing_kernels = {part for part in KernelSet if not is_compiled(part)}
         threading.Thread(target=handler.compile_kernels, daemon=True).start()
-    threading.Thread(target=handler.tables.run_computer_players, daemon=True).start()
+    threading.Thread(target=handler.sessions.run_computer_players, daemon=True).start()
     threading.Thread(target=handler.analyses.run, daemon=True).start()
     serve_requests(handler, sys.stdin.buffer, responses)
     os._exit(0)  # without waiting for a search

@@ -54,7 +54,7 @@ class LoaderSpec(BaseModel):
         return SampleStream(ShardReader(self.folders), self.window, self.batch, self.seed, self.root_share, self.cursor)
 
 
-class PipeClosedError(Exception):  # noqa: N818 - nothing is wrong
+class PipeClosedError(Exception):
     """The process that trains, or the loader before this one, has ended."""
 
 

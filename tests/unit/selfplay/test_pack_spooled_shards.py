@@ -37,7 +37,7 @@ def test_games_with_the_same_search_are_packed_once_a_minute(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("step", "call"), [("write_atomic", 0), ("write_shard_columns", 0), ("write_columns", 1), ("move_atomic", 0)]
+    ("step", "call"), [("write_atomic", 0), ("write_shard_columns", 0), ("write_shard_columns", 1), ("move_atomic", 0)]
 )
 def test_a_kill_after_any_step_neither_loses_nor_repeats_a_game(tmp_path, monkeypatch, step, call):
     pool, out, real, calls = tmp_path / "spool", tmp_path / "out", getattr(pack_spooled_shards, step), count()
