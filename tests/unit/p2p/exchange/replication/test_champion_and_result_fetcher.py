@@ -11,7 +11,7 @@ from tests.support.nodes.lone_node import StubNode
 
 def test_download_is_reported_only_without_new_chunks():
     node = StubNode(
-        StateBuilder(), settings=Settings(), installer=SimpleNamespace(installed={}), is_cut_off=lambda: False
+        StateBuilder(), settings=Settings(), installer=SimpleNamespace(installed={}), is_write_blocked=lambda: False
     )
     awaited = {}
     monitor = ChampionInstallMonitor(node, lambda: awaited)
