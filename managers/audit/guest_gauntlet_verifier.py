@@ -219,9 +219,8 @@ class GauntletVerifier:
         )
         name = f"{LOCAL_JOB_PREFIX}evidence-{stem}"
         folder = self._folder.job(name)
-        child = await self._launcher.start(
-            LaunchRequest(name=name, fence=0, kind="evidence", spec=spec.model_dump_json().encode(), folder=folder)
-        )
+        launch = LaunchRequest(name=name, fence=0, kind="evidence", spec=spec.model_dump_json().encode(), folder=folder)
+        child = await self._launcher.start(launch)
         try:
             fault = await _read_verification_result(child)
         finally:
@@ -273,11 +272,8 @@ def _match_stems(job: Job, folder: NodeFolder) -> list[str]:
 
 
 def _guest_parts(state: ClusterState, gauntlet: Job) -> list[Job]:
-    return [
-        it
-        for it in find_gauntlet_part_jobs(state, gauntlet)
-        if it.status is JobStatus.SUCCEEDED and is_guest_job(state, it)
-    ]
+    parts = find_gauntlet_part_jobs(state, gauntlet)
+    return [it for it in parts if it.status is JobStatus.SUCCEEDED and is_guest_job(state, it)]
 
 
 def _part_blocks(part: Job) -> BlockRange:

@@ -1,4 +1,1 @@
-"""What this node knows of the other nodes: their versions, machines, jobs, and last contact.
-
-Open first: live_member_view.py, leader_heartbeat_table.py.
-"""
+"""What this node knows of the others: their versions, machines, jobs and contact. Open first: live_member_view.py."""

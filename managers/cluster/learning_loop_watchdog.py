@@ -180,9 +180,8 @@ class LearningWatchdog:
             entry.failed_job = None
         if not is_playing:  # one faulty machine among many does not stop selfplay
             entry.report_last_failure()
-        entry.is_pending = not SelfplayScheduler(snapshot.settings).has_enough_bootstrap_games(
-            snapshot.state, game, snapshot.now
-        )
+        scheduler = SelfplayScheduler(snapshot.settings)
+        entry.is_pending = not scheduler.has_enough_bootstrap_games(snapshot.state, game, snapshot.now)
         entry.is_blocked = is_busy and not is_playing
 
     def _update_job_duty(
@@ -205,9 +204,7 @@ class LearningWatchdog:
             if report.progress not in {"", entry.progress[job.id]}:
                 entry.progress[job.id], entry.progressed_at = report.progress, snapshot.now
                 entry.duty.record_progress()
-            elif not report.progress or is_progress_in_games(
-                job, report
-            ):  # it is active, but has no figure to report yet
+            elif not report.progress or is_progress_in_games(job, report):  # active, but with no figure to report yet
                 entry.progressed_at = entry.progressed_at or snapshot.now
                 entry.is_blocked |= snapshot.now - entry.progressed_at < GAMES_DEADLINE_S
 

@@ -1,6 +1,6 @@
 """Reachability: which members this node is in contact with, whoever is at fault.
 
-Leases (last_contact_tracker.py) stop counting when many members vanish at once, because this node itself may be cut off.
+Leases (last_contact_tracker.py) stop counting when many members vanish at once, because this node may be cut off.
 That is exactly when a person needs to know, so outages are detected from this view.
 """
 

@@ -3,8 +3,8 @@
     meter.record(at, state, reports, silent, withdrawn)  # on the leader, about every POLL_S
     meter.efficiency
 
-Paid time is that of rented machines, from their invitation on. It passes three stages, each measured over the last
-PERIOD_S: a job computes (`classify_gpu_time`), its games are counted, and a run uses them (uncounted_and_untrained_backlogs.py).
+Paid time is that of rented machines, from their invitation on. It passes three stages, measured over the last PERIOD_S:
+a job computes (`classify_gpu_time`), its games are counted, and a run uses them (uncounted_and_untrained_backlogs.py).
 Training and evaluation always count. The share is the product of the stages, so games in transit do not lower it.
 """
 

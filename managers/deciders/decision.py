@@ -51,11 +51,9 @@ class Decision:
 def describe_retry(job: Job, now: float) -> str:
     """When a queued job that has failed is tried again, and why it failed; "" when it may begin now."""
     wait_s = job.not_before - now
-    return (
-        f"next attempt in {wait_s:.0f} s; attempt {job.attempts} failed: {describe_job_end_reason(job)}"
-        if wait_s > 0
-        else ""
-    )
+    if wait_s > 0:
+        return f"next attempt in {wait_s:.0f} s; attempt {job.attempts} failed: {describe_job_end_reason(job)}"
+    return ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -61,9 +61,8 @@ class TrialCostModel:
     def game_block_s(self, decisions_s: Sequence[float], players: int) -> float:
         """Seconds for all variants to play one opening in every seat; the base is the first of `decisions_s`."""
         base_s, *variants_s = decisions_s
-        return scale_cost_to_board_size(self.game, DECISIONS) * sum(
-            own_s + (players - 1) * base_s for own_s in variants_s
-        )
+        decisions = scale_cost_to_board_size(self.game, DECISIONS)
+        return decisions * sum(own_s + (players - 1) * base_s for own_s in variants_s)
 
     def training_s(self, run: TrainingTask, size: str) -> float:
         """Seconds for one training run."""
@@ -148,7 +147,6 @@ def _plan_seeds_and_blocks(request: ExperimentRequest, players: int, fixed_s: fl
 def _plan_trials_and_blocks(
     request: ExperimentRequest, players: int, fixed_s: float, block_s: float
 ) -> tuple[int, int]:
-    """Trials, and blocks for each."""
 
     def count_trials(total_s: float) -> int:
         return min(TRIALS_MAX, max(MATCH_TRIALS_MIN, round(total_s / MATCH_TRIAL_S)))

@@ -104,10 +104,8 @@ def _detectable_elo(plan: ExperimentPlan) -> float:
 
 def _describe_plan(state: ClusterState, plan: ExperimentPlan) -> Iterator[str]:
     design, learner = plan.design, state.learner(plan.design.game)
-    games, variants = (
-        design.blocks * ConfigKey.parse(design.game).players,
-        count_with_noun(len(plan.arms) - 1, "variant"),
-    )
+    games = design.blocks * ConfigKey.parse(design.game).players
+    variants = count_with_noun(len(plan.arms) - 1, "variant")
     if design.runs:
         base, effort = design.runs[0], design.players[0].search.removeprefix(":")
         parent = learner.nets.get(base.parent or "")

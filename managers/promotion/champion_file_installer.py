@@ -116,9 +116,8 @@ class ModelInstaller:
             return champion_file_condition("Missing", text, game, sha256)
         timeout_s = self._settings.current.promotion.distribution_timeout_seconds
         if now - self._missing_since.setdefault(game, now) < timeout_s:
-            return champion_file_condition(
-                "Awaited", "the champion's net is being copied from another node", game, sha256
-            )
+            text = "the champion's net is being copied from another node"
+            return champion_file_condition("Awaited", text, game, sha256)
         text = f"{text}, and no node is sending it: see MODEL_SYNC in logs/coordination.log"
         return champion_file_condition("Missing", text, game, sha256)
 
@@ -139,9 +138,8 @@ class ModelInstaller:
         problem = "is missing" if digest is None else f"has the digest {digest[:16]}"
         text = f"{path.name} {problem}, the champion is {present.sha256[:16]}"
         if left_s > 0:
-            yield champion_file_condition(
-                "Damaged", f"{text}; it will be reinstalled in {left_s:.0f} s", learner.game, digest
-            )
+            message = f"{text}; it will be reinstalled in {left_s:.0f} s"
+            yield champion_file_condition("Damaged", message, learner.game, digest)
             return
         try:
             reason = "the champion's file was damaged"
@@ -173,7 +171,6 @@ class ModelInstaller:
             await asyncio.sleep(INSTALL_CHECK_S)
 
     def _copy_to_staging(self, key: ConfigKey, sha256: str) -> None:
-        """Copy a champion from the registry to the staging folder, once."""
         if self._staged.get(str(key)) == sha256:
             return
         source = self.registry.files.canonical_path(key)

@@ -255,9 +255,7 @@ class ManualPromotion:
         if passed is not None and request.gauntlet_games is None:
             self._controller.refused.pop(passed.gauntlet or "", None)  # perhaps it can be read now
             return ""
-        playing = (
-            job.task for job in state.jobs.active_for_game(game, "gauntlet") if not is_dry_run_gauntlet(job.task)
-        )
+        playing = (it.task for it in state.jobs.active_for_game(game, "gauntlet") if not is_dry_run_gauntlet(it.task))
         if any(isinstance(task, GauntletTask) and task.candidate == net.sha256 for task in playing):
             return ""
         seed = derive_seed(f"{settings.seed}/gauntlet/{net.sha256}", state.seq)

@@ -63,12 +63,8 @@ def dry_run_result(task: tasks.GauntletTask, outcome: tasks.GauntletOutcome) -> 
     """Whether a gauntlet would have promoted its candidate."""
     reason = None if outcome.verdict == "passed" else outcome.reason
     result = PromotionResult(game=task.game, promoted=False, dry_run=True, failure_reason=reason)
-    changes = {
-        "sha256": task.candidate,
-        "replaces": task.champion,
-        **result_fields_from_gauntlet(outcome, task.candidate),
-    }
-    return result.model_copy(update=changes)
+    fields = result_fields_from_gauntlet(outcome, task.candidate)
+    return result.model_copy(update={"sha256": task.candidate, "replaces": task.champion, **fields})
 
 
 def opponent_results(outcome: tasks.GauntletOutcome) -> tuple[tasks.OpponentResult, ...]:

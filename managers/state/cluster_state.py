@@ -71,9 +71,7 @@ class CommandResult(StateRecord):
     accepted: bool
     seq: Count  # of the state after the command
     reason: Text = ""  # why it was refused, for people; the state stores only `refusal`
-    refusal: CommandRefusal | None = field_added_in_schema(
-        2, None
-    )  # None also if a voter rejected it before it reached the log
+    refusal: CommandRefusal | None = field_added_in_schema(2, None)  # None too if rejected before reaching the log
     job: Name | None = None  # the job that it queued
     transitions: tuple[StateTransition, ...] = ()
 
@@ -104,13 +102,9 @@ class ClusterState(StateRecord):
     view_tokens: dict[str, ViewToken] = field_added_in_schema(2, {})
     admin_token: AdminTokenRecord | None = field_added_in_schema(2, None)
     former_members: dict[str, NodeTrustOrigin] = field_added_in_schema(2, {})  # those whose games are counted
-    unconfirmed_rentals: tuple[Name, ...] = field_added_in_schema(
-        2, ()
-    )  # guests from schema 1 that may in fact have been invited
+    unconfirmed_rentals: tuple[Name, ...] = field_added_in_schema(2, ())  # schema 1 guests, perhaps in fact invited
     experiments: dict[int, Experiment] = field_added_in_schema(2, {})  # oldest first
-    schema1_members: dict[str, tuple[int, Member]] = field_added_in_schema(
-        2, {}
-    )  # private to schema1/guest_and_token_migration.py, and never written
+    schema1_members: dict[str, tuple[int, Member]] = field_added_in_schema(2, {})  # private to schema1/; never written
     schema1_roles: dict[str, tuple[int, RoleLease]] = field_added_in_schema(2, {})  # likewise
 
     @property

@@ -85,9 +85,7 @@ class Complete(StateRecord):
     job: Name
     fence: Count
     outcome: JobOutcome
-    curve: LossCurve = field_added_in_schema(
-        2, ()
-    )  # of a training run; not part of the outcome, which stays with thousands of jobs
+    curve: LossCurve = field_added_in_schema(2, ())  # of a run; not in the outcome, which thousands of jobs keep
 
 
 class Fail(StateRecord):
@@ -99,9 +97,7 @@ class Fail(StateRecord):
     reason: Text
     retry_after_s: Annotated[float, Field(ge=0, le=1e6)] | None = 5.0
     cause: ReportedCause | None = field_added_in_schema(2, None)
-    available: SelfplayCount | None = field_added_in_schema(
-        2, None
-    )  # of a run that lacks counted games: all that it can read
+    available: SelfplayCount | None = field_added_in_schema(2, None)  # all that a run lacking games can read
 
 
 class RequeueJob(StateRecord):
@@ -153,9 +149,7 @@ class Join(StateRecord):
     spot: bool = False
     protocol: Count = 0
     rules: Name | Literal[""] = ""
-    origin: NodeTrustOrigin = field_added_in_schema(
-        2, NodeTrustOrigin.OWN
-    )  # applies only to a node that is neither a member nor invited
+    origin: NodeTrustOrigin = field_added_in_schema(2, NodeTrustOrigin.OWN)  # ignored for members and invited nodes
 
 
 class ReportTrustedAddress(StateRecord):
@@ -465,11 +459,12 @@ class AdoptVariant(StateRecord):
 
 
 CommandPayload = Annotated[
-    Enqueue | Assign | MarkJobStarted | Complete | Fail | RequeueJob | Cancel | InitClusterId | Join | ExpireLeases | Drain | RemoveMember
-    | ReportSoloTrainingTime | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportTrustedAddress
-    | SetSyncStrategy | StartExperiment | ReportExperimentSlots | DiscardNodeTrials | EndExperiment | AdoptVariant
-    | TakeRole | YieldRole | SetVoters | ReportSelfplayCount | QualifyCandidate | QueueGauntlet | AddNet | Promote
-    | RollBack | SuspendAutoRollbacks | HaltAll | ResumeAll | ChangeSettings | SetBaseline | LabelNet | FinalizeUpgrade,
+    Enqueue | Assign | MarkJobStarted | Complete | Fail | RequeueJob | Cancel | InitClusterId | Join | ExpireLeases
+    | Drain | RemoveMember | ReportSoloTrainingTime | Invite | ConfirmRentals | AddViewToken | SetAdminToken
+    | RevokeAdminToken | ReportTrustedAddress | SetSyncStrategy | StartExperiment | ReportExperimentSlots
+    | DiscardNodeTrials | EndExperiment | AdoptVariant | TakeRole | YieldRole | SetVoters | ReportSelfplayCount
+    | QualifyCandidate | QueueGauntlet | AddNet | Promote | RollBack | SuspendAutoRollbacks | HaltAll | ResumeAll
+    | ChangeSettings | SetBaseline | LabelNet | FinalizeUpgrade,
     Field(discriminator="kind"),
 ]  # fmt: skip
 

@@ -1,7 +1,7 @@
 """Upper bounds for fields that members write: plausible values for real machines and jobs, with a wide margin.
 
-`describe_out_of_bounds` checks every record from another member before it is proposed or used. Reducers never call it, because
-voters of all versions must compute the same results from one log. So readers of the state also cope with larger values.
+`describe_out_of_bounds` checks each record from another member before it is proposed or used. Reducers never call it,
+as voters of all versions must compute the same results from one log. So readers of the state cope with larger values.
 """
 
 import math

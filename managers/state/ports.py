@@ -1,7 +1,4 @@
-"""Protocols for what managers need from outside: consensus, job files, the job launcher.
-
-They are implemented elsewhere, so managers never import the network code.
-"""
+"""Protocols for the consensus, job files and the job launcher, so that managers never import the network code."""
 
 import re
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,7 @@
 """The replicated state as a state machine on bytes, which is all that a consensus sees of it.
 
 machine = StateMachine()
-state, result = machine.apply(machine.initial(), encode(Command(client="a", sequence=1, at=now, body=...)))
+state, result = machine.apply(machine.initial(), encode(CommandEnvelope(client="a", sequence=1, at=now, body=...)))
 """
 
 from managers.state.cluster_state import ClusterState, CommandResult, snapshot_format_name

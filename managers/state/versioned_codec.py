@@ -11,7 +11,9 @@ from managers.state.reason_code_messages import with_refusal_text
 from managers.state.records.invitations_and_access_tokens import GuestOrigin
 from managers.state.reducers.apply_command import apply
 from managers.state.schema import SCHEMA_NEWEST, require_schema, required_schema
-from managers.state.schema1 import guest_and_token_migration, rival_size_migration, upgrade_and_downgrade
+from managers.state.schema1 import guest_and_token_migration as guests
+from managers.state.schema1 import rival_size_migration
+from managers.state.schema1 import upgrade_and_downgrade as schema1
 from ringrift_core.errors import StorageError
 
 
@@ -24,10 +26,9 @@ def encode_command(command: CommandEnvelope, state: ClusterState) -> bytes:
     if isinstance(command.body, FinalizeUpgrade):
         return encode(command.model_copy(update={"version": command.body.schema_version}))
     version = state.schema_version
-    payload = rival_size_migration.upgrade_command(
-        command.body
-    )  # programs may pass JobManager.run_training a task of schema 1
-    payload = upgrade_and_downgrade.downgrade_command(payload, state) if version == 1 else payload
+    # Programs may pass JobManager.run_training a task of schema 1.
+    payload = rival_size_migration.upgrade_command(command.body)
+    payload = schema1.downgrade_command(payload, state) if version == 1 else payload
     content = encode(command.model_copy(update={"version": version, "body": payload}))
     if version < SCHEMA_NEWEST:
         require_schema(state.schema_version, required_schema(decode(content)), f"the command {payload.kind}")
@@ -44,44 +45,38 @@ def decode_command(content: bytes, state: ClusterState) -> CommandEnvelope:
     if 1 <= command.version < SCHEMA_NEWEST and (needed := required_schema(command)) > command.version:
         raise InvalidCommandError(f"version: it is {command.version}, but the content needs {needed}")
     if command.version == 1:
-        return command.model_copy(update={"body": upgrade_and_downgrade.upgrade_command(command.body, state)})
+        return command.model_copy(update={"body": schema1.upgrade_command(command.body, state)})
     return command
 
 
 def apply_command(state: ClusterState, command: CommandEnvelope) -> tuple[ClusterState, CommandResult]:
     """Apply a decoded command, with the result that every release that has the state's schema computes."""
-    return (
-        guest_and_token_migration.apply_command(state, command) if state.schema_version == 1 else apply(state, command)
-    )
+    return guests.apply_command(state, command) if state.schema_version == 1 else apply(state, command)
 
 
 def new_guest_name(state: ClusterState, origin: GuestOrigin) -> str:
     """A random name under which the state's schema can store a guest of this origin."""
-    return (
-        guest_and_token_migration.new_guest_name(origin)
-        if state.schema_version == 1
-        else f"guest.{secrets.token_hex(4)}"
-    )
+    return guests.new_guest_name(origin) if state.schema_version == 1 else f"guest.{secrets.token_hex(4)}"
 
 
 def is_old_style_guest_name(node: str) -> bool:
     """Whether a name means a guest in a list of members from an earlier release, which sends no origins."""
-    return guest_and_token_migration.is_guest_name(node)
+    return guests.is_guest_name(node)
 
 
 def encode_result(result: CommandResult, command: CommandEnvelope) -> CommandResult:
     """A result as the node that sent the command can read it."""
-    return upgrade_and_downgrade.downgrade_result(result) if command.version == 1 else result
+    return schema1.downgrade_result(result) if command.version == 1 else result
 
 
 def decode_result(result: CommandResult) -> CommandResult:
     """A result that a voter has sent in any version, with typed fields."""
-    return with_refusal_text(upgrade_and_downgrade.upgrade_result(result))
+    return with_refusal_text(schema1.upgrade_result(result))
 
 
 def encode_state(state: ClusterState) -> bytes:
     """Encode a state as a JSON snapshot of its own schema."""
-    stored = upgrade_and_downgrade.downgrade_state(state) if state.schema_version == 1 else state
+    stored = schema1.downgrade_state(state) if state.schema_version == 1 else state
     return stored.model_dump_json().encode()
 
 
@@ -95,7 +90,7 @@ def decode_state(content: bytes) -> ClusterState:
         raise StorageError(f"no state: {_format_first_error(error)}") from None
     if state.form not in STATE_FORMATS:
         raise StorageError(f"a state of the form {state.form[:40]}, which this version does not read")
-    return upgrade_and_downgrade.upgrade_state(state) if state.schema_version == 1 else state
+    return schema1.upgrade_state(state) if state.schema_version == 1 else state
 
 
 def finish_schema_migration(state: ClusterState, previous_schema: int) -> ClusterState:
@@ -104,11 +99,7 @@ def finish_schema_migration(state: ClusterState, previous_schema: int) -> Cluste
     A replica that has replayed the log knows details that a snapshot of schema 1 drops. All replicas drop them here,
     so that they begin the new schema with equal states.
     """
-    return (
-        upgrade_and_downgrade.upgrade_state(upgrade_and_downgrade.downgrade_state(state))
-        if previous_schema == 1
-        else state
-    )
+    return schema1.upgrade_state(schema1.downgrade_state(state)) if previous_schema == 1 else state
 
 
 def _format_first_error(error: ValidationError) -> str:

@@ -1,4 +1,4 @@
-"""Finds out-of-bounds values that members have written to the state; versions before field_plausibility_bounds.py accepted them."""
+"""Finds values in the state that exceed field_plausibility_bounds.py; earlier versions accepted them from members."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,1 @@
-"""Decisions of the learning loop: when to train, test, promote and roll back nets, and how large runs and nets are.
-
-Open first: training_coordinator.py.
-"""
+"""Decides when nets are trained, tested, promoted, rolled back and grown. Open first: training_coordinator.py."""

@@ -87,10 +87,7 @@ class LearningLoopTuner:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self._speeds: tuple[JobTable | None, Mapping[str, TrainingAndSelfplayRates]] = (
-            None,
-            {},
-        )  # for the jobs seen last
+        self._speeds: tuple[JobTable | None, Mapping[str, TrainingAndSelfplayRates]] = (None, {})  # for the latest jobs
         self._concurrent: tuple[object, int] = (None, 1)  # runs, for the members that were seen last
 
     def learning_speeds(self, state: ClusterState) -> Mapping[str, TrainingAndSelfplayRates]:

@@ -25,7 +25,7 @@ class FeedbackLoopController:
     def __init__(
         self, settings: Settings, is_refuted: Callable[[Learner, NetRecord], bool] = lambda _learner, _net: False
     ) -> None:
-        """`is_refuted`: whether the verdict on a net failed verification (managers/audit/guest_gauntlet_verifier.py)."""
+        """`is_refuted`: whether the verdict on a net failed verification (guest_gauntlet_verifier.py)."""
         self._settings = settings
         self._is_refuted = is_refuted
 

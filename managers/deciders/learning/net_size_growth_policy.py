@@ -1,10 +1,10 @@
 """Decides when nets grow; pure.
 
 When training has stopped making new champions, a run trains the next larger net as well, and the one that plays better
-in the same time continues (ringrift_core/jobs/larger_net_training_contest.py). The wait is counted in samples, so nets grow sooner
-on more machines. Where several machines may train, there is also such a contest each time the samples have doubled, and
-a larger net that has lost is trained beside the loop until the next one. Nets below the first size have these early
-contests too, because they keep making champions while they gain little.
+in the same time continues (ringrift_core/jobs/larger_net_training_contest.py). The wait is counted in samples, so nets
+grow sooner on more machines. Where several machines may train, there is also a contest each time the samples have
+doubled, and a larger net that has lost is trained beside the loop until the next one. Nets below the first size have
+these early contests too, because they keep making champions while they gain little.
 """
 
 from contextlib import suppress
@@ -94,7 +94,7 @@ def _has_doubled_samples(learner: Learner, net: NetRecord) -> bool:
 
 
 def _has_plateaued(learner: Learner, net: NetRecord) -> bool:
-    """Whether the last `_plateau_sample_count` that led to a net made neither a champion by a gauntlet nor a larger net."""
+    """Whether a net's last `_plateau_sample_count` samples made neither a champion by a gauntlet nor a larger net."""
     champions = {reign.sha256 for reign in learner.reigns if reign.kind == "gate"}
     size, since = net.arch, net.samples_total - _plateau_sample_count(learner.game, net.arch)
     while net.samples_total > since:

@@ -72,9 +72,8 @@ class PromotionController:
     def decide(self, state: ClusterState, now: float, *, only_requested: bool = False) -> Decision:
         """Promotions of nets that have passed; reads their gauntlets from disk, so not for the event loop's thread."""
         games = () if only_requested else self.settings.active_games
-        found = (
-            self._decide_for_config(state, it, now, is_automatic=it.game in games) for it in state.learners.values()
-        )
+        learners = state.learners.values()
+        found = (self._decide_for_config(state, it, now, is_automatic=it.game in games) for it in learners)
         return sum(found, Decision())
 
     def _decide_for_config(self, state: ClusterState, learner: Learner, now: float, *, is_automatic: bool) -> Decision:
@@ -121,9 +120,8 @@ class PromotionController:
         if not decision.promoted or decision.candidate != net.sha256:
             return Decision(waits=(wait_condition(learner.game, "promotion", decision.reason, is_stuck=True),))
         if (blocker := self._find_blocker(learner, net)) is not None:
-            return Decision(
-                waits=(wait_condition(learner.game, "promotion", blocker.reason, is_stuck=blocker.is_final),)
-            )
+            wait = wait_condition(learner.game, "promotion", blocker.reason, is_stuck=blocker.is_final)
+            return Decision(waits=(wait,))
         payload = Promote(
             game=learner.game,
             candidate=net.sha256,
@@ -139,9 +137,8 @@ class PromotionController:
         if net is None or net.status is not NetStatus.UNJUDGED or net.sha256 in learner.blocked:
             return Decision()
         if (blocker := self._find_blocker(learner, net)) is not None:
-            return Decision(
-                waits=(wait_condition(learner.game, "promotion", blocker.reason, is_stuck=blocker.is_final),)
-            )
+            wait = wait_condition(learner.game, "promotion", blocker.reason, is_stuck=blocker.is_final)
+            return Decision(waits=(wait,))
         payload = Promote(
             game=learner.game,
             candidate=net.sha256,

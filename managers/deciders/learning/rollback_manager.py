@@ -79,9 +79,8 @@ class RollbackManager:
         if decision is None or decision.action is Action.KEEP:
             return Decision()
         if unconfirmed := self._unconfirmed_reason(state, learner, now):
-            return Decision(
-                waits=(wait_condition(game, "rollback", f"{decision.reason}; {unconfirmed}", is_stuck=True),)
-            )
+            wait = wait_condition(game, "rollback", f"{decision.reason}; {unconfirmed}", is_stuck=True)
+            return Decision(waits=(wait,))
         if not self._settings.rollback.enabled or learner.held:
             reason = learner.held or "rollback.enabled is false"
             return Decision(waits=(wait_condition(learner.game, "rollback", f"{decision.reason}; {reason}"),))
@@ -98,10 +97,8 @@ class RollbackManager:
         if all(trust.refusal_reason(origin, "canary") for origin in state.guest_origins(learner.game)):
             return ""
         for guest, others in leave_one_guest_out(learner, state.is_guest):
-            if (
-                self._policy.should_rollback(collect_canary_observations(others), utc_datetime(now)).action
-                is Action.KEEP
-            ):
+            observations = collect_canary_observations(others)
+            if self._policy.should_rollback(observations, utc_datetime(now)).action is Action.KEEP:
                 source = f"the games of {guest}" if guest else "games from a machine that is no longer known"
                 return (
                     f"the case for a rollback depends on {source}, so the champion stays until other machines "

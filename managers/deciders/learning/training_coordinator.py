@@ -8,7 +8,7 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 from collections.abc import Collection
 
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
-from managers.deciders.learning import net_size_growth_policy
+from managers.deciders.learning import net_size_growth_policy as growth
 from managers.deciders.learning.auto_steps_and_sims import BATCH_MIN, FULL_TIME_SHARE, LearningLoopTuner, StepsAndBatch
 from managers.deciders.learning.keep_training_off_cpus import cancel_or_warn_gpuless_runs
 from managers.deciders.scheduling.training_machine_limits import (
@@ -101,21 +101,17 @@ class TrainingCoordinator:
         has_gpu = has_gpu and bool(gpu_trainers(state, self._settings))
         training, learner = self._settings.training, state.learner(game)
         parent = learner.nets.get(learner.player or "")
-        sizes = net_size_growth_policy.NetSizes(
-            grown or (net_size_growth_policy.FIRST_SIZE if training.size == "auto" else training.size)
-        )
+        sizes = growth.NetSizes(grown or (growth.FIRST_SIZE if training.size == "auto" else training.size))
         if parent is None:
             run = self._first_run_size(training.bootstrap_steps)
         else:
             if grown is None:
                 sizes = self._choose_net_sizes(state, learner, parent)
             else:
-                sizes = net_size_growth_policy.NetSizes(
-                    net_size_growth_policy.validate_larger_size(game, parent, grown)
-                )
-            cost = net_size_growth_policy.relative_step_cost(game, parent, *sizes)
+                sizes = growth.NetSizes(growth.validate_larger_size(game, parent, grown))
+            cost = growth.relative_step_cost(game, parent, *sizes)
             run = self._pace.choose_run_size(state, game, cost, has_gpu=has_gpu)
-        net_size_growth_policy.require_known_size(state, sizes.size)
+        growth.require_known_size(state, sizes.size)
         seed = derive_seed(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gauntlet_options(self._settings) if self._tests_every_net else None
         task = _downgrade_for_schema(state, self.build_task(learner, parent, sizes.size, run, seed))
@@ -124,24 +120,19 @@ class TrainingCoordinator:
             task = task.model_copy(update={"sized_for": "gpu" if has_gpu else "cpu"})
         return task.model_copy(update={"gate": gate, "rival_size": sizes.rival_size})
 
-    def _choose_net_sizes(
-        self, state: ClusterState, learner: Learner, net: NetRecord
-    ) -> net_size_growth_policy.NetSizes:
+    def _choose_net_sizes(self, state: ClusterState, learner: Learner, net: NetRecord) -> growth.NetSizes:
         """As `choose_net_sizes`; after a failure the net stays as it is, because a larger one needs more memory."""
         if failure_streak(state, learner.game, "training").count:
-            return net_size_growth_policy.NetSizes()
-        return net_size_growth_policy.choose_net_sizes(state, learner.game, net, self._settings)
+            return growth.NetSizes()
+        return growth.choose_net_sizes(state, learner.game, net, self._settings)
 
     def rival_task(self, state: ClusterState, job: Job) -> RivalTrainingTask | None:
         """A run of the loop, for the larger net beside it: as many of its steps as one machine has time for."""
         game, task = job.game, job.task
-        rival, learner = (
-            net_size_growth_policy.find_rival_net_to_train(state, game, self._settings),
-            state.learner(game),
-        )
+        rival, learner = growth.find_rival_net_to_train(state, game, self._settings), state.learner(game)
         if rival is None or not isinstance(task, TrainingTask):
             return None
-        cost = net_size_growth_policy.relative_step_cost(game, learner.nets[learner.player or ""], rival.size)
+        cost = growth.relative_step_cost(game, learner.nets[learner.player or ""], rival.size)
         run = self._pace.choose_run_size(state, game, cost)
         steps = int(run.steps * run.batch / task.batch / self._pace.helper_speedup(state, game))
         changes = {"parent": None, "gate": None, "size": rival.size, "steps": min(task.steps, max(1, steps))}

@@ -1,4 +1,1 @@
-"""Decisions about where and when jobs run: what fills the queue, which node gets each job, and when it is taken back.
-
-Open first: job_dispatcher.py.
-"""
+"""Decides what fills the queue, which node gets each job, and when it is taken back. Open first: job_dispatcher.py."""

@@ -94,9 +94,8 @@ def _queue_missing_helpers(state: ClusterState, settings: Settings, run: Job, pa
     else:
         plan = plan_group(state, settings, run, pace)
     if plan.reason:
-        return Decision(
-            waits=(wait_condition(run.game, "helper", f"{run.id} is training on one machine: {plan.reason}"),)
-        )
+        wait = wait_condition(run.game, "helper", f"{run.id} is training on one machine: {plan.reason}")
+        return Decision(waits=(wait,))
     if _prohibited_reason(state, settings, plan.engine, run.node):
         return Decision()
     taken = {task.rank for job, task in group if job.status not in FAILURES}

@@ -1,7 +1,7 @@
 """Decides where the child jobs of training runs may run, and queues rivals; pure.
 
-Helpers share a run's work (distributed_training_planner.py), and a rival trains the larger net that lost the latest contest. A run
-can do without either, so each is tried once. The state ends them with their run (managers/state/records/jobs.py).
+Helpers share a run's work (distributed_training_planner.py); a rival trains the larger net that lost the last contest.
+A run can do without either, so each is tried once. The state ends them with their run (managers/state/records/jobs.py).
 """
 
 from collections.abc import Mapping
@@ -31,9 +31,8 @@ def decide_rival_training(
     decision = Decision()
     for job in state.jobs.active.values() if state.halt is None else ():
         if job.task.kind == "rival":
-            if find_rival_net_to_train(state, job.game, settings) != RivalNet(
-                job.task.node, job.task.training.size or ""
-            ):
+            wanted = find_rival_net_to_train(state, job.game, settings)
+            if wanted != RivalNet(job.task.node, job.task.training.size or ""):
                 decision += Decision((Cancel(job=job.id, reason="the larger net is no longer needed"),))
         elif job.task.kind == "training" and job.status in ASSIGNED:
             decision += _queue_rival(coordinator, state, job, now)

@@ -124,9 +124,8 @@ class Dispatcher:
         self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, ReportedCapacity]
     ) -> "JobPlacer":
         selector = NodeSelector(state, unfit, TrustPolicy.from_settings(self._settings, self._quarantined()))
-        assigned = (
-            self._scheduler.assign_games_to_rentals(state, now, unfit) if len(self._settings.active_games) > 1 else {}
-        )
+        has_several_games = len(self._settings.active_games) > 1
+        assigned = self._scheduler.assign_games_to_rentals(state, now, unfit) if has_several_games else {}
         return JobPlacer(state, selector, self._free_capacities(state, selector, machines), self._settings, assigned)
 
     def _free_capacities(
@@ -292,9 +291,7 @@ class JobPlacer:
         """The node on which a trial is least in the way; after each failure, the next one."""
         refused = {*self._selector.refusals(job), exhausted}
         fitting = [free for node, free in self._free.items() if node not in refused and free.can_fit(job)]
-        fitting.sort(
-            key=lambda free: (free.other_cores + free.trials) / member_trial_slots(free.member, needs_gpu=False)
-        )
+        fitting.sort(key=lambda it: (it.other_cores + it.trials) / member_trial_slots(it.member, needs_gpu=False))
         return fitting[job.attempts % len(fitting)] if fitting else None
 
     def _gpuless_nodes(self, job: Job, now: float) -> tuple[str, ...]:
@@ -335,17 +332,11 @@ class JobPlacer:
 
     def _rerank_nodes(self, job: Job, ranked: Sequence[RankedNode], with_gpu: Set[str]) -> Sequence[RankedNode]:
         """Move nodes back, but not behind those without a GPU, that would download the nets or train more slowly."""
-        foreign, busy, rivals, widths = (
-            self._rentals_on_other_games(job),
-            set[str](),
-            set[str](),
-            self._ddp_rank_counts(job),
-        )
+        foreign, widths = self._rentals_on_other_games(job), self._ddp_rank_counts(job)
+        busy, rivals = set[str](), set[str]()
         if job.kind == "training":
             busy = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
-            beside = (
-                find_rival_net_to_train(self._state, game, self._settings) for game in self._settings.active_games
-            )
+            beside = (find_rival_net_to_train(self._state, it, self._settings) for it in self._settings.active_games)
             rivals = {rival.node for rival in beside if rival is not None}
         busy |= {node for node in with_gpu if 0 < self._free[node].member.gpus <= self._free[node].trials}
         if not (foreign or busy or rivals or len(set(widths.values())) > 1):
@@ -362,17 +353,13 @@ class JobPlacer:
         """How many ranks a training run could have on each node: with a DDP group, and on that machine alone."""
         if job.task.kind != "training":
             return {}
-        network, batch = DdpGroupPlanner(self._state, self._settings), job.task.batch
+        ddp, batch = DdpGroupPlanner(self._state, self._settings), job.task.batch
         return {
-            node: (
-                network.usable_rank_count(free.member, batch, job.cores),
-                max(1, gpus_used_for_batch(free.member, batch)),
-            )
-            for node, free in self._free.items()
+            node: (ddp.usable_rank_count(it.member, batch, job.cores), max(1, gpus_used_for_batch(it.member, batch)))
+            for node, it in self._free.items()
         }
 
     def _rentals_on_other_games(self, job: Job) -> set[str]:
-        """The rented machines that play other configurations than a job's."""
         return {node for node, games in self._assigned.items() if job.game not in games}
 
     def _selfplay_node_order(self, job: Job) -> SelfplayNodeFillOrder:

@@ -59,7 +59,7 @@ def gpu_slots(cores: int, gpus: int, settings: Settings) -> int:
 def process_memory_bytes(task: Task, *, gpus: bool = False) -> int:
     """Free memory that a node, with or without `gpus`, must have for one process of a job.
 
-    With less it swaps, or the system kills the job. Selfplay takes more where there is more (adaptive_game_concurrency.py).
+    With less it swaps, or the job is killed. Selfplay takes more where there is more (adaptive_game_concurrency.py).
     """
     is_large = task.game.partition("_")[0] in LARGE_BOARDS
     if not uses_gpu(task):

@@ -137,11 +137,8 @@ class FreeCapacity:
         if is_child_task(job.task) and (self.is_training or (self.member.gpus and not self.uses_gpu_slots_well(job))):
             return ALREADY_TRAINING if self.is_training else NO_GPU
         if job.task.kind == "trial" and (job.task.needs_gpu or self.slots):
-            return (
-                None
-                if self.uses_gpu_slots_well(job) and self.trials < member_trial_slots(self.member, needs_gpu=True)
-                else NO_GPU
-            )
+            fits = self.uses_gpu_slots_well(job) and self.trials < member_trial_slots(self.member, needs_gpu=True)
+            return None if fits else NO_GPU
         return None
 
     def explain_unschedulable(self, job: Job) -> str:
@@ -172,12 +169,8 @@ class FreeCapacity:
     def reserve_and_assign(self, job: Job) -> list[CommandPayload]:
         """Reserve capacity for a job, and return its commands: selfplay jobs to cancel, then the assignment."""
         cores, needed, commands = self.job_cores(job), self.job_memory_needed(job), list[CommandPayload]()
-        if (
-            job.kind == "selfplay"
-            and job.pinned_node is not None
-            and uses_gpu(job.task)
-            and not self.uses_gpu_slots_well(job)
-        ):
+        is_pinned_selfplay = job.kind == "selfplay" and job.pinned_node is not None
+        if is_pinned_selfplay and uses_gpu(job.task) and not self.uses_gpu_slots_well(job):
             holders = [other for other in self.selfplay if other.id in self.on_gpu]
             commands += [self._preempt_selfplay(holders[-1], job)] if holders else []
         while self.free_cores < cores or self.memory_bytes < needed:

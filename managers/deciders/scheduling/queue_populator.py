@@ -4,8 +4,8 @@ Selfplay jobs run until they are cancelled: when their time is up and another co
 the first net is ready, when their settings change, or when another job needs the core. Their node gives them each new
 net while they run. Nodes of older versions do not, so a job also ends when its first net has long been outdated.
 
-In a large cluster a job has many cores (cores_per_selfplay_job.py). Such a team is sized for a machine's free capacity; if
-that capacity is gone before the team starts, it is cancelled. Rented machines have teams too, and play only the
+In a large cluster a job has many cores (cores_per_selfplay_job.py). Such a team is sized for a machine's free capacity,
+and is cancelled if that is gone before it starts. Rented machines have teams too, and play only the
 configurations that are assigned to them (selfplay_scheduler.py).
 """
 
@@ -69,9 +69,7 @@ class QueuePopulator:
         if state.halt is not None:
             return Decision()
         if not self._settings.active_games:
-            paused = tuple(
-                wait_condition(game, "selfplay", "the game is in paused_games") for game in self._settings.games
-            )
+            paused = tuple(wait_condition(it, "selfplay", "the game is in paused_games") for it in self._settings.games)
             return Decision(tuple(map(self._cancel_for_inactive_game, _preemptible_jobs(state))), paused)
         waits = tuple(self._scheduler.pause_conditions(state, now))
         resting = {wait.game for wait in waits}

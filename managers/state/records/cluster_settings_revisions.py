@@ -69,9 +69,7 @@ class ClusterSettings(StateRecord):
 
     revision: Count = 0
     values: dict[SettingKey, SettingValue] = Field(default_factory=dict)
-    origins: dict[SettingKey, RevisionProvenance] = Field(
-        default_factory=dict
-    )  # of each value; they outlast the history
+    origins: dict[SettingKey, RevisionProvenance] = Field(default_factory=dict)  # these outlast the history
     history: tuple[SettingsRevision, ...] = ()  # oldest first
 
     def find_revision(self, number: int) -> SettingsRevision | None:

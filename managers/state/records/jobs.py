@@ -39,7 +39,7 @@ class JobStatus(StrEnum):
 
 
 class JobEndCause(StrEnum):
-    """The causes of an attempt's end that the state or a decider knows; reason_code_messages.py has the text for people."""
+    """Why an attempt ended, as far as the state or a decider knows; reason_code_messages.py has the text."""
 
     OUT_OF_MEMORY = "out_of_memory"
     LEASE_EXPIRED = "lease_expired"
@@ -82,13 +82,9 @@ class Job(StateRecord):
     started_at: Time | None = None
     ended_at: Time | None = None
     outcome: tasks.JobOutcome | None = None
-    reason: Text = (
-        ""  # the message of the command that requeued or ended it; show it with `reason_text.describe_job_end_reason`
-    )
+    reason: Text = ""  # of the command that requeued or ended it; show it with `describe_job_end_reason`
     cause: JobEndCause | None = field_added_in_schema(2, None)
-    exhausted_node: Name | None = field_added_in_schema(
-        2, None
-    )  # while it is queued: where its latest attempt ran out of memory
+    exhausted_node: Name | None = field_added_in_schema(2, None)  # while queued: where it last ran out of memory
     pace: SoloTrainingTime | None = field_added_in_schema(2, None)  # of a training job, in its present assignment
     pinned_node: Name | None = field_added_in_schema(2, None)  # the only node that may run it, at a user's request
 
@@ -158,9 +154,8 @@ def enqueue(jobs: JobTable, job: Job) -> JobTable:
     """Add a new job; CommandRefused when another job that has not ended does the same work."""
     if len(jobs.active) >= QUEUED_MAX:
         raise CommandRefused(RefusalCode.QUEUE_FULL, limit=QUEUED_MAX)
-    others = (
-        () if isinstance(job.task, tasks.SelfplayTask) else jobs.active_for_game(job.game, job.kind)
-    )  # thousands play
+    # Selfplay has thousands of jobs, so it is not searched.
+    others = () if isinstance(job.task, tasks.SelfplayTask) else jobs.active_for_game(job.game, job.kind)
     twin = next((other for other in others if is_same_work(other.task, job.task)), None)
     if twin is not None:
         raise CommandRefused(RefusalCode.DUPLICATE_JOB, job=twin.id)
@@ -255,9 +250,8 @@ def revoke_node_leases(
     gone = [job for job in jobs.on(node) if job.session < session]
     for job in gone:
         losses = job.losses + 1
-        is_optional = isinstance(
-            job.task, tasks.GauntletPartTask | tasks.TrainingChildTask
-        )  # its parent does without it
+        # The parent of an optional job does without it.
+        is_optional = isinstance(job.task, tasks.GauntletPartTask | tasks.TrainingChildTask)
         if losses > LOSSES_MAX or is_optional:
             jobs = _finish_job(jobs, job, JobStatus.LOST, now, losses=losses, cause=cause)
         else:
@@ -333,11 +327,8 @@ def _orphan_reason(jobs: JobTable, task: tasks.TrainingChildTask, *, is_assigned
     if run is None or run.id != task.run:
         # A rival takes longer than a short run, and would never finish if it had to stop when that run succeeds.
         is_aborted = task.run in jobs.finished and jobs.finished[task.run].status is not JobStatus.SUCCEEDED
-        return (
-            ""
-            if isinstance(task, tasks.RivalTrainingTask) and is_assigned and not is_aborted
-            else f"{task.run} has ended"
-        )
+        may_continue = isinstance(task, tasks.RivalTrainingTask) and is_assigned and not is_aborted
+        return "" if may_continue else f"{task.run} has ended"
     if not isinstance(task, tasks.TrainingHelperTask):
         return ""
     if run.pace is None or run.fence != task.run_fence:

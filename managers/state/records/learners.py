@@ -88,10 +88,8 @@ class NetRecord(StateRecord):
     status: NetStatus = NetStatus.CANDIDATE
     gauntlet: Stem | None = None  # the stored result
     against: Digest | None = None  # the champion it met there
-    reason: Text = ""  # the message of its gauntlet or rollback; show it with `reason_text.net_status_reason`
-    aborted: AbortedGauntlet | None = field_added_in_schema(
-        2, None
-    )  # its latest gauntlet, until the next one or a rollback
+    reason: Text = ""  # the message of its gauntlet or rollback; show it with `net_status_reason`
+    aborted: AbortedGauntlet | None = field_added_in_schema(2, None)  # until the next gauntlet or a rollback
     arch: NetSize = field_added_in_schema(2, "nano")  # as its checkpoint names it
     user_baseline: UserEloBaseline | None = field_added_in_schema(2, None)
     name: str = field_added_in_schema(2, "")  # given by a user, like the note (net_names_and_notes.py)
@@ -109,9 +107,7 @@ class Reign(StateRecord):
     evidence: Stem | None
     reason: Text
     elo: Elo | None = None  # its rating when the reign began
-    search: SearchVersion = field_added_in_schema(
-        2, 1
-    )  # of `elo`, and of the baselines and all canary games of the reign
+    search: SearchVersion = field_added_in_schema(2, 1)  # of `elo`, and the reign's baselines and canary games
 
 
 class RollbackRecord(StateRecord):
@@ -372,15 +368,8 @@ def record_gauntlet_verdict(
     status = NetStatus.PASSED if outcome.verdict == "passed" else NetStatus.NOT_PASSED
     if net.status in {NetStatus.PROMOTED, NetStatus.ROLLED_BACK}:  # by a person, while the gauntlet ran
         status = net.status
-    updated = net.model_copy(
-        update={
-            "status": status,
-            "gauntlet": outcome.result,
-            "against": task.champion,
-            "reason": outcome.reason,
-            "aborted": None,
-        }
-    )
+    verdict = {"status": status, "gauntlet": outcome.result, "against": task.champion, "reason": outcome.reason}
+    updated = net.model_copy(update={**verdict, "aborted": None})
     return replace_ratings(with_net(learner, updated), outcome.ratings, task.search, at)
 
 
@@ -437,9 +426,8 @@ def roll_back(learner: Learner, rollback: RollbackRecord, search: int) -> Learne
         reason=rollback.reason,
         search=search,
     )
-    blocked = _add_blocked_net(
-        _remove_blocked_net(learner.blocked, rollback.to_sha256), rollback.from_sha256, rollback.reason
-    )
+    blocked = _remove_blocked_net(learner.blocked, rollback.to_sha256)
+    blocked = _add_blocked_net(blocked, rollback.from_sha256, rollback.reason)
     current = rollback.to_sha256 if learner.current == rollback.from_sha256 else learner.current
     rollbacks = (*learner.rollbacks, rollback)[-ROLLBACKS_MAX:]
     learner = _start_reign(learner, reign, ())

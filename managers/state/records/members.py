@@ -46,9 +46,7 @@ class Member(StateRecord):
     protocol: Count = 0  # version of the protocol that it uses with other nodes
     rules: Name | Literal[""] = ""  # digest of the rules it plays by
     origin: NodeTrustOrigin = field_added_in_schema(2, NodeTrustOrigin.OWN)
-    trusted_address: IpAddress = field_added_in_schema(
-        2, ""
-    )  # in `training.trusted_network`, as last reported in this session
+    trusted_address: IpAddress = field_added_in_schema(2, "")  # in `training.trusted_network`; from this session
     gpu_model: Name | Literal[""] = field_added_in_schema(2, "")  # reported with that address
 
     @property

@@ -72,9 +72,7 @@ class GauntletOptions(StateRecord):
     priority: Annotated[int, Field(ge=0, le=1000)] = 80
     attempts_max: Annotated[int, Field(ge=1, le=100)] = ATTEMPTS_MAX
     asked: bool = False  # requested by a person: not cancelled for a newer candidate, never makes its net current
-    dry_run: bool = field_added_in_schema(
-        2, default=False
-    )  # the verdict is not recorded with the net, so it leads to no promotion
+    dry_run: bool = field_added_in_schema(2, default=False)  # the net gets no verdict, and so no promotion
 
 
 class TrainingTaskBase(StateRecord):
@@ -102,9 +100,7 @@ class TrainingTask(Hyperparameters, TrainingTaskBase):
     precision: Literal["auto", "fp32", "bf16"] = "auto"
     gate: GauntletOptions | None = None
     rival_size: Name | None = field_added_in_schema(2, None)  # of a larger net that competes with `size` in this run
-    sized_for: Literal["gpu", "cpu"] | None = field_added_in_schema(
-        2, None
-    )  # None: its steps do not depend on the device
+    sized_for: Literal["gpu", "cpu"] | None = field_added_in_schema(2, None)  # None: same steps on any device
     net_version: NetVersion = field_added_in_schema(2, 1)  # of a new net, or to which an older parent is converted
 
     @property

@@ -1,4 +1,1 @@
-"""Applies commands to the whole replicated state, with the effects that cross subjects; pure and total.
-
-Open first: apply_command.py.
-"""
+"""Applies commands to the whole state, with effects across subjects; pure and total. Open first: apply_command.py."""

@@ -193,9 +193,8 @@ def _complete_job(change: WorkingState, payload: commands.Complete) -> None:
     learner = change.state.learner(job.game)
     match job.task, payload.outcome:
         case tasks.TrainingTask() as task, tasks.TrainingOutcome() as outcome:
-            _add_candidate_and_gauntlet(
-                change, _append_run_history(change.state, job, payload.curve), job, task, outcome
-            )
+            learner = _append_run_history(change.state, job, payload.curve)
+            _add_candidate_and_gauntlet(change, learner, job, task, outcome)
         case tasks.GauntletTask() as task, tasks.GauntletOutcome() as outcome:
             change.set_learner(learn.record_gauntlet_verdict(learner, task, outcome, change.now))
         case tasks.CanaryTask() as task, tasks.CanaryOutcome() as outcome:
@@ -204,7 +203,7 @@ def _complete_job(change: WorkingState, payload: commands.Complete) -> None:
         case tasks.TrialTask() as task, tasks.TrialOutcome() as outcome:
             change.state = experiment_commands.complete_trial(change.state, job, task, outcome, change.now)
         case _:
-            pass  # selfplay: its games are counted by ReportDataCount; a part: they count in its gauntlet
+            pass  # selfplay: its games are counted by ReportSelfplayCount; a part: they count in its gauntlet
 
 
 def _append_run_history(state: ClusterState, job: Job, curve: LossCurve) -> Learner:
@@ -219,7 +218,6 @@ def _append_run_history(state: ClusterState, job: Job, curve: LossCurve) -> Lear
 def _add_candidate_and_gauntlet(
     change: WorkingState, learner: Learner, job: Job, task: tasks.TrainingTask, outcome: tasks.TrainingOutcome
 ) -> None:
-    """Add the trained candidate and queue its gauntlet, in the same step."""
     if outcome.candidate in learner.nets:
         raise CommandRefused(RefusalCode.DUPLICATE_NET, net=outcome.candidate[:16])
     learner = learn.add_candidate(learner, outcome, parent=task.parent, job=job.id, at=change.now)
@@ -380,9 +378,8 @@ def _roll_back(change: WorkingState, payload: commands.RollBack) -> None:
         reason=payload.reason,
         metrics=payload.metrics,
     )
-    change.set_learner(
-        learn.roll_back(change.state.learner(payload.game), rollback, change.state.common_search_version)
-    )
+    learner = change.state.learner(payload.game)
+    change.set_learner(learn.roll_back(learner, rollback, change.state.common_search_version))
     change.add_transition(TransitionKind.CHAMPION_ROLLED_BACK, game=payload.game)
 
 
