@@ -87,10 +87,8 @@ def _describe_operation(route: Route) -> dict[str, object]:
         "x-principals": sorted(route.principals),
     }
     if route.body is not None:
-        operation["requestBody"] = {
-            "content": _describe_media_type(route.body),
-            "required": _is_body_required(route.body),
-        }
+        content = _describe_media_type(route.body)
+        operation["requestBody"] = {"content": content, "required": _is_body_required(route.body)}
     elif route.binary:
         operation["requestBody"] = {"content": {"application/octet-stream": {}}, "required": True}
     return operation

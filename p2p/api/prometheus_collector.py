@@ -90,19 +90,16 @@ class NodeMetricsCollector:
 
     def _collect_game_metrics(self) -> Iterator[Metric]:
         games = self._status.games
-        yield labeled_gauge(
-            "data_freshness_hours", "Age of the newest games.", "config", field_by_game(games, "freshness_h")
-        )
-        yield labeled_gauge(
-            "selfplay_games_per_hour", "Recent games per hour.", "config", field_by_game(games, "games_per_h")
-        )
+        ages = field_by_game(games, "freshness_h")
+        yield labeled_gauge("data_freshness_hours", "Age of the newest games.", "config", ages)
+        rates = field_by_game(games, "games_per_h")
+        yield labeled_gauge("selfplay_games_per_hour", "Recent games per hour.", "config", rates)
         losses = ((it.game, it.losses.get("total")) for it in games)
         yield labeled_gauge("training_loss", "Total validation loss of the latest candidate.", "config", losses)
 
     def _collect_model_metrics(self) -> Iterator[Metric]:
-        ratings = GaugeMetricFamily(
-            "ringrift_elo_rating", "Current Elo of each net and player.", labels=("model", "config")
-        )
+        meaning = "Current Elo of each net and player."
+        ratings = GaugeMetricFamily("ringrift_elo_rating", meaning, labels=("model", "config"))
         best = []
         for game, learner in self._state.learners.items():
             known = {it.sha256: learner.rating(it.sha256) for it in learner.ratings}
@@ -118,13 +115,10 @@ class NodeMetricsCollector:
         margins = ((game, champion.elo_margin) for game, champion in champions)
         yield labeled_gauge("production_model_elo_margin", "95 % margin of the champion's Elo.", "model_id", margins)
         then = ((game, self._baselines.get(game, champion.elo_at_start)) for game, champion in champions)
-        yield labeled_gauge(
-            "production_model_baseline_elo", "Elo of the champion when it was promoted.", "model_id", then
-        )
-        meaning = "Unix time at which the champion was promoted."
-        since = GaugeMetricFamily(
-            "ringrift_production_model_since_seconds", meaning, labels=("model_id", "version", "how")
-        )
+        meaning = "Elo of the champion when it was promoted."
+        yield labeled_gauge("production_model_baseline_elo", meaning, "model_id", then)
+        meaning, labels = "Unix time at which the champion was promoted.", ("model_id", "version", "how")
+        since = GaugeMetricFamily("ringrift_production_model_since_seconds", meaning, labels=labels)
         for game, champion in champions:
             since.add_metric([game, f"v{champion.version}", champion.kind], champion.since)
         yield since
@@ -165,18 +159,16 @@ class NodeMetricsCollector:
             share = efficiency.share
             yield scalar_gauge("gpu_efficiency_ratio", "Share of recent paid GPU time that reached training.", share)
             wasted = ((cause.value, efficiency.wasted.get(cause, 0.0)) for cause in WasteCause)
-            yield labeled_gauge(
-                "gpu_waste_ratio", "Share of recent paid GPU time that was lost, by cause.", "cause", wasted
-            )
+            meaning = "Share of recent paid GPU time that was lost, by cause."
+            yield labeled_gauge("gpu_waste_ratio", meaning, "cause", wasted)
 
     def _collect_local_metrics(self) -> Iterator[Metric]:
         status, host = self._status, self._status.node_id
         info = GaugeMetricFamily("ringrift_node_info", "Name and version of this node.", labels=("host", "version"))
         info.add_metric([host, status.versions.ringrift], 1)
         yield info
-        services = GaugeMetricFamily(
-            "ringrift_service_up", "Whether a service of this node is working.", labels=("host", "service")
-        )
+        meaning = "Whether a service of this node is working."
+        services = GaugeMetricFamily("ringrift_service_up", meaning, labels=("host", "service"))
         for name, row in status.daemons.items():
             services.add_metric([host, name], row.state in HEALTHY_STATES and not row.stalled)
         yield services
@@ -186,9 +178,8 @@ class NodeMetricsCollector:
         for game in sorted({it.game for it in status.games} | found):
             wrong.add_metric([host, game], game in found)
         yield wrong
-        yield labeled_gauge(
-            "disk_free_bytes", "Free space on the node's disk.", "host", [(host, status.self.disk_free_bytes)]
-        )
+        free = [(host, status.self.disk_free_bytes)]
+        yield labeled_gauge("disk_free_bytes", "Free space on the node's disk.", "host", free)
         yield labeled_gauge("disk_bytes", "Size of the node's disk.", "host", [(host, status.self.disk_bytes)])
         yield scalar_gauge("uptime_seconds", "Seconds since the node was started.", self._status.uptime_s)
 

@@ -114,15 +114,13 @@ class RemoteRouter(BaseRouter):
 
     def dead_letters(self) -> list[DeadLetter]:
         """The latest events for which a handler of this process failed, oldest first."""
-        return (
-            [] if self._follower is None else self._follower.run_on_router_thread(lambda router: router.dead_letters())
-        )
+        follower = self._follower
+        return [] if follower is None else follower.run_on_router_thread(lambda router: router.dead_letters())
 
     def subscribers(self) -> list[SubscriberStatus]:
         """The status of every subscriber of this process."""
-        return (
-            [] if self._follower is None else self._follower.run_on_router_thread(lambda router: router.subscribers())
-        )
+        follower = self._follower
+        return [] if follower is None else follower.run_on_router_thread(lambda router: router.subscribers())
 
     def coordinator_stats(self) -> CoordinatorStats:
         """Counts of the events that this process has received since its first subscription."""

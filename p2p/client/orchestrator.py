@@ -202,9 +202,8 @@ def _fetch_gauntlet_verdict(candidate: str) -> PromotionResult | None:
 
 
 def _gate_and_promote_blocking(candidate: str, key: ConfigKey) -> PromotionResult:
-    promotion = PromotionController().evaluate_and_promote(
-        model_path_for_digest(candidate), key.board_type, key.players
-    )
+    model_path = model_path_for_digest(candidate)
+    promotion = PromotionController().evaluate_and_promote(model_path, key.board_type, key.players)
     try:
         asyncio.get_running_loop()
     except RuntimeError:

@@ -147,21 +147,18 @@ class PromotionClient:
         net = {"model_path": model_path_for_digest(sha256), "board_type": game.board_type, "num_players": game.players}
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
-            found = _parse_response(
-                await self._call_node("POST", "/admin/distribute-model", net), ChampionInstallsResponse
-            )
+            response = await self._call_node("POST", "/admin/distribute-model", net)
+            found = _parse_response(response, ChampionInstallsResponse)
             status = await self._call_node("GET", "/status")
             others = status.get("alive_peers")
             alive = {str(status.get("node_id")), *map(str, others if isinstance(others, list) else [])}
             late = tuple(node for node in found.missing if node in alive)
             if not late or asyncio.get_running_loop().time() >= deadline:
                 offline = [node for node in found.missing if node not in alive]
+                awaited = tuple(describe_nodes_missing_net(late, found.awaited))
                 parts = (
                     ("installed on", found.nodes),
-                    (
-                        f"not installed within {timeout_s:g} s on",
-                        tuple(describe_nodes_missing_net(late, found.awaited)),
-                    ),
+                    (f"not installed within {timeout_s:g} s on", awaited),
                     ("not installed on nodes that are not responding:", offline),
                 )
                 return "; ".join(f"{label} {', '.join(names)}" for label, names in parts if names)

@@ -153,6 +153,5 @@ class UploadsApi:
         if upload.net is None:
             return json_response(build(), status)
         version = await asyncio.to_thread(self._node.registry.find, upload.net)
-        return json_response(
-            build(done=True, game=str(version.key), model_path=model_path_for_digest(upload.net)), status
-        )
+        model_path = model_path_for_digest(upload.net)
+        return json_response(build(done=True, game=str(version.key), model_path=model_path), status)

@@ -80,16 +80,15 @@ class SettingsApi:
         ignored, sources = self._local_values.ignored, self._node.setting_sources
         if request[PRINCIPAL] is Principal.VIEWER:  # sources name files on this machine
             sources = dict.fromkeys(explicitly_set_values(self._node.settings), "set")
-        return json_response(
-            records.ClusterConfig(
-                revision=revision,
-                writable=not reason,
-                reason=reason,
-                settings=_describe_settings(self._node.settings, sources),
-                local=dict(self._local_values.explicit),
-                ignored=None if ignored is None else tuple(ignored),
-            )
+        config = records.ClusterConfig(
+            revision=revision,
+            writable=not reason,
+            reason=reason,
+            settings=_describe_settings(self._node.settings, sources),
+            local=dict(self._local_values.explicit),
+            ignored=None if ignored is None else tuple(ignored),
         )
+        return json_response(config)
 
     async def _get_history(self, _request: web.Request) -> web.Response:
         entries = (
@@ -119,8 +118,7 @@ class SettingsApi:
 
     async def _apply_game_action(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, records.GameListChangeRequest)
-        game = str(ConfigKey.parse_typed(body.game))
-        node = self._node
+        game, node = str(ConfigKey.parse_typed(body.game)), self._node
         return await self.apply_change(
             request, body, lambda _: settings_patch_for_game(node.settings, body.action, game)
         )

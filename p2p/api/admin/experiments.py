@@ -7,7 +7,7 @@ from functools import partial
 from aiohttp import web
 
 from managers.deciders.settings_patch_planner import settings_patch_for_undo
-from managers.experiments import request_and_report_models
+from managers.experiments import request_and_report_models as schemas
 from managers.experiments.cost_and_size_planner import plan_experiment
 from managers.experiments.request_to_arms import TESTABLE
 from managers.state.cluster_state import ClusterState
@@ -49,13 +49,13 @@ class ExperimentsApi:
         state = self._node.state
         newest_first = list(reversed(state.experiments.values()))
         reports = await asyncio.to_thread(_build_reports, state, newest_first) if newest_first else ()
-        return json_response(request_and_report_models.ExperimentList(experiments=reports, testable=TESTABLE))
+        return json_response(schemas.ExperimentList(experiments=reports, testable=TESTABLE))
 
     async def _show_experiment(self, request: web.Request) -> web.Response:
         return json_response(await self._build_report(self._require_experiment(request)))
 
     async def _start(self, request: web.Request) -> web.Response:
-        body, node = await parse_request_body(request, request_and_report_models.ExperimentRequest), self._node
+        body, node = await parse_request_body(request, schemas.ExperimentRequest), self._node
         require_schema(node.state.schema_version, Experiment.SINCE, "an experiment")
         async with self._start_lock:
             try:
@@ -76,10 +76,7 @@ class ExperimentsApi:
         return await self._show_experiment(request)
 
     async def _adopt_variant(self, request: web.Request) -> web.Response:
-        body, experiment = (
-            await parse_request_body(request, request_and_report_models.AdoptRequest),
-            self._require_experiment(request),
-        )
+        body, experiment = await parse_request_body(request, schemas.AdoptRequest), self._require_experiment(request)
         variant = _choose_variant_to_adopt(await self._build_report(experiment), body)
         return await self._settings.apply_change(
             request,
@@ -103,7 +100,7 @@ class ExperimentsApi:
             raise RequestError(f"unknown experiment {typed}; `ringrift experiment list` shows their numbers", 404)
         return experiment
 
-    async def _build_report(self, experiment: Experiment) -> request_and_report_models.ExperimentReport:
+    async def _build_report(self, experiment: Experiment) -> schemas.ExperimentReport:
         return (await asyncio.to_thread(_build_reports, self._node.state, [experiment]))[0]
 
     async def _commit_or_refuse(self, command: CommandPayload) -> None:
@@ -112,17 +109,13 @@ class ExperimentsApi:
             raise RequestError(result.reason, 409)
 
 
-def _build_reports(
-    state: ClusterState, experiments: Iterable[Experiment]
-) -> tuple[request_and_report_models.ExperimentReport, ...]:
+def _build_reports(state: ClusterState, experiments: Iterable[Experiment]) -> tuple[schemas.ExperimentReport, ...]:
     from managers.experiments.report_builder import build_report  # noqa: PLC0415 - statistics take a second to import
 
     return tuple(build_report(state, experiment) for experiment in experiments)
 
 
-def _choose_variant_to_adopt(
-    report: request_and_report_models.ExperimentReport, request: request_and_report_models.AdoptRequest
-) -> request_and_report_models.VariantReport:
+def _choose_variant_to_adopt(report: schemas.ExperimentReport, request: schemas.AdoptRequest) -> schemas.VariantReport:
     if report.kind == "match":
         raise RequestError("a match has no settings to adopt; to use its winning net, run `ringrift promote`", 409)
     default = report.winner or (1 if len(report.variants) == 1 else None)

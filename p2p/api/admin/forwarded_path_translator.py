@@ -54,20 +54,14 @@ class NetPathTranslator:
     @property
     def translations_by_route(self) -> Mapping[str, ForwardedBodyRewriters]:
         """The translations, by route."""
-        localize = self._localize_response_paths
+        localize, explain = self._localize_response_paths, rewrite_old_leader_error
         return {
-            "POST /admin/promote": ForwardedBodyRewriters(
-                self._rewrite_promote_body, localize, rewrite_old_leader_error
-            ),
+            "POST /admin/promote": ForwardedBodyRewriters(self._rewrite_promote_body, localize, explain),
             "GET /admin/promote": ForwardedBodyRewriters(response=self._localize_ticket_list),
             "GET /admin/promote/{number}": ForwardedBodyRewriters(response=localize),
-            "POST /admin/distribute-model": ForwardedBodyRewriters(
-                self._rewrite_distribute_body, localize, rewrite_old_leader_error
-            ),
+            "POST /admin/distribute-model": ForwardedBodyRewriters(self._rewrite_distribute_body, localize, explain),
             "POST /admin/models": ForwardedBodyRewriters(self._rewrite_add_net_body),
-            "POST /admin/rollback": ForwardedBodyRewriters(
-                self._rewrite_rollback_body, localize, rewrite_old_leader_error
-            ),
+            "POST /admin/rollback": ForwardedBodyRewriters(self._rewrite_rollback_body, localize, explain),
         }
 
     # ---- requests ----

@@ -27,9 +27,8 @@ def halt_and_daemon_handlers(node: NodeFacade) -> Handlers:
 
     async def halt(request: web.Request) -> web.Response:
         body = await parse_request_body(request, HaltRequest)
-        return command_result_response(
-            await node.local.write(HaltAll(by=ADMIN, reason=body.reason.strip() or NO_REASON))
-        )
+        command = HaltAll(by=ADMIN, reason=body.reason.strip() or NO_REASON)
+        return command_result_response(await node.local.write(command))
 
     async def resume(request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)

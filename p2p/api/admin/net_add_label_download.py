@@ -107,10 +107,8 @@ class NetsApi:
             await self._commit_or_refuse(label)
 
     async def _queue_dry_run_gauntlet(self, request: web.Request) -> web.Response:
-        body, net = (
-            await parse_request_body(request, DryRunGauntletRequest),
-            await self._find_net(request.match_info["sha256"]),
-        )
+        body = await parse_request_body(request, DryRunGauntletRequest)
+        net = await self._find_net(request.match_info["sha256"])
         state, settings = self._node.state, self._node.settings
         require_schema(state.schema_version, 2, "a dry run on the cluster")
         if state.halt is not None:

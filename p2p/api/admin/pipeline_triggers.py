@@ -56,15 +56,14 @@ def shard_export_handlers(node: NodeFacade, inputs: JobInputFetcher) -> Handlers
             problems.append(f"the cluster has counted no games of {game} yet")
         elif len(shards) < len(window):
             problems.insert(0, f"{len(window) - len(shards)} of {len(window)} shards are missing; try again")
-        return json_response(
-            pipeline_triggers.ExportResponse(
-                output_path=str(node.folder.exports(game)),
-                shards=len(shards),
-                games=sum(shard.games for shard in shards),
-                samples=sum(shard.rows for shard in shards),
-                problems=tuple(problems[:PROBLEMS_MAX]),
-            )
+        response = pipeline_triggers.ExportResponse(
+            output_path=str(node.folder.exports(game)),
+            shards=len(shards),
+            games=sum(shard.games for shard in shards),
+            samples=sum(shard.rows for shard in shards),
+            problems=tuple(problems[:PROBLEMS_MAX]),
         )
+        return json_response(response)
 
     return {"POST /admin/export": export}
 
@@ -153,17 +152,16 @@ def _preview_node_schedules(node: NodeFacade, command: Enqueue) -> pipeline_trig
         member = node.state.members[ranked.node]
         usable = {"gpus": usable_gpus(member, machines.get(member.node)), "cores": member.cores if ranked.parts else 0}
         targets = scheduler.get_hybrid_job_targets(member.model_copy(update=usable))
-        rows.append(
-            pipeline_triggers.NodeScoreAndPlan(
-                node_id=ranked.node,
-                score=ranked.score,
-                parts=dict(ranked.parts),
-                unfit=ranked.unfit,
-                next_config=configs.get(ranked.node),
-                gpu_jobs=targets.gpu,
-                cpu_jobs=targets.cpu,
-            )
+        row = pipeline_triggers.NodeScoreAndPlan(
+            node_id=ranked.node,
+            score=ranked.score,
+            parts=dict(ranked.parts),
+            unfit=ranked.unfit,
+            next_config=configs.get(ranked.node),
+            gpu_jobs=targets.gpu,
+            cpu_jobs=targets.cpu,
         )
+        rows.append(row)
     return pipeline_triggers.NodeRankingResponse(nodes=tuple(rows))
 
 
@@ -181,14 +179,13 @@ def file_sync_handlers(exchange: PeerFileExchange) -> Handlers:
         before, done = sum(it.fetched for it in passes), True
         for it in passes:
             done &= await it.trigger_and_await_pass(SYNC_WAIT_S / len(passes))
-        return json_response(
-            SyncResponse(
-                done=done,
-                files=sum(it.fetched for it in passes) - before,
-                nodes=tuple(sorted(exchange.live_peers())),
-                problems=tuple(problem for it in passes for problem in it.problems),
-            )
+        response = SyncResponse(
+            done=done,
+            files=sum(it.fetched for it in passes) - before,
+            nodes=tuple(sorted(exchange.live_peers())),
+            problems=tuple(problem for it in passes for problem in it.problems),
         )
+        return json_response(response)
 
     return {"GET /admin/sync": plan, "POST /admin/sync": sync}
 

@@ -8,7 +8,9 @@ from managers.report.learning.model_and_elo_listings import ModelRow
 from p2p.api.route_spec import GAME, QueryParam, Route, get, post
 from p2p.api.schemas import cluster_settings, pipeline_triggers, requests, responses
 from p2p.api.schemas import net_upload_and_label as nets
-from p2p.api.schemas.requests import PromoteRequest, RollbackRequest
+from p2p.api.schemas.cluster_settings import ConfigChangeResult, GameListChangeRequest, UndoRevisionRequest
+from p2p.api.schemas.requests import EmptyBody, PromoteRequest, RollbackRequest
+from p2p.api.schemas.responses import DaemonResponse, PromotionsResponse, SyncPlanResponse
 from p2p.auth.principals import ADMINS, WATCHERS
 from p2p.membership.drain_pause_remove import MemberActionProgress, PauseDurationRequest
 from p2p.membership.join.guest_tokens import CreateTokensRequest, TokensResponse
@@ -50,7 +52,7 @@ ADMIN_ROUTES = (
     post(
         "/admin/uploads/{id}/complete",
         "validate the file, which is deleted if it is invalid; repeat until `done`",
-        requests.EmptyBody,
+        EmptyBody,
         nets.UploadStatus,
         forwarded=False,
     ),
@@ -70,11 +72,7 @@ ADMIN_ROUTES = (
         status=202,
     ),
     get(
-        "/admin/promote",
-        "promotion requests, and the latest evaluation",
-        responses.PromotionsResponse,
-        WATCHERS,
-        forwarded=True,
+        "/admin/promote", "promotion requests, and the latest evaluation", PromotionsResponse, WATCHERS, forwarded=True
     ),
     get("/admin/promote/{number}", "one promotion request and its result", PromotionTicket, WATCHERS, forwarded=True),
     post(
@@ -134,7 +132,7 @@ ADMIN_ROUTES = (
     post(
         "/admin/jobs/cleanup",
         "delete this node's folders of finished jobs, except the latest 50",
-        requests.EmptyBody,
+        EmptyBody,
         pipeline_triggers.CleanupResponse,
         forwarded=False,
     ),
@@ -145,9 +143,7 @@ ADMIN_ROUTES = (
         pipeline_triggers.ExportResponse,
         forwarded=False,
     ),
-    get(
-        "/admin/sync", "the files that this node plans to fetch from other nodes", responses.SyncPlanResponse, WATCHERS
-    ),
+    get("/admin/sync", "the files that this node plans to fetch from other nodes", SyncPlanResponse, WATCHERS),
     post(
         "/admin/sync",
         "fetch this node's missing files from other nodes now: `games`, `models` or `all`",
@@ -160,32 +156,25 @@ ADMIN_ROUTES = (
         "/admin/config",
         "set and unset cluster-wide settings in one step; an invalid value changes nothing",
         cluster_settings.ConfigChangeRequest,
-        cluster_settings.ConfigChangeResult,
+        ConfigChangeResult,
     ),
     post(
         "/admin/config/undo",
         "revert one revision of the cluster-wide settings",
-        cluster_settings.UndoRevisionRequest,
-        cluster_settings.ConfigChangeResult,
+        UndoRevisionRequest,
+        ConfigChangeResult,
     ),
-    post(
-        "/admin/config/games",
-        "add, pause, resume or remove a game",
-        cluster_settings.GameListChangeRequest,
-        cluster_settings.ConfigChangeResult,
-    ),
+    post("/admin/config/games", "add, pause, resume or remove a game", GameListChangeRequest, ConfigChangeResult),
     post("/admin/experiments", "start an experiment, or only plan it", ExperimentRequest, ExperimentReport),
-    post("/admin/experiments/{id}/cancel", "end an experiment without a verdict", requests.EmptyBody, ExperimentReport),
-    post(
-        "/admin/experiments/{id}/adopt", "apply a variant's settings", AdoptRequest, cluster_settings.ConfigChangeResult
-    ),
-    post("/admin/experiments/{id}/undo", "revert an adoption", requests.EmptyBody, cluster_settings.ConfigChangeResult),
+    post("/admin/experiments/{id}/cancel", "end an experiment without a verdict", EmptyBody, ExperimentReport),
+    post("/admin/experiments/{id}/adopt", "apply a variant's settings", AdoptRequest, ConfigChangeResult),
+    post("/admin/experiments/{id}/undo", "revert an adoption", EmptyBody, ConfigChangeResult),
     post("/admin/halt", "stop all jobs and start no new ones", requests.HaltRequest, responses.CommandResponse),
-    post("/admin/resume", "allow jobs again after a halt", requests.EmptyBody, responses.CommandResponse),
+    post("/admin/resume", "allow jobs again after a halt", EmptyBody, responses.CommandResponse),
     post(
         "/admin/notify/test",
         "post a test message to this node's notification URLs",
-        requests.EmptyBody,
+        EmptyBody,
         NotificationTestReport,
         forwarded=False,
     ),
@@ -199,7 +188,7 @@ ADMIN_ROUTES = (
         "/admin/nodes/{node}/drain",
         "drain a node: assign it no new jobs, let its jobs finish, and copy the files that exist nowhere else to other "
         "nodes; repeat until `done`, then the machine can be switched off",
-        requests.EmptyBody,
+        EmptyBody,
         MemberActionProgress,
     ),
     post(
@@ -208,11 +197,11 @@ ADMIN_ROUTES = (
         PauseDurationRequest,
         MemberActionProgress,
     ),
-    post("/admin/nodes/{node}/resume", "resume a drained or paused node", requests.EmptyBody, MemberActionProgress),
+    post("/admin/nodes/{node}/resume", "resume a drained or paused node", EmptyBody, MemberActionProgress),
     post(
         "/admin/nodes/{node}/remove",
         "remove a node and its key; a voter first hands its vote to another node; repeat until `done`",
-        requests.EmptyBody,
+        EmptyBody,
         MemberActionProgress,
     ),
     get(
@@ -238,10 +227,6 @@ ADMIN_ROUTES = (
     ),
     get("/admin/daemons", "the services running on this node", responses.DaemonsResponse, WATCHERS),
     post(
-        "/admin/daemons/{name}/{action}",
-        "start, stop or restart a service",
-        requests.EmptyBody,
-        responses.DaemonResponse,
-        forwarded=False,
+        "/admin/daemons/{name}/{action}", "start, stop or restart a service", EmptyBody, DaemonResponse, forwarded=False
     ),
 )

@@ -2,7 +2,7 @@
 
 GET  /cluster/voters                                      for users
 GET  /cluster/standing, /cluster/digests                  for other nodes
-GET  /cluster/watch?since=VERSION&wait=SECONDS&copied=N   log records after a version, or a snapshot (poll_response_codec.py)
+GET  /cluster/watch?since=VERSION&wait=SECONDS&copied=N   later log records, or a snapshot (poll_response_codec.py)
 GET  /cluster/watch?since=...&dump=VERSION&offset=N       the next part of a snapshot
 GET  /cluster/watch?...&zlib=1                            either of them, compressed
 POST /cluster/propose?version=N                           takes a command; returns its result, once applied here

@@ -83,11 +83,10 @@ def ai_move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Ha
 
     async def players(_request: web.Request) -> web.Response:
         games = {str(key): list_champion_and_levels(key, champions.get_champion_info(str(key))) for key in CONFIG_KEYS}
-        return json_response(
-            schemas.ServedPlayersResponse(
-                rules=RULES_DIGEST, games=games, cluster_id=champions.cluster_id, stale=champions.is_stale
-            )
+        response = schemas.ServedPlayersResponse(
+            rules=RULES_DIGEST, games=games, cluster_id=champions.cluster_id, stale=champions.is_stale
         )
+        return json_response(response)
 
     return {
         "POST /move": partial(move, "move"),

@@ -35,9 +35,7 @@ def elo_and_config_handlers(source: NodeFacade, monotonic: Callable[[], float]) 
         state, wanted = source.state, parse_game_param(request)
         trained = list_cluster_games(state, source.settings)
         games = (wanted,) if wanted is not None else tuple(dict.fromkeys((*trained, *state.learners)))
-        found = await cache.get_or_compute(
-            f"elo {wanted}", lambda: {game: list_elo_rows(state, game) for game in games}
-        )
+        found = await cache.get_or_compute(f"elo {wanted}", lambda: {it: list_elo_rows(state, it) for it in games})
         return await build_response_in_thread(lambda: EloResponse(games=found))
 
     async def config(_request: web.Request) -> web.Response:

@@ -64,12 +64,8 @@ def parse_since_param(request: web.Request) -> Cursor | None:
 
 def parse_event_filter(request: web.Request) -> EventFilter:
     """The filter in a query; RulesError or RequestError for one that can match no event."""
-    return EventFilter(
-        parse_event_types(request),
-        parse_importance_param(request),
-        parse_game_param(request),
-        json_io.get_query_param(request, "node"),
-    )
+    types, weights = parse_event_types(request), parse_importance_param(request)
+    return EventFilter(types, weights, parse_game_param(request), json_io.get_query_param(request, "node"))
 
 
 def parse_importance_param(request: web.Request) -> frozenset[Importance]:

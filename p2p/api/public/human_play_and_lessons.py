@@ -206,9 +206,8 @@ class HumanPlayApi:
         return json_response(PlayersResponse(players=tuple(rows), games=tuple(map(str, CONFIG_KEYS))))
 
     async def _get_game_state(self, request: web.Request) -> web.Response:
-        response = await self._play.request(
-            "state", table=request.match_info["id"], first=parse_from_ply_param(request)
-        )
+        table, first = request.match_info["id"], parse_from_ply_param(request)
+        response = await self._play.request("state", table=table, first=first)
         return raw_json_response(json_or_raise(response))
 
     async def _play_ply(self, request: web.Request) -> web.Response:

@@ -1,7 +1,7 @@
 """Handlers of jobs: lists, details, curves of training runs, and cancellation.
 
-A curve is on the node that has run the job; this node queries it (peer_query_forwarder.py). If that fails, the coarser curve in
-the replicated state is used.
+A curve is on the node that has run the job; this node queries it (peer_query_forwarder.py). If that fails, the coarser
+curve in the replicated state is used.
 """
 
 from collections.abc import Callable, Iterator

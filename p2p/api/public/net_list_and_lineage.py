@@ -11,7 +11,7 @@ from typing import Protocol
 from aiohttp import web
 
 from managers.files.file_ref import FileKind, FileRef
-from managers.report.learning import gate_results_and_lineage
+from managers.report.learning import gate_results_and_lineage as provenance
 from managers.report.learning.model_and_elo_listings import ModelRow, list_model_rows
 from managers.runtime.live_settings import list_cluster_games
 from managers.state.records.learners import NetStatus
@@ -95,10 +95,10 @@ class NetProvenanceLookup:
         self._peers = peers
         self._files = files
 
-    async def fetch_gate_report(self, row: ModelRow, *, may_query: bool) -> gate_results_and_lineage.GateReport:
+    async def fetch_gate_report(self, row: ModelRow, *, may_query: bool) -> provenance.GateReport:
         """The latest gauntlet of a net; RequestError with the reason if there is none, or it is not kept."""
         state, game = self._source.state, row.game
-        found = await run_in_thread(lambda: gate_results_and_lineage.gate_report_from_state(state, game, row.sha256))
+        found = await run_in_thread(lambda: provenance.gate_report_from_state(state, game, row.sha256))
         if found is not None:
             return found
         net = state.learner(game).nets.get(row.sha256)
@@ -106,9 +106,7 @@ class NetProvenanceLookup:
         if stem is None:
             raise RequestError(explain_missing_gauntlet(row), 404)
         with suppress(StorageError):
-            return await run_in_thread(
-                lambda: gate_results_and_lineage.gate_report_from_file(self._source.folder, game, stem)
-            )
+            return await run_in_thread(lambda: provenance.gate_report_from_file(self._source.folder, game, stem))
         found_file = self._files.find_by_digest_prefix("gauntlet", game, stem) if may_query else None
         for node in () if found_file is None else found_file[1][:HOLDERS_MAX]:
             with suppress(RequestError):
@@ -116,14 +114,10 @@ class NetProvenanceLookup:
         text = f"the gauntlet result {stem} is stored only on nodes that are not responding"
         raise RequestError(f"{text}; its summary: {row.reason or 'nothing'}", 404)
 
-    async def fetch_lineage(
-        self, row: ModelRow, *, may_query: bool
-    ) -> tuple[gate_results_and_lineage.NetAncestor, ...]:
+    async def fetch_lineage(self, row: ModelRow, *, may_query: bool) -> tuple[provenance.NetAncestor, ...]:
         """A net and its ancestors; nodes that hold a checkpoint are queried for what is not known here."""
         state, registry = self._source.state, self._source.registry
-        chain = await run_in_thread(
-            lambda: gate_results_and_lineage.trace_lineage(state, registry, row.game, row.sha256)
-        )
+        chain = await run_in_thread(lambda: provenance.trace_lineage(state, registry, row.game, row.sha256))
         found = {net.sha256: net for net in chain}
         gaps = [net.sha256 for net in chain if net.rules is None] if may_query else []
         for gap in gaps[:GAPS_MAX]:
@@ -131,7 +125,7 @@ class NetProvenanceLookup:
                 found.update(await self._fetch_remote_ancestors(gap))
         return tuple(found.values())
 
-    async def _fetch_remote_ancestors(self, sha256: str) -> dict[str, gate_results_and_lineage.NetAncestor]:
+    async def _fetch_remote_ancestors(self, sha256: str) -> dict[str, provenance.NetAncestor]:
         """The net and its ancestors, as read from checkpoints by the first holder that responds."""
         for node in self._files.holders(sha256)[:HOLDERS_MAX]:
             with suppress(RequestError):

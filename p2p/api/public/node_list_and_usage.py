@@ -227,9 +227,8 @@ class ResourceUsageApi:
 
     async def _get_cluster_usage(self, request: web.Request) -> web.Response:
         leader = self._find_remote_leader(request)
-        return raw_json_response(
-            await self._responses.get_or_compute(leader, partial(self._fetch_cluster_usage, leader))
-        )
+        content = await self._responses.get_or_compute(leader, partial(self._fetch_cluster_usage, leader))
+        return raw_json_response(content)
 
     async def _fetch_cluster_usage(self, leader: str | None) -> str | bytes:
         samples, note = self._collect_current_samples(), ""

@@ -129,11 +129,8 @@ class GameLookupApi:
         if response.status != 404 or own_only:
             return json_or_raise(response)
         missing = json.loads(response.content)
-        named = (
-            (missing["node"], *self._exchange.peers.holders_of_digest_prefix(missing["stem"]))
-            if missing["stem"]
-            else ()
-        )
+        stem = missing["stem"]
+        named = (missing["node"], *self._exchange.peers.holders_of_digest_prefix(stem)) if stem else ()
         others, calls = self._exchange.live_peers(), self._exchange.calls
         for node in dict.fromkeys((missing["node"], *named, *holders)):
             if node in others:

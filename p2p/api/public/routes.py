@@ -9,9 +9,11 @@ from managers.report.learning.training_curves_and_export import LearningCurves
 from managers.report.status_records import NodeStatus
 from p2p.api.liveness_and_readiness import ProbeResponse
 from p2p.api.route_spec import GAME, GAME_BYTES_MAX, QueryParam, Route, deny_guests, get, post
-from p2p.api.schemas import cluster_settings, requests, responses
 from p2p.api.schemas import net_upload_and_label as nets
-from p2p.api.schemas.requests import LessonPliesRequest, NewGameRequest, PlyRequest
+from p2p.api.schemas import requests, responses
+from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigHistory
+from p2p.api.schemas.requests import EmptyBody, LessonPliesRequest, LoginRequest, NewGameRequest, PlyRequest
+from p2p.api.schemas.responses import EventsResponse, HealthResponse, LoginResponse
 from p2p.auth.principals import EVERYBODY, READERS
 from p2p.membership.schema_upgrade_status import UpgradeStatus
 from ringrift_core.play import http_api_models as play
@@ -109,22 +111,13 @@ MOVE_ROUTES = (  # `ringrift serve` has them too
 )
 
 PUBLIC_ROUTES = (
-    get("/health", "whether the node is healthy; 503 if not", responses.HealthResponse, EVERYBODY, aliased=True),
-    get(
-        "/health/",
-        "same as /health, for monitors that add a trailing slash",
-        responses.HealthResponse,
-        EVERYBODY,
-        aliased=True,
-    ),
+    get("/health", "whether the node is healthy; 503 if not", HealthResponse, EVERYBODY, aliased=True),
+    get("/health/", "same as /health, for monitors that add a trailing slash", HealthResponse, EVERYBODY, aliased=True),
     *PROBE_ROUTES,
     get("/status", "the status of the node, updated once a second", NodeStatus, queries=STATUS_PARAMS, aliased=True),
     get("/metrics", "for Prometheus, as text", None, aliased=True),
     get(
-        "/events",
-        "recent events; a live stream with `Accept: text/event-stream`",
-        responses.EventsResponse,
-        queries=EVENT_PARAMS,
+        "/events", "recent events; a live stream with `Accept: text/event-stream`", EventsResponse, queries=EVENT_PARAMS
     ),
     get(
         "/nodes",
@@ -187,7 +180,7 @@ PUBLIC_ROUTES = (
             READERS,
             "copy a net to this node, so that its download starts at once; repeat until `done`",
             nets.NetTransferStatus,
-            requests.EmptyBody,
+            EmptyBody,
         )
     ),
     deny_guests(
@@ -196,15 +189,9 @@ PUBLIC_ROUTES = (
     get("/elo", "ratings", responses.EloResponse, queries=GAME),
     deny_guests(get("/config", "settings, and where each of them was set", responses.ConfigResponse, READERS)),
     deny_guests(
-        get(
-            "/config/cluster",
-            "the cluster-wide settings, their revision, and this node's local values",
-            cluster_settings.ClusterConfig,
-        )
+        get("/config/cluster", "the cluster-wide settings, their revision, and this node's local values", ClusterConfig)
     ),
-    deny_guests(
-        get("/config/history", "the latest revisions of the cluster-wide settings", cluster_settings.ConfigHistory)
-    ),
+    deny_guests(get("/config/history", "the latest revisions of the cluster-wide settings", ConfigHistory)),
     get("/openapi.json", "all routes, as OpenAPI 3.1", responses.OpenApiResponse),
     get("/", "redirects browsers to the dashboard", None, EVERYBODY),
     get("/dashboard", "the dashboard, a page for browsers", None, EVERYBODY),
@@ -212,14 +199,7 @@ PUBLIC_ROUTES = (
     get("/dashboard/vendor/{file}", "a library used by the dashboard", None, EVERYBODY),
     get("/dashboard/{version}/{file}", "a dashboard file that browsers can cache", None, EVERYBODY),
     get("/dashboard/{version}/vendor/{file}", "a dashboard file that browsers can cache", None, EVERYBODY),
-    Route(
-        "POST",
-        "/session",
-        EVERYBODY,
-        "exchange a token for a session cookie",
-        responses.LoginResponse,
-        requests.LoginRequest,
-    ),
+    Route("POST", "/session", EVERYBODY, "exchange a token for a session cookie", LoginResponse, LoginRequest),
     Route("DELETE", "/session", EVERYBODY, "end the session", responses.LogoutResponse),
     get("/session", "the caller's identity and permissions", responses.WhoAmIResponse, EVERYBODY),
     get(
@@ -277,21 +257,14 @@ PUBLIC_ROUTES = (
         "/play/{id}", "a game in progress; repeat the request while `thinking` is true", play.PlayState, READERS, PLIES
     ),
     Route("POST", "/play/{id}/ply", READERS, "play one of the legal plies", play.PlayState, PlyRequest),
-    Route(
-        "POST",
-        "/play/{id}/undo",
-        READERS,
-        "undo the last choice in the current turn",
-        play.PlayState,
-        requests.EmptyBody,
-    ),
+    Route("POST", "/play/{id}/undo", READERS, "undo the last choice in the current turn", play.PlayState, EmptyBody),
     Route(
         "POST",
         "/play/{id}/takeback",
         READERS,
         "undo the human player's last turn and all later moves",
         play.PlayState,
-        requests.EmptyBody,
+        EmptyBody,
     ),
     Route(
         "POST",
@@ -299,7 +272,7 @@ PUBLIC_ROUTES = (
         READERS,
         "resign the game for the person whose turn it is",
         play.PlayState,
-        requests.EmptyBody,
+        EmptyBody,
     ),
     Route(
         "POST",
@@ -307,16 +280,9 @@ PUBLIC_ROUTES = (
         READERS,
         "search the current position for the best plies",
         play.HintResponse,
-        requests.EmptyBody,
+        EmptyBody,
     ),
-    Route(
-        "POST",
-        "/play/{id}/save",
-        READERS,
-        "save a finished game, so that /games lists it",
-        play.GameRow,
-        requests.EmptyBody,
-    ),
+    Route("POST", "/play/{id}/save", READERS, "save a finished game, so that /games lists it", play.GameRow, EmptyBody),
     Route("DELETE", "/play/{id}", READERS, "end a game", play.PlayEndResponse),
     get("/lessons", "the lessons, with the rules that they teach", play.LessonsResponse),
     Route(
@@ -333,7 +299,7 @@ PUBLIC_ROUTES = (
         READERS,
         "win chances and the worst mistakes in a finished game; repeat the request until `progress` is 1",
         play.ReviewResponse,
-        requests.EmptyBody,
+        EmptyBody,
     ),
     Route(
         "POST",
@@ -341,7 +307,7 @@ PUBLIC_ROUTES = (
         READERS,
         "the puzzles in a finished game; repeat the request until `progress` is 1",
         play.PuzzlesResponse,
-        requests.EmptyBody,
+        EmptyBody,
     ),
     *MOVE_ROUTES,
     get("/champions/{sha256}", "the file of a current champion, for `ringrift serve --follow`", None, READERS),

@@ -27,14 +27,10 @@ def old_names(
     known = {row.documented_name for row in DEPRECATED}
     variables = (NameMapping(it, f"the same variable: {VARIABLES[it].meaning}") for it in VARIABLES if it not in known)
     events = (NameMapping(it, f"the event {kind}") for it, kind in DataEventType.__members__.items() if it not in known)
-    everything = (*DEPRECATED, *SCRIPTS, *MODULES, *IMPORTS, *CLASSES, *variables, *events)
-    found = (
-        DEPRECATED
-        if name is None
-        else tuple(row for row in everything if contains_name_loosely(name, row.documented_name))
-    )
+    table = (*DEPRECATED, *SCRIPTS, *MODULES, *IMPORTS, *CLASSES, *variables, *events)
+    found = DEPRECATED if name is None else tuple(it for it in table if contains_name_loosely(name, it.documented_name))
     if name is not None and not found:  # a method, listed with its class
-        found = tuple(row for row in everything if contains_name_loosely(name, row.replacement))
+        found = tuple(it for it in table if contains_name_loosely(name, it.replacement))
     if not found:
         raise InvalidArgumentError(
             f"{str(name)[:100]!r} is not a documented name; see docs/guide/migration.md for the list"

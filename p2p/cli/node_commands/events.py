@@ -57,9 +57,8 @@ def incidents(
     from managers.events.builtin_event_classes import INCIDENT_TYPES
 
     with suppress(KeyboardInterrupt):
-        count = _print_events(
-            resolve_node_target(url, data_dir), None, sorted(INCIDENT_TYPES), as_json=as_json, follow=follow
-        )
+        node = resolve_node_target(url, data_dir)
+        count = _print_events(node, None, sorted(INCIDENT_TYPES), as_json=as_json, follow=follow)
         if not count and not as_json:
             typer.echo("No incidents have been recorded.")
 

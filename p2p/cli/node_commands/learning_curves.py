@@ -30,13 +30,8 @@ def curves(
     as_json: RawJsonOption = False,
 ) -> None:
     """Show or export the losses, Elo, cost and hyperparameters of all training runs."""
+    from managers.report.learning import training_curves_and_export as export
     from managers.report.learning.live_progress_curves import LiveCurves
-    from managers.report.learning.training_curves_and_export import (
-        LearningCurves,
-        encode_csv,
-        encode_tensorboard,
-        tensorboard_filename,
-    )
     from ringrift_core.game.config_key import ConfigKey
 
     if as_json and csv == Path("-"):
@@ -44,15 +39,15 @@ def curves(
     node = resolve_node_target(url, data_dir)
     game = str(ConfigKey.parse_typed(game or parse_response(LiveCurves, call_node(node, "/curves")).game))
     content = call_node(node, f"/curves/{game}")
-    history = parse_response(LearningCurves, content)
+    history = parse_response(export.LearningCurves, content)
     if not history.runs:
         typer.echo(f"no training run of {game} has finished yet", err=True)
     if csv == Path("-"):
-        typer.echo(encode_csv(history), nl=False)
+        typer.echo(export.encode_csv(history), nl=False)
     elif csv is not None:
-        _write_export_file(csv, encode_csv(history))
+        _write_export_file(csv, export.encode_csv(history))
     if tensorboard is not None:
-        _write_export_file(tensorboard / game / tensorboard_filename(game), encode_tensorboard(history))
+        _write_export_file(tensorboard / game / export.tensorboard_filename(game), export.encode_tensorboard(history))
     if as_json:
         typer.echo(content)
     elif history.runs and csv is None and tensorboard is None:

@@ -51,9 +51,8 @@ def render_node_status(content: bytes) -> "RenderableType":
     from p2p.cli.views.status import render_advice, render_header, render_status_body
 
     status = parse_response(NodeStatus, content)
-    return Group(
-        *render_advice(status), Text(format_node_role(status)), render_header(status), render_status_body(status)
-    )
+    role = Text(format_node_role(status))
+    return Group(*render_advice(status), role, render_header(status), render_status_body(status))
 
 
 def make_console() -> "Console":

@@ -23,12 +23,7 @@ from p2p.cli.choose_and_call_node import parse_response
 from p2p.cli.report.standalone_html_packer import escape_json_for_html
 from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
-from ringrift_core.play.http_api_models import (
-    DecisivePositionsResponse,
-    GameRecording,
-    GamesResponse,
-    LiveGamesResponse,
-)
+from ringrift_core.play import http_api_models as play
 
 ROWS_MAX = 1000  # of a list, as the views request
 EVENTS_MAX = 8000  # that are scanned; nodes keep some thousand
@@ -129,24 +124,24 @@ def capture_net_responses(
             recorder.fetch_and_store(responses.LineageResponse, f"models/{net.sha256}/lineage")
             gate = recorder.fetch_and_store(responses.GauntletReportResponse, f"models/{net.sha256}/gate")
             for old in () if gate is None else {row.sha256 for row in gate.rows} & digests:
-                found = recorder.fetch_and_store(DecisivePositionsResponse, f"models/{net.sha256}/against/{old}")
+                found = recorder.fetch_and_store(play.DecisivePositionsResponse, f"models/{net.sha256}/against/{old}")
                 yield from () if found is None else (position.id for position in found.positions)
 
 
 def capture_game_responses(recorder: ResponseRecorder, decisive: Iterable[str], games: Sequence[str]) -> None:
     """What is played now, the games that decided, and the latest ones of each board; those with search data first."""
     with suppress(RingriftError):
-        live = parse_response(LiveGamesResponse, recorder.fetch("/games/live")).games[:LIVE_MAX]
-        shown = [game for game in live if recorder.fetch_and_store(GameRecording, f"games/live/{game.id}") is not None]
-        recorder.store_if_fits("games/live", LiveGamesResponse(games=tuple(shown)).model_dump_json().encode())
+        live = parse_response(play.LiveGamesResponse, recorder.fetch("/games/live")).games[:LIVE_MAX]
+        shown = [it for it in live if recorder.fetch_and_store(play.GameRecording, f"games/live/{it.id}") is not None]
+        recorder.store_if_fits("games/live", play.LiveGamesResponse(games=tuple(shown)).model_dump_json().encode())
     chosen = list(decisive)
     for game in games:
         with suppress(RingriftError):
-            found = parse_response(GamesResponse, recorder.fetch(f"/games?game={game}&limit=100")).games
+            found = parse_response(play.GamesResponse, recorder.fetch(f"/games?game={game}&limit=100")).games
             rows = sorted(found, key=lambda row: not row.searched)  # stable: the newest first
             chosen += [row.id for row in rows[: max(1, GAMES_MAX // len(games))]]
     for game_id in list(dict.fromkeys(chosen))[:GAMES_MAX]:
-        recorder.fetch_and_store(GameRecording, f"games/{game_id}")
+        recorder.fetch_and_store(play.GameRecording, f"games/{game_id}")
 
 
 def capture_job_responses(recorder: ResponseRecorder, jobs: Iterable[JobStatusRow]) -> None:

@@ -104,9 +104,8 @@ def load_offline_node(data_dir: Path) -> StoppedNodeResponder:
     folders = GameFolders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)
     models = list_model_rows(state, registry, tuple(game.game for game in status.games))
-    return StoppedNodeResponder(
-        state, status, models, registry, GameArchive(folders, now_s), settings, read_spending(folder)
-    )
+    archive = GameArchive(folders, now_s)
+    return StoppedNodeResponder(state, status, models, registry, archive, settings, read_spending(folder))
 
 
 async def _load_standalone_state(settings: Settings) -> tuple[ClusterState, NodeStatus]:

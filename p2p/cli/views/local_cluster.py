@@ -52,17 +52,11 @@ def render_cluster(view: LocalClusterSnapshot) -> RenderableType:
     leader = view.leader_status
     parts: list[RenderableType] = [_render_header(view)]
     if leader is not None:
-        parts += [
-            *render_advice(leader),
-            game_configs_table(leader),
-            render_section("expected", format_next_milestones(leader)),
-        ]
+        parts += [*render_advice(leader), game_configs_table(leader)]
+        parts.append(render_section("expected", format_next_milestones(leader)))
         parts.append(render_section("busy", list(_format_running_jobs(view))))
-    parts += [
-        _render_nodes_table(view),
-        render_section("leader", [describe_leader(view)]),
-        render_section("waiting", _format_wait_reasons(view, leader)),
-    ]
+    parts += [_render_nodes_table(view), render_section("leader", [describe_leader(view)])]
+    parts.append(render_section("waiting", _format_wait_reasons(view, leader)))
     if leader is not None:
         parts.append(render_section("recent", [format_activity_line(it) for it in leader.recent[-RECENT_MAX:]]))
     return Group(*parts)
