@@ -9,8 +9,7 @@ from enum import StrEnum
 # under /cluster/; a route that is not listed cannot use up what these need
 CONTROL_ROUTES = frozenset({
     "digests", "event", "gossip", "heartbeat", "pause", "propose", "reach", "relay", "rental", "standing", "traffic",
-    "voters",
-    "watch", "who",
+    "voters", "watch", "who",
 })  # fmt: skip
 FILE_QUERY = "lane=file"  # marks a relay request for file traffic
 

@@ -59,9 +59,7 @@ def check_token_expiry(state: ClusterState, now: float) -> Iterator[Condition]:
 
     Tokens of rented machines, and those created for NOTICE_S or less, are meant to expire soon and are left out.
     """
-    invitations = {
-        name: token for name, token in state.invitations.items() if token.origin is not NodeTrustOrigin.RENTED
-    }
+    invitations = {name: it for name, it in state.invitations.items() if it.origin is not NodeTrustOrigin.RENTED}
     for kind, option, tokens in (("view token", " --look", state.view_tokens), ("join token", "", invitations)):
         expiring = [
             (not _is_long_lived_view_token(token), token.expires_at, name)

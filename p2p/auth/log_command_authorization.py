@@ -86,9 +86,8 @@ def _can_remove_node(payload: commands.RemoveMember, node: str, state: ClusterSt
 
 def _is_own_join(payload: commands.Join, node: str, state: ClusterState) -> bool:
     """A guest may be removed before its `join` is applied, and then gets the origin that it has claimed."""
-    return payload.node == node and payload.origin is (
-        NodeTrustOrigin.INVITED if state.is_guest(node) else NodeTrustOrigin.OWN
-    )
+    origin = NodeTrustOrigin.INVITED if state.is_guest(node) else NodeTrustOrigin.OWN
+    return payload.node == node and payload.origin is origin
 
 
 def _was_last_renter_role_holder(_: commands.ConfirmRentals, node: str, state: ClusterState) -> bool:

@@ -21,11 +21,8 @@ class MemberKeys:
         member = state.find_node(node_id)
         if member is None or node_id == self._own or not member.public_key:
             return None
-        return MemberIdentity(
-            decode_base64url(member.public_key),
-            Principal.VOTER if is_acting_voter(state, node_id) else Principal.WORKER,
-            state.is_guest(node_id),
-        )
+        principal = Principal.VOTER if is_acting_voter(state, node_id) else Principal.WORKER
+        return MemberIdentity(decode_base64url(member.public_key), principal, state.is_guest(node_id))
 
 
 def is_acting_voter(state: ClusterState, node: str) -> bool:

@@ -86,7 +86,7 @@ class SecretReloader:
             force, self._is_requested = self._is_requested, False
             await asyncio.to_thread(self.reload_changed, force=force)
 
-        # A timeout would leave one more blocked thread behind each time; `conditions` reports a hang instead.
+        # A timeout would leave one more blocked thread behind each time; `failure_conditions` reports a hang instead.
         await every(POLL_S, poll, timeout_s=math.inf, wake=self._wake)
 
     def reload_changed(self, *, force: bool = False) -> None:

@@ -232,7 +232,6 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
             await exit_task_group(self._tasks, error)
 
     async def _supervise_process(self, started: asyncio.Future[None]) -> None:
-        """Run one raft process after the other, until closed."""
         loop = asyncio.get_running_loop()
         first_s, pause_s = loop.time(), RESTART_MIN_S
         while not self._closing.is_set():
@@ -278,7 +277,6 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
         return self._ended, reports.failed is not None and reports.failed.passing
 
     async def _send_configuration(self, child: RaftChildProcess) -> None:
-        """Send a new raft process its configuration, the snapshot of a new group and the peers."""
         it, founded = self._voter, self._base is not None
         paths = str(it.key_path.absolute()), str(it.store.absolute())
         child.send(pipe_messages.StartRaft(it.cluster_id, it.node, *paths, it.voters, it.profile, founded=founded))

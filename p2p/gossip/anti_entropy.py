@@ -1,17 +1,11 @@
 """Synchronizes two neighbours' views of all members: compares digests, then summaries, then versions.
 
 Each ping and each ack has a digest over all members. If it differs from a node's own, that node sends its
-`BucketDigests`. The other one responds with a `MemberVersionsInRange` for each part that differs. Then each sends what the other
-lacks.
+`BucketDigests`. The other one responds with a `MemberVersionsInRange` for each part that differs. Then each sends
+what the other lacks.
 """
 
-from p2p.gossip.messages import (
-    BucketDigests,
-    MemberVersion,
-    MemberVersionsInRange,
-    encode_bucket_digests,
-    encode_versions,
-)
+from p2p.gossip import messages
 from p2p.gossip.neighbour_links import GossipLink, GossipLinks
 
 
@@ -25,9 +19,9 @@ class AntiEntropy:
         """Send the summary to a neighbour whose digest differs, at most once per `sync_interval_s`."""
         if digest != self._view.digest and self._timers.now - link.compared_at >= self._links.profile.sync_interval_s:
             link.compared_at = self._timers.now
-            self._links.send(peer, encode_bucket_digests(self._view.bucket_digests))
+            self._links.send(peer, messages.encode_bucket_digests(self._view.bucket_digests))
 
-    def handle_bucket_digests(self, peer: str, link: GossipLink, summary: BucketDigests) -> None:
+    def handle_bucket_digests(self, peer: str, link: GossipLink, summary: messages.BucketDigests) -> None:
         """Respond with the versions in the parts that differ; rarely, because the response can be large."""
         if self._timers.now - link.listed_at < self._links.profile.sync_interval_s / 2:
             return
@@ -36,7 +30,7 @@ class AntiEntropy:
             versions = [self._view.get_version(node) for node in self._view.members_in_range(low, high)]
             self._send_versions(peer, low, high, versions)
 
-    def handle_versions(self, peer: str, message: MemberVersionsInRange) -> None:
+    def handle_versions(self, peer: str, message: messages.MemberVersionsInRange) -> None:
         """Send the records that the peer lacks, and request those that this node lacks."""
         listed = {it.node for it in message.versions}
         for node in self._view.members_in_range(message.low, message.high):
@@ -52,6 +46,6 @@ class AntiEntropy:
         if wanted and message.low <= message.high:
             self._send_versions(peer, 1, 0, wanted)
 
-    def _send_versions(self, peer: str, low: int, high: int, versions: list[MemberVersion]) -> None:
-        for frame in encode_versions(low, high, versions):
+    def _send_versions(self, peer: str, low: int, high: int, versions: list[messages.MemberVersion]) -> None:
+        for frame in messages.encode_versions(low, high, versions):
             self._links.send(peer, frame)

@@ -8,7 +8,7 @@ from p2p.gossip.signed_member_record import MemberStatus, NodeMetadata, SignedRe
 
 @dataclass(frozen=True, slots=True)
 class TimerTick:
-    """The time `GossipProtocol.due_at` is reached."""
+    """The time `GossipProtocol.next_tick_at` is reached."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -96,9 +96,8 @@ class MemberTable:
 
     def members_in_range(self, low: int, high: int) -> list[str]:
         """Members whose keys are in a range, in the order of their keys."""
-        return sorted(
-            (node for node in self.members if low <= first_ring_position(node) <= high), key=first_ring_position
-        )
+        nodes = (node for node in self.members if low <= first_ring_position(node) <= high)
+        return sorted(nodes, key=first_ring_position)
 
     @property
     def bucket_digests(self) -> Sequence[int]:

@@ -122,7 +122,7 @@ def encode_updates(updates: Iterable[MemberUpdate]) -> Iterator[bytes]:
 
 
 def encode_versions(low: int, high: int, versions: Sequence[MemberVersion]) -> Iterator[bytes]:
-    """Encode `MemberVersionsInRange`s in frames that together cover the range; `versions` are in the order of the first ring."""
+    """Encode `MemberVersionsInRange`s in frames that together cover the range; `versions` are in first-ring order."""
     start, sent = low, 0
     for items in _split_into_frames(msgpack.packb((it.node, *it.identity, it.dead)) for it in versions):
         sent += len(items)

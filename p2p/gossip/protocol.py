@@ -11,23 +11,13 @@ from random import Random  # noqa: TID251 - as a type; the driver gives a seeded
 from types import MappingProxyType
 
 from p2p.gossip import events, messages
+from p2p.gossip import signed_member_record as records
 from p2p.gossip.anti_entropy import AntiEntropy
 from p2p.gossip.failure_detector import IsolationDetector, Prober
 from p2p.gossip.member_table import MEMBERS_MAX, RETENTION_S, MemberState, MemberTable
 from p2p.gossip.neighbour_links import GossipLink, GossipLinks
 from p2p.gossip.neighbour_rings import first_ring_position
-from p2p.gossip.signed_member_record import (
-    FrameError,
-    MemberStatus,
-    NodeMetadata,
-    RecordVersion,
-    Sign,
-    SignedRecord,
-    Verify,
-    has_valid_signature,
-    parse_record,
-    sign_record,
-)
+from p2p.gossip.signed_member_record import FrameError, MemberStatus, NodeMetadata, RecordVersion, SignedRecord
 from p2p.gossip.suspicion_timer import SuspicionTimer
 from p2p.gossip.timer_queue import TimerQueue
 from p2p.gossip.timing_profile import LAN, GossipProfile
@@ -43,8 +33,8 @@ class RecordSignerVerifier:
     Both add to the content what it is for and the cluster's id, so no signature is valid elsewhere.
     """
 
-    sign: Sign
-    verify: Verify
+    sign: records.Sign
+    verify: records.Verify
 
 
 class GossipProtocol:
@@ -207,10 +197,10 @@ class GossipProtocol:
 
     def _verify_record(self, update: messages.MemberUpdate) -> SignedRecord:
         """The record in an update; FrameError unless the member has signed it."""
-        record = parse_record(update.record)
+        record = records.parse_record(update.record)
         if (record.node, record.identity) != (update.node, update.identity):
             raise FrameError(f"invalid gossip about {update.node}: its member record has a different name or identity")
-        if not has_valid_signature(record, self._keys.verify):
+        if not records.has_valid_signature(record, self._keys.verify):
             raise FrameError(
                 f"cannot verify the member record of {record.node}: its signature is invalid, or its key is not "
                 "known yet"
@@ -270,9 +260,8 @@ class GossipProtocol:
         shortest_s = self.timing_profile.suspicion_timeout_s(len(self._view.rings))
         observers = self._view.rings.neighbours(member.record.node, member.record.metadata.reach)
         expected = max(0, min(self.timing_profile.confirmations, len(observers) - 1))
-        return SuspicionTimer(
-            self._timers.now, shortest_s, shortest_s * self.timing_profile.suspicion_max_factor, expected
-        )
+        longest_s = shortest_s * self.timing_profile.suspicion_max_factor
+        return SuspicionTimer(self._timers.now, shortest_s, longest_s, expected)
 
     def _resend_suspicion(self, suspicion: SuspicionTimer, node: str, pause_s: float) -> None:
         """Repeat a suspicion to the neighbours: a broken connection may have lost it, or the refutation.
@@ -309,10 +298,9 @@ class GossipProtocol:
             self._broadcast_own_record(self._own.metadata)
 
     def _broadcast_own_record(self, metadata: NodeMetadata, *, left: bool = False) -> None:
-        """Sign a newer record of this node, and broadcast it."""
         epoch, incarnation = self._own.identity
         identity, status = RecordVersion(epoch, incarnation + 1), MemberStatus.LEFT if left else MemberStatus.ALIVE
-        self._own = sign_record(self._own.node, identity, metadata, self._keys.sign, left=left)
+        self._own = records.sign_record(self._own.node, identity, metadata, self._keys.sign, left=left)
         self._update_member(MemberState(self._own, status, self._timers.driver_now))
         self._links.broadcast_status(self._own.node, with_record=True)
 
@@ -321,9 +309,8 @@ class GossipProtocol:
     def _run_protocol_period(self) -> None:
         if self._is_adaptive:
             self._links.adapt_timing_profile()
-        self._timers.call_later(
-            self.timing_profile.probe_interval_s * self._rng.uniform(0.9, 1.1), self._run_protocol_period
-        )
+        period_s = self.timing_profile.probe_interval_s * self._rng.uniform(0.9, 1.1)
+        self._timers.call_later(period_s, self._run_protocol_period)
         self._check_isolation()
         if self._isolation.is_isolated:
             self._links.close_unresponsive_links()

@@ -7,7 +7,7 @@ ROUNDING_S = 1e-6  # a timer is due at `next_due_at`, whatever the difference be
 
 
 class TimerQueue:
-    """Actions and when they are due. `now` is the node's own clock; `driver_now` and `next_due_at` are by the driver's."""
+    """Scheduled actions. `now` is by the node's own clock; `driver_now` and `next_due_at` are by the driver's."""
 
     def __init__(self, now: float, lag_s: float) -> None:
         self.now = self.driver_now = now

@@ -16,15 +16,8 @@ from managers.state.commands import FinalizeUpgrade
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.outdated_node_fence import SCHEMA_TOO_OLD
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
-from p2p.membership.schema_upgrade_status import (
-    FinalizeResponse,
-    SupportedSchema,
-    UpgradeStatus,
-    build_finalize_response,
-    build_upgrade_status,
-    describe_blockers,
-    members_with_status,
-)
+from p2p.membership import schema_upgrade_status as upgrade
+from p2p.membership.schema_upgrade_status import FinalizeResponse, UpgradeStatus, describe_blockers
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
@@ -54,7 +47,7 @@ class SchemaUpgrade:
         since = time.monotonic() - self._local.settings.jobs.lease_seconds
         unknown = {node for node, schema in self._member_schema_versions(since).items() if schema is None}
         await self._probe_schemas(unknown - self._local.silent_nodes.keys())
-        return build_upgrade_status(self._local.state.schema_version, self._member_schema_versions(since))
+        return upgrade.build_upgrade_status(self._local.state.schema_version, self._member_schema_versions(since))
 
     async def require_members_ready(self, *, ignore_offline: bool) -> UpgradeStatus:
         """The status; RequestError, which names them, if members prevent finalizing."""
@@ -66,12 +59,13 @@ class SchemaUpgrade:
     async def finalize(self, *, ignore_offline: bool) -> FinalizeResponse:
         """Switch to the newest schema; idempotent. Only for the leader. StorageError if the outcome is unknown."""
         if self._local.state.schema_version >= SCHEMA_NEWEST:
-            return build_finalize_response(changed=False)
+            return upgrade.build_finalize_response(changed=False)
         status = await self.require_members_ready(ignore_offline=ignore_offline)
         result = await self._local.write(FinalizeUpgrade(schema_version=SCHEMA_NEWEST))
         if self._local.state.schema_version < SCHEMA_NEWEST:
             raise RequestError(f"the upgrade was not finalized: {result.reason}", 409)
-        return build_finalize_response(changed=result.accepted, ignored=members_with_status(status.members, "offline"))
+        offline = upgrade.members_with_status(status.members, "offline")
+        return upgrade.build_finalize_response(changed=result.accepted, ignored=offline)
 
     async def raise_when_outdated(self) -> None:
         """Raise RingriftError once a voter says that the cluster has been finalized by a later release."""
@@ -99,7 +93,7 @@ class SchemaUpgrade:
     async def _probe_schema(self, node: str) -> None:
         try:
             async with self._probe_slots:
-                response = SupportedSchema.model_validate_json(await self._fetch_schema(node), extra="ignore")
+                response = upgrade.SupportedSchema.model_validate_json(await self._fetch_schema(node), extra="ignore")
         except (CallError, ValidationError) as error:
             if isinstance(error, CallRefusedError) and error.code == "not_found":  # the route came with schema 2
                 self.record_node_schema(node, 1)

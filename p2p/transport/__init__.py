@@ -1,5 +1,4 @@
-"""Moves bytes between nodes and to users: HTTP client and server, TLS, TCP sockets, DNS and relays. Contains no
-routes: those are in p2p/api/.
+"""Moves bytes between nodes and to users: HTTP client and server, TLS, TCP sockets, DNS and relays.
 
-Open first: client/signed_calls.py.
+Routes belong in p2p/api/. Open first: client/signed_calls.py.
 """

@@ -59,10 +59,8 @@ class DnsResolver(AbstractResolver):
     ) -> list[ResolveResult]:
         """`lookup` for aiohttp."""
         return [
-            ResolveResult(
-                hostname=host, host=_format_ip(address), port=port, family=ip_family, proto=proto, flags=NUMERIC
-            )
-            for ip_family, _, proto, _, address in await self.lookup(host, port)
+            ResolveResult(hostname=host, host=_format_ip(ip), port=port, family=ip_family, proto=proto, flags=NUMERIC)
+            for ip_family, _, proto, _, ip in await self.lookup(host, port)
             if family in {socket.AF_UNSPEC, ip_family}
         ]
 

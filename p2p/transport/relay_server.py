@@ -2,7 +2,7 @@
 
 Such a node opens connections to this one and leaves them here, parked. When another member requests one, this node
 copies bytes between the two and does nothing else: over TLS it cannot read them, and it cannot forge signed calls.
-Both connections begin as HTTP requests with `Upgrade` (p2p/api/peer/connection_relay.py); relay_client.py has the other two sides.
+Both begin as HTTP `Upgrade` requests (p2p/api/peer/connection_relay.py); relay_client.py has the other two sides.
 """
 
 import asyncio

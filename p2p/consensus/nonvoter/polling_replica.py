@@ -203,10 +203,7 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
             self._waiting -= 1
 
     async def _forward_proposal(self, body: bytes, end_s: float) -> ProposeResponse:
-        """Send a command to one voter after the other until one accepts it; StorageError when none does.
-
-        BusyError when all of them are busy.
-        """
+        """Send a command to each voter until one accepts it; BusyError if all are busy, else StorageError."""
         loop, voters, turn = asyncio.get_running_loop(), self.voters, self._contact.turn
         if not voters:
             raise StorageError("no voter is known")
@@ -383,10 +380,7 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
             self._wake_waiters()
 
     async def _download_snapshot(self, voter: str, chunk: WatchSnapshotChunk) -> None:
-        """Fetch the remaining parts of a snapshot and load it; ValueError when it is older than the state here.
-
-        An older one is still loaded once `_must_roll_back` allows it.
-        """
+        """Fetch and load the rest of a snapshot; ValueError if older than the state here, unless `_must_roll_back`."""
         if chunk.version < self._version and not (self._needs_resync or self._must_roll_back()):
             raise ValueError(f"its state is at version {chunk.version}, older than this node's version {self._version}")
         content = bytearray()

@@ -230,7 +230,7 @@ class SnapshotAssembler:
         self._size = 0
 
     def feed(self, part: SnapshotChunk) -> bytes | None:
-        """Return the snapshot when this part completes it; InvalidPipeMessageError when it is too large or parts of two are mixed."""
+        """Return the snapshot once it is complete; InvalidPipeMessageError if too large or mixed with another."""
         if not self._parts:
             self._version = part.version
         self._size += len(part.part)

@@ -1,7 +1,4 @@
-"""Starts a raft process, exchanges messages with it, passes connections to it and stops it.
-
-Nothing here blocks the event loop.
-"""
+"""Starts and stops a raft process, exchanges messages with it and passes it connections. Nothing here blocks."""
 
 import asyncio
 import socket

@@ -1,8 +1,8 @@
 """The connections of one voter: it dials every other voter, is dialled by them, and keeps one connection to each.
 
 Either side may dial. If both did, the connection that the smaller node id dialled stays. For each peer,
-ConnectionCallbacks gets `on_connected` and `on_disconnected` in turn, and frames only in between, each of the connection
-that was reported last. Everything runs on the event loop's thread; nothing here waits for a disk.
+ConnectionCallbacks gets `on_connected` and `on_disconnected` in turn, and frames only in between, each of the
+connection that was reported last. Everything runs on the event loop's thread; nothing here waits for a disk.
 """
 
 import asyncio
@@ -257,9 +257,8 @@ class VoterConnections:
 
     def create_channel(self, dialled: str | None) -> secure_channel.SecureChannel:
         """Create the secure channel of a new connection."""
-        return secure_channel.SecureChannel(
-            self._me, self.get_public_key, self._random_bytes, dialled=dialled, oldest=self._oldest_version
-        )
+        me, oldest = self._me, self._oldest_version
+        return secure_channel.SecureChannel(me, self.get_public_key, self._random_bytes, dialled=dialled, oldest=oldest)
 
     def admit_handshake(self, link: VoterConnection) -> bool:
         """Register a link for its handshake; False when too many incoming ones are in progress."""
@@ -314,7 +313,6 @@ class VoterConnections:
     # ---- tasks ----
 
     async def _redial_loop(self, node: str) -> None:
-        """Keep a peer connected, dialling again whenever necessary; runs until cancelled."""
         timing = self.timing
         pause_s = timing.pause_min_s
         while True:

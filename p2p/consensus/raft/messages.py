@@ -1,7 +1,6 @@
 """The messages between voters, encoded as msgpack: a list of the message type's number and the fields.
 
-`decode_message` checks every field: types and ranges, that entries follow each other, and that the receiver can apply
-them.
+`decode_message` checks every field: types and ranges, that entries are consecutive and the receiver can apply them.
 """
 
 from collections.abc import Callable
@@ -199,7 +198,6 @@ def _decode_pre_vote_response(fields: list[object]) -> PreVoteResponse:
 
 
 def _make_int_decoder(make: Callable[..., RaftMessage], count: int) -> Callable[[list[object]], RaftMessage]:
-    """Return the decoder of a message whose fields are all numbers."""
     return lambda fields: make(*(expect_uint(value) for value in expect_list(fields, count)))
 
 

@@ -11,19 +11,8 @@ from dataclasses import dataclass, replace
 
 from pysyncobj.config import FAIL_REASON
 
-from p2p.consensus.raft import messages, pysyncobj_patch
-from p2p.consensus.raft.effects import (
-    DivergenceKind,
-    PayloadsCommitted,
-    ProposalFailed,
-    RaftEffect,
-    RaftRole,
-    SendToPeer,
-    SnapshotInstalled,
-    SnapshotRequested,
-    VoterDiverged,
-    VoterStatus,
-)
+from p2p.consensus.raft import effects, messages, pysyncobj_patch
+from p2p.consensus.raft.effects import DivergenceKind, RaftEffect, RaftRole, SendToPeer, VoterStatus
 from p2p.consensus.raft.idle_heartbeat_pacer import HeartbeatPacer
 from p2p.consensus.raft.log_codec import decode_payloads, pack_msgpack
 from p2p.consensus.raft.log_store import RaftStore
@@ -272,7 +261,7 @@ class RaftNode:
         """Request the leader's snapshot, because the log or the state here is not that of the group."""
         if not self._store.must_not_vote:
             self._store.set_must_not_vote(must_not_vote=True)
-            self._effects.append(VoterDiverged(self._node, DivergenceKind.OVERRULED))
+            self._effects.append(effects.VoterDiverged(self._node, DivergenceKind.OVERRULED))
         self._core.advance_term(term)
         self._send(leader, messages.AppendResponse(term, RESYNC_INDEX, reset=True, success=False))
 
@@ -344,7 +333,7 @@ class RaftNode:
             self._core.reset_match_index(peer, next_index - 1)
         if has_forgotten or next_index == RESYNC_INDEX:
             kind = DivergenceKind.OVERRULED if next_index == RESYNC_INDEX else DivergenceKind.FORGOT
-            self._effects.append(VoterDiverged(peer, kind))
+            self._effects.append(effects.VoterDiverged(peer, kind))
 
     def _handle_pre_vote(self, peer: str, request: messages.PreVote) -> None:
         if self._store.must_not_vote:
@@ -404,7 +393,7 @@ class RaftNode:
         elif deadline is not None and deadline > 0.0:
             self._due = deadline
         elif deadline is not None:
-            self._core.cancel_incoming_leadership()  # PySyncObj did not start the campaign because no voter is connected
+            self._core.cancel_incoming_leadership()  # PySyncObj did not campaign because no voter is connected
             self._due = self._random_election_deadline()
 
     def _random_election_deadline(self) -> float:
@@ -447,7 +436,7 @@ class RaftNode:
 
     def _request_snapshot(self, version: int) -> None:
         self._emit_committed()
-        self._effects.append(SnapshotRequested(version))
+        self._effects.append(effects.SnapshotRequested(version))
         self._applied_entries = self._applied_bytes = 0
 
     def _emit_snapshot_installed(self, *, rolls_back: bool) -> None:
@@ -455,12 +444,13 @@ class RaftNode:
         assert base is not None
         self._emit_committed()
         self._version = base.version
-        self._effects.append(SnapshotInstalled(base.version, base.content, rolls_back))
+        self._effects.append(effects.SnapshotInstalled(base.version, base.content, rolls_back))
         self._applied_entries = self._applied_bytes = 0
 
     def _emit_committed(self) -> None:
         if self._payloads:
-            self._effects.append(PayloadsCommitted(self._version - len(self._payloads) + 1, tuple(self._payloads)))
+            first = self._version - len(self._payloads) + 1
+            self._effects.append(effects.PayloadsCommitted(first, tuple(self._payloads)))
             self._payloads.clear()
 
     def _emit_status(self) -> None:
@@ -486,9 +476,8 @@ class RaftNode:
         self._effects.clear()
         if self._needs_replay:
             self._needs_replay = False
-            updates = self._build_replay_effects() + [
-                it for it in updates if isinstance(it, ProposalFailed | VoterStatus)
-            ]
+            kept = [it for it in updates if isinstance(it, effects.ProposalFailed | VoterStatus)]
+            updates = [*self._build_replay_effects(), *kept]
         sends.sort(key=lambda it: it.peer)
         return [*updates, *sends]
 
@@ -502,14 +491,14 @@ class RaftNode:
             if base.last[1] < index <= self._core.applied_index
             for payload in decode_payloads(command)
         ]
-        effects: list[RaftEffect] = [SnapshotInstalled(base.version, base.content, self._store.must_not_vote)]
+        replay: list[RaftEffect] = [effects.SnapshotInstalled(base.version, base.content, self._store.must_not_vote)]
         first, wanted = base.version + 1, self._snapshots.awaited_version
         if wanted is not None:
             before, payloads = payloads[: wanted - base.version], payloads[wanted - base.version :]
-            effects += [PayloadsCommitted(first, tuple(before))] if before else []
-            effects.append(SnapshotRequested(wanted))
+            replay += [effects.PayloadsCommitted(first, tuple(before))] if before else []
+            replay.append(effects.SnapshotRequested(wanted))
             first = wanted + 1
-        return effects + ([PayloadsCommitted(first, tuple(payloads))] if payloads else [])
+        return replay + ([effects.PayloadsCommitted(first, tuple(payloads))] if payloads else [])
 
     def _explain_no_leader(self) -> str:
         core = self._core

@@ -58,10 +58,7 @@ class SnapshotSerializer:
         return None if self._requested is None or is_resolved else self._requested.version
 
     def provide_snapshot(self, version: int, content: bytes | None) -> None:
-        """Take the requested snapshot, None when it cannot be made; any other version is ignored.
-
-        PreconditionError when it is too large.
-        """
+        """Take the requested snapshot (None if it failed), ignoring other versions; PreconditionError if too large."""
         if content is not None and len(content) > STATE_BYTES_MAX:
             raise PreconditionError(
                 f"a snapshot of {len(content)} bytes is too large; the maximum is {STATE_BYTES_MAX}"

@@ -1,5 +1,4 @@
-"""At which addresses nodes reach each other: the advertised ones, proofs by node key, and what happens when a machine
-moves or is cloned.
+"""Where nodes reach each other: advertised addresses, proofs by node key, and machines that move or are cloned.
 
 Open first: dial_back_proofs.py.
 """

@@ -2,8 +2,8 @@
 
 Two processes with one key vote twice and cancel each other's jobs, and the folder's lock only protects against this on
 a single machine. So a node calls the addresses of its last run, before it starts and for a minute after: only a clone
-can respond there with its key. If they cannot reach each other, the leader notices it (managers/cluster/leader_heartbeat_table.py)
-and refuses the later one.
+can respond there with its key. If they cannot reach each other, the leader notices it and refuses the later one
+(managers/cluster/leader_heartbeat_table.py).
 """
 
 from collections.abc import Iterable, Mapping

@@ -122,11 +122,9 @@ class OwnAddressMonitor:
 
     async def _request_dial_back(self, member: str, request: DialBackRequest) -> DialBackResponse:
         path, body = "/cluster/reach", request.model_dump_json().encode()
-        content = await self._calls.request(
-            member, "POST", path, body, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX
-        )
+        reply = await self._calls.request(member, "POST", path, body, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
         try:
-            reached = DialBackResponse.model_validate_json(content)
+            reached = DialBackResponse.model_validate_json(reply)
         except ValidationError:
             raise CallError(member, "it appears to run another version of RingRift") from None
         (self._unreached.discard if reached.addresses else self._unreached.add)(member)

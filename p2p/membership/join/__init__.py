@@ -1,5 +1,4 @@
-"""How a node founds a cluster or is admitted to one: bootstrap with its peers, signed join requests, and join tokens
-for guests.
+"""How a node founds a cluster or joins one: bootstrap with its peers, signed join requests, and tokens for guests.
 
 Open first: found_or_join_decision.py.
 """

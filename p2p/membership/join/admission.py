@@ -24,13 +24,8 @@ from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verif
 from p2p.auth.outdated_node_fence import check_schema_support
 from p2p.auth.refusal import Refusal
 from p2p.auth.request_signatures import NONCE_BYTES, TIMESTAMP
-from p2p.membership.join.found_or_join_decision import (
-    PROCESS_ID_BYTES,
-    NodeInfo,
-    NodeName,
-    admitting_nodes,
-    list_voter_contacts,
-)
+from p2p.membership.join import found_or_join_decision as decision
+from p2p.membership.join.found_or_join_decision import NodeInfo, NodeName
 from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
@@ -91,10 +86,7 @@ class JoinRefusedError(RingriftError):
 
 
 def sign_join_request(record: Join, audience: str, key: NodeKey, *, now: float, nonce: bytes) -> JoinRequest:
-    """Sign a request to join, addressed to the member `audience`, at unix time `now`.
-
-    `nonce` is 12 random bytes, never used twice.
-    """
+    """Sign a join request to the member `audience` at unix time `now`; `nonce` is 12 random bytes, never reused."""
     if len(nonce) != NONCE_BYTES:
         raise ValueError(f"a nonce must have {NONCE_BYTES} bytes, not {len(nonce)}")
     unsigned = JoinRequest(
@@ -118,14 +110,14 @@ class JoinAdmission:
         self._voters = voters
         self._wall = wall
         self._monotonic = monotonic
-        self._process_id = secrets.token_hex(PROCESS_ID_BYTES)
+        self._process_id = secrets.token_hex(decision.PROCESS_ID_BYTES)
         self._nonces: OrderedDict[str, float] = OrderedDict()
         self._budget = PeerRateLimiter(PEER_RATE, TOTAL_RATE, monotonic())
 
     def node_info(self) -> NodeInfo:
         """This node's name and cluster id, and the members that admit nodes, with addresses."""
         name, state = self._node.name, self._node.state
-        contacts = list_voter_contacts(state)
+        contacts = decision.list_voter_contacts(state)
         return NodeInfo(node=name, life=self._process_id, cluster_id=state.cluster_id or None, contacts=contacts)
 
     async def admit(self, request: JoinRequest, address: str, schema: int = SCHEMA_NEWEST) -> JoinResponse:
@@ -229,7 +221,7 @@ def _check_protocol_version(record: Join) -> Refusal | None:
 
 
 def _list_member_infos(state: ClusterState) -> list[MemberInfo]:
-    first = admitting_nodes(state)
+    first = decision.admitting_nodes(state)
     names = [*first, *(node for node in state.members if node not in first and not state.is_guest(node))]
     return [
         MemberInfo(node=node, addresses=member.addresses, public_key=member.public_key, voter=node in first)

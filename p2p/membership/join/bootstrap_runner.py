@@ -1,10 +1,10 @@
 """JoinService: runs the bootstrap of a node and its admission, and serves requests until the node is in a cluster.
 
-    async with serve_on_listeners(ServerDependencies(service.handlers(), ...), ...):
+    async with serve_on_listeners(ServerDependencies(service.build_http_handlers(), ...), ...):
         result = await service.run()
 
-found_or_join_decision.py decides; this module does the I/O: one queue of events, and a task for each request to a peer. An adopted
-id is on the disk before any response contains it.
+found_or_join_decision.py decides; this module does the I/O: one event queue, and a task per request to a peer.
+An adopted id is on the disk before any response contains it.
 """
 
 import asyncio
@@ -21,28 +21,9 @@ from managers.state.ports import BusyError
 from managers.state.records.base import StateRecord
 from managers.state.versioned_codec import is_old_style_guest_name
 from p2p.auth.node_key import NodeKey
+from p2p.membership.join import found_or_join_decision as decision
 from p2p.membership.join.admission import TEMPORARY_CODES, JoinRequest, JoinResponse, sign_join_request
-from p2p.membership.join.found_or_join_decision import (
-    CONTACTS_MAX,
-    AdoptedClusterId,
-    AdoptedIdSaved,
-    BootstrapEvent,
-    BootstrapResult,
-    BootstrapTick,
-    CheckReachability,
-    ClusterBootstrap,
-    ClusterIdProposed,
-    FinishBootstrap,
-    FoundOrJoin,
-    NodeContact,
-    NodeInfo,
-    PeerQueryFailed,
-    PeerResponded,
-    QueryPeer,
-    ReachabilityChecked,
-    SaveAdoptedId,
-    SendNodeInfo,
-)
+from p2p.membership.join.found_or_join_decision import AdoptedClusterId, BootstrapResult, NodeContact, NodeInfo
 from p2p.membership.join.pre_join_client import PeerError
 from p2p.transport.client.failure_reasons import TLS_ERROR_CODES
 from p2p.transport.server.error_responses import parse_request_body
@@ -119,13 +100,13 @@ class JoinService:
     """Joins a node to a cluster; `run` returns once it is a member."""
 
     def __init__(
-        self, core: ClusterBootstrap, peers: BootstrapClient, newcomer: JoinDependencies, last_error: str = ""
+        self, core: decision.ClusterBootstrap, peers: BootstrapClient, newcomer: JoinDependencies, last_error: str = ""
     ) -> None:
         """`last_error` is why the start after the last admission failed; `run` then waits RETRY_AFTER_FAILURE_S."""
         self._core = core
         self._peers = peers
         self._newcomer = newcomer
-        self._events: asyncio.Queue[BootstrapEvent] = asyncio.Queue(EVENTS_MAX)
+        self._events: asyncio.Queue[decision.BootstrapEvent] = asyncio.Queue(EVENTS_MAX)
         self._tickets: dict[int, asyncio.Future[NodeInfo]] = {}
         self._ticket = 0
         self._querying: set[str] = set()
@@ -150,9 +131,8 @@ class JoinService:
 
         async def status(_request: web.Request) -> web.Response:
             adopted = None if self._core.adopted is None else self._core.adopted.cluster_id
-            return json_response(
-                JoiningStatus(node_id=node, cluster_id=adopted, waits_for=self.wait_reason, peers=peers)
-            )
+            joining = JoiningStatus(node_id=node, cluster_id=adopted, waits_for=self.wait_reason, peers=peers)
+            return json_response(joining)
 
         async def who(_request: web.Request) -> web.Response:
             return json_response(self._core.node_info)
@@ -181,7 +161,7 @@ class JoinService:
         response: asyncio.Future[NodeInfo] = asyncio.get_running_loop().create_future()
         self._tickets[ticket] = response
         try:
-            self._events.put_nowait(ClusterIdProposed(adoption, ticket, address))
+            self._events.put_nowait(decision.ClusterIdProposed(adoption, ticket, address))
             async with asyncio.timeout(RESPONSE_S):
                 return await response
         finally:
@@ -206,7 +186,7 @@ class JoinService:
             result: BootstrapResult = await entered
             if self._core.reached is None:
                 await self._check_own_reachability()  # its record says so from the beginning
-            return result if result.kind is FoundOrJoin.FOUNDER else await self._join_via_contacts(result)
+            return result if result.kind is decision.FoundOrJoin.FOUNDER else await self._join_via_contacts(result)
         except BaseException as raised:
             error = raised
             raise
@@ -223,7 +203,7 @@ class JoinService:
     async def _tick_loop(self) -> None:
         while True:
             if not self._events.full():
-                self._events.put_nowait(BootstrapTick())
+                self._events.put_nowait(decision.BootstrapTick())
             await asyncio.sleep(TICK_S)
 
     async def _process_events(self, entered: "asyncio.Future[BootstrapResult]") -> None:
@@ -234,43 +214,43 @@ class JoinService:
             while pending:
                 effect = pending.pop(0)
                 match effect:
-                    case SaveAdoptedId(adoption):
+                    case decision.SaveAdoptedId(adoption):
                         try:
                             await self._newcomer.save_adoption(adoption)
                         except RingriftError as error:
                             entered.set_exception(error)
                             return
                         logger.info("adopted the cluster %s, proposed by %s", adoption.cluster_id, adoption.proposer)
-                        pending += self._core.step(loop.time(), AdoptedIdSaved(adoption))
-                    case QueryPeer(address) if address not in self._querying:
+                        pending += self._core.step(loop.time(), decision.AdoptedIdSaved(adoption))
+                    case decision.QueryPeer(address) if address not in self._querying:
                         self._querying.add(address)
                         self._spawn_task(self._query_peer(effect))
-                    case CheckReachability():
+                    case decision.CheckReachability():
                         self._spawn_task(self._check_own_reachability())
-                    case SendNodeInfo(ticket, info) if (response := self._tickets.get(ticket)) and not response.done():
-                        response.set_result(info)
-                    case FinishBootstrap(result):
+                    case decision.SendNodeInfo(ticket, info) if (it := self._tickets.get(ticket)) and not it.done():
+                        it.set_result(info)
+                    case decision.FinishBootstrap(result):
                         entered.set_result(result)
                     case _:
                         pass
             self._report_wait_reason()
 
-    async def _query_peer(self, query: QueryPeer) -> None:
+    async def _query_peer(self, query: decision.QueryPeer) -> None:
         try:
             if query.adoption is None:
                 info = await self._peers.fetch_node_info(query.address)
             else:
                 info = await self._peers.propose_cluster_id(query.address, query.adoption, self._core.inputs.address)
-            event: BootstrapEvent = PeerResponded(query.address, info)
+            event: decision.BootstrapEvent = decision.PeerResponded(query.address, info)
         except PeerError as error:
-            event = PeerQueryFailed(query.address, str(error))
+            event = decision.PeerQueryFailed(query.address, str(error))
         finally:
             self._querying.discard(query.address)
         await self._events.put(event)
 
     async def _check_own_reachability(self) -> None:
         reached = await self._newcomer.check_reachability(self._core.own, self._core.responsive_peers)
-        await self._events.put(ReachabilityChecked(reached))
+        await self._events.put(decision.ReachabilityChecked(reached))
 
     def _report_wait_reason(self) -> None:
         text = self.wait_reason
@@ -285,7 +265,6 @@ class JoinService:
     # ---- admission ----
 
     async def _join_via_contacts(self, result: BootstrapResult) -> BootstrapResult:
-        """Ask one contact after the other to admit this node, until one does."""
         contacts = result.contacts
         while True:
             for contact in contacts:
@@ -333,7 +312,7 @@ class JoinService:
                 continue
             for named in info.contacts:
                 found.setdefault(named.node, named)
-        return tuple(found.values())[:CONTACTS_MAX]
+        return tuple(found.values())[: decision.CONTACTS_MAX]
 
 
 def _extract_contacts(admitted: JoinResponse, contacted: NodeContact) -> tuple[NodeContact, ...]:
@@ -344,4 +323,4 @@ def _extract_contacts(admitted: JoinResponse, contacted: NodeContact) -> tuple[N
         for address in member.addresses[:1]:
             found.setdefault(member.node, NodeContact(node=member.node, address=address))
     votes = {member.node for member in admitted.members if member.voter}
-    return tuple(sorted(found.values(), key=lambda it: it.node not in votes))[:CONTACTS_MAX]
+    return tuple(sorted(found.values(), key=lambda it: it.node not in votes))[: decision.CONTACTS_MAX]

@@ -315,7 +315,6 @@ class ClusterBootstrap:
         return self._query_due_peers(now, self.adopted)
 
     def _fresh_peer_infos(self, now: float) -> Mapping[str, NodeInfo]:
-        """The latest infos of other nodes, by name."""
         found: dict[str, tuple[float, NodeInfo]] = {}
         for peer in self._peers.values():
             if peer.info is None or peer.heard_s is None or now - peer.heard_s > self.timing.fresh_s:
@@ -341,10 +340,7 @@ class ClusterBootstrap:
         return [] if first is None or first.proposer > self.inputs.node else self._request_id_save(first)
 
     def _is_adopted_id_abandoned(self, adopted: AdoptedClusterId, infos: Mapping[str, NodeInfo]) -> bool:
-        """Whether the cluster of an adopted id will never be founded.
-
-        So it is when this node proposed it and has not founded it, or when its proposer has adopted another id.
-        """
+        """Whether an id will never be founded: it is this node's own unfounded one, or its proposer has another."""
         info = infos.get(adopted.proposer)
         if adopted.proposer == self.inputs.node or info is None:
             return adopted.proposer == self.inputs.node
@@ -423,7 +419,6 @@ class ClusterBootstrap:
 
     @property
     def _has_pending_peers(self) -> bool:
-        """Whether there are peers that have neither responded nor failed."""
         return any(peer.heard_s is None and not peer.error for peer in self._peers.values())
 
     def _finish(self, result: BootstrapResult) -> list[BootstrapEffect]:

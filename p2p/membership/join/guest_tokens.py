@@ -26,14 +26,8 @@ from p2p.auth.private_files import create_private_file, make_private_folder
 from p2p.auth.view_and_admin_tokens import VIEW_TOKEN_PREFIX
 from p2p.membership.join.found_or_join_decision import CONTACTS_MAX, NodeContact, NodeName
 from p2p.membership.join.stored_membership import CLUSTER_ID_FACT, CONTACTS_FACT
-from p2p.membership.repair.stopped_node_folder import (
-    GUEST_FACT,
-    NAME_FACT,
-    NON_VOTER_FACT,
-    lock_stopped_node,
-    read_node_facts,
-    write_node_facts,
-)
+from p2p.membership.repair import stopped_node_folder
+from p2p.membership.repair.stopped_node_folder import GUEST_FACT, NAME_FACT, NON_VOTER_FACT
 from p2p.transport.tls.pin_file import PINS_NAME, save_pins
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import make_writable_folder
@@ -141,8 +135,8 @@ def redeem_join_token(
         )
     folder = NodeFolder(root)
     if folder.node_state.exists():
-        with lock_stopped_node(root):
-            facts = read_node_facts(folder)
+        with stopped_node_folder.lock_stopped_node(root):
+            facts = stopped_node_folder.read_node_facts(folder)
             if facts.get(GUEST_FACT):
                 if facts.get(NAME_FACT) == found.node:
                     raise RingriftError(
@@ -160,7 +154,8 @@ def redeem_join_token(
         save_pins(root, found.pins)
     contacts: Json = [it.model_dump(mode="json") for it in found.contacts]
     identity: dict[str, Json] = {NAME_FACT: found.node, CLUSTER_ID_FACT: found.cluster_id}
-    write_node_facts(folder, {**identity, NON_VOTER_FACT: True, GUEST_FACT: True, CONTACTS_FACT: contacts})
+    guest: dict[str, Json] = {NON_VOTER_FACT: True, GUEST_FACT: True, CONTACTS_FACT: contacts}
+    stopped_node_folder.write_node_facts(folder, identity | guest)
     return found.node
 
 

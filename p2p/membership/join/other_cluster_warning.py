@@ -34,7 +34,7 @@ class NodeInfoClient(Protocol):
 
 
 class ForeignPeerMonitor:
-    """Checks the peers of one node; `conditions` has the warnings of the latest check."""
+    """Checks the peers of one node; `health_conditions` has the warnings of the latest check."""
 
     def __init__(self, node: str, peers: Sequence[str], source: StateSource) -> None:
         """`peers` are addresses of others."""

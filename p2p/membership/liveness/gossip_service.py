@@ -2,7 +2,7 @@
 
     gossip = GossipService(own, key, source, calls)
     Service(name="GOSSIP", run=partial(gossip.run, describe))
-    gossip.observations()               # what this node knows of every member
+    gossip.member_observations()        # what this node knows of every member
 
 The protocol itself is p2p/gossip (docs/design/gossip.md). A node that knows nobody yet, or has not heard from some
 members of the replicated state, connects to one of them at a time; the members then exchange the rest.
@@ -173,7 +173,6 @@ class GossipService:
     # ---- events and effects ----
 
     def _step_protocol(self, event: events.GossipEvent) -> None:
-        """Pass an event to the protocol, execute its effects, and set the timer."""
         if self._core is None:
             return
         before = self._core.timing_profile

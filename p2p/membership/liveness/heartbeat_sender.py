@@ -196,9 +196,8 @@ class HeartbeatSender:
         left_out = {**dict.fromkeys(without, True), **({} if self._reads_gauges == session else NO_GAUGES)}
         body = report.model_dump_json(exclude=left_out, exclude_defaults=True).encode()
         wall, began = self._clocks.wall(), self._clocks.monotonic()
-        content = await self._calls.request(
-            leader, "POST", PATH, body, timeout_s=min(self._interval_s, CALL_MAX_S), bytes_max=RESPONSE_BYTES_MAX
-        )
+        limit_s = min(self._interval_s, CALL_MAX_S)
+        content = await self._calls.request(leader, "POST", PATH, body, timeout_s=limit_s, bytes_max=RESPONSE_BYTES_MAX)
         response = HeartbeatResponse.model_validate_json(content)
         if excess := describe_out_of_bounds(response):
             raise CallError(leader, excess)

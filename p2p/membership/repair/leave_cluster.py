@@ -13,17 +13,8 @@ from pathlib import Path
 from managers.machine.node_folder import NodeFolder
 from p2p.membership.join.found_or_join_decision import AdoptedClusterId
 from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT, parse_adopted_id
-from p2p.membership.repair.stopped_node_folder import (
-    GUEST_FACT,
-    NAME_FACT,
-    NON_VOTER_FACT,
-    REMOVED_FACT,
-    SCHEMA_FACT,
-    lock_stopped_node,
-    read_node_facts,
-    rename_folder_aside,
-    write_node_facts,
-)
+from p2p.membership.repair import stopped_node_folder
+from p2p.membership.repair.stopped_node_folder import GUEST_FACT, NAME_FACT, NON_VOTER_FACT, REMOVED_FACT, SCHEMA_FACT
 from p2p.transport.unix_socket_location import read_socket_record
 from ringrift_core.errors import RingriftError
 
@@ -65,8 +56,8 @@ class LeavePlan:
 @contextmanager
 def lock_and_plan_leave(root: Path) -> Iterator[LeavePlan]:
     """Lock the folder of a stopped node until the block ends; RingriftError if it is running or has no cluster."""
-    with lock_stopped_node(root) as folder:
-        facts = read_node_facts(folder)
+    with stopped_node_folder.lock_stopped_node(root) as folder:
+        facts = stopped_node_folder.read_node_facts(folder)
         logs = []
         if folder.group.exists():
             logs.append("a voter's log")
@@ -85,8 +76,8 @@ def leave_cluster(found: LeavePlan, at: datetime) -> Path | None:
     After an interruption, calling it again finishes the work.
     """
     log = found.folder.log
-    archived = rename_folder_aside(log, "left", at) if log.exists() else None
-    write_node_facts(found.folder, dict.fromkeys(CLUSTER_FACTS))
+    archived = stopped_node_folder.rename_folder_aside(log, "left", at) if log.exists() else None
+    stopped_node_folder.write_node_facts(found.folder, dict.fromkeys(CLUSTER_FACTS))
     return archived
 
 
@@ -94,13 +85,12 @@ def leave_cluster(found: LeavePlan, at: datetime) -> Path | None:
 def lock_adopted_id(root: Path) -> Iterator[ForgettableClusterId | None]:
     """The cluster id that a node has adopted, None without one; no node starts in the folder until the block ends.
 
-    RingriftError if a node is running there, if none ever ran there, or if the cluster was founded: then its id is
-    final.
+    RingriftError if a node is running there, if none ever ran there, or if the cluster was founded: its id is final.
     """
     if read_socket_record(root) is not None:
         raise RingriftError(f"a node is running in {root}: stop it first")
-    with lock_stopped_node(root) as folder:
-        facts = read_node_facts(folder)
+    with stopped_node_folder.lock_stopped_node(root) as folder:
+        facts = stopped_node_folder.read_node_facts(folder)
         if CLUSTER_ID_FACT in facts or (folder.log.exists() and any(folder.log.iterdir())):
             raise RingriftError(
                 f"{folder.log} holds the log of a cluster that has already started, so its id cannot be "
@@ -112,4 +102,4 @@ def lock_adopted_id(root: Path) -> Iterator[ForgettableClusterId | None]:
 
 def forget_cluster_id(found: ForgettableClusterId) -> None:
     """Remove the adopted id and the stored contacts; durable when this returns."""
-    write_node_facts(found.folder, {ADOPTED_FACT: None, CONTACTS_FACT: None})
+    stopped_node_folder.write_node_facts(found.folder, {ADOPTED_FACT: None, CONTACTS_FACT: None})

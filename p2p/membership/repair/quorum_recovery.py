@@ -32,14 +32,8 @@ from p2p.consensus.nonvoter.state_backup_file import read_state_copy
 from p2p.consensus.raft.log_codec import TAG_BYTES, decode_payloads
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT
-from p2p.membership.repair.stopped_node_folder import (
-    NAME_FACT,
-    NON_VOTER_FACT,
-    lock_stopped_node,
-    read_node_facts,
-    rename_folder_aside,
-    write_node_facts,
-)
+from p2p.membership.repair import stopped_node_folder as stopped
+from p2p.membership.repair.stopped_node_folder import rename_folder_aside, write_node_facts
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 
@@ -127,8 +121,8 @@ def lock_and_plan_recovery(root: Path) -> Iterator[RecoveryPlan]:
 
     RingriftError if the node is running or has no state; StorageError if its log or its copy is damaged.
     """
-    with lock_stopped_node(root) as folder:
-        fresh, node = folder.log / RECOVERED, str(read_node_facts(folder).get(NAME_FACT) or "")
+    with stopped.lock_stopped_node(root) as folder:
+        fresh, node = folder.log / RECOVERED, str(stopped.read_node_facts(folder).get(stopped.NAME_FACT) or "")
         interrupted = fresh.exists() and not folder.group.exists()
         path = fresh if interrupted else folder.group
         store = RaftStore(DiskFolder(path))
@@ -184,9 +178,8 @@ def recover_as_new_cluster(found: RecoveryPlan, at: datetime) -> RecoveryResult:
         write_lineage(folder, cluster_id, [found.state.cluster_id])
         old = [it for it in (folder.group, folder.state_copy.parent) if it.exists()]
         archived = [rename_folder_aside(it, LOST, at) for it in old][-1 if found.copied else 0]
-    write_node_facts(
-        folder, {CLUSTER_ID_FACT: cluster_id, NON_VOTER_FACT: None, ADOPTED_FACT: None, CONTACTS_FACT: None}
-    )
+    facts = {CLUSTER_ID_FACT: cluster_id, stopped.NON_VOTER_FACT: None, ADOPTED_FACT: None, CONTACTS_FACT: None}
+    write_node_facts(folder, facts)
     fresh.rename(folder.group)
     fsync_folder(folder.log)
     return RecoveryResult(cluster_id, archived)
@@ -211,7 +204,6 @@ def read_earlier_cluster_ids(folder: NodeFolder, cluster_id: str) -> tuple[str, 
 
 
 def _write_new_cluster_log(path: Path, found: RecoveryPlan, cluster_id: str) -> None:
-    """Write the log of a new cluster whose only voter is this node."""
     new: dict[str, object] = {
         "cluster_id": cluster_id,
         "voters": (found.node,),

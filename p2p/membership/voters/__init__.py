@@ -1,5 +1,4 @@
-"""The voters as one node sees them: their status, whether this one was replaced, and divergence of or risks to the
-replicated state.
+"""The voters as one node sees them: their status, its own replacement, state divergence and risks to the state.
 
 Open first: voter_status_monitor.py.
 """

@@ -1,9 +1,9 @@
 """DivergenceChecker: checks that this node has the same replicated state as most voters, and adopts theirs if not.
 
 Raft keeps the logs equal, and equal logs give equal states. A state can still differ: if a node followed a voter whose
-latest commands the others had forgotten (p2p/consensus/raft/pre_vote_and_vote_hold.py), after a voter of an earlier release was
-restored from an old copy, or through a fault in a machine's memory. So all nodes take digests of their states at the
-same versions.
+latest commands the others had forgotten (p2p/consensus/raft/pre_vote_and_vote_hold.py), after a voter of an earlier
+release was restored from an old copy, or through a fault in a machine's memory. So all nodes take digests of their
+states at the same versions.
 """
 
 import asyncio
@@ -134,10 +134,8 @@ class DivergenceChecker:
     async def _fetch_digests(self, node: str) -> Mapping[int, str]:
         """The digests of another node; none if it does not respond, or runs an earlier release."""
         try:
-            content = await self._calls.request(
-                node, "GET", DIGESTS_ROUTE, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX
-            )
-            found = StateDigests.model_validate_json(content)
+            request = self._calls.request(node, "GET", DIGESTS_ROUTE, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
+            found = StateDigests.model_validate_json(await request)
         except (CallError, ValidationError):
             return {}
         return found.digests if found.node == node else {}

@@ -15,8 +15,7 @@ WARNING_SHARE = 0.9  # share of a limit at which a warning is shown
 def find_state_risks(state: ClusterState, node: str, copies: Set[str], peers: Sequence[str]) -> Iterator[Condition]:
     """What a person should change; nothing at a node that does not lead.
 
-    `copies` are nodes that do not vote and have a copy of the state, `peers` the addresses of others that this node was
-    given.
+    `copies` are nodes that do not vote and have a copy of the state, `peers` this node's configured peer addresses.
     """
     leader, members = current_leader(state), state.members
     if leader is None or leader.node != node or (len(members) == 1 and not peers):
@@ -40,10 +39,8 @@ def find_state_risks(state: ClusterState, node: str, copies: Set[str], peers: Se
     yield from state_size_warnings(state)
     for it, reason in find_implausible_records(state).items():
         if members[it].is_real:  # else it is unfit
-            text = f"{it} has reported implausible data, {reason}"
-            yield Condition(
-                type=ConditionType.IMPLAUSIBLE_DATA, message=text, remedy=member_removal_advice(it), node=it
-            )
+            text, remedy = f"{it} has reported implausible data, {reason}", member_removal_advice(it)
+            yield Condition(type=ConditionType.IMPLAUSIBLE_DATA, message=text, remedy=remedy, node=it)
 
 
 def state_size_warnings(state: ClusterState) -> Iterator[Condition]:

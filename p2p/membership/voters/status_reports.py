@@ -80,18 +80,17 @@ def merge_voter_reports(
         found = own if node == own.node else known.get(node)
         response = others.get(node)
         missing = max(missing_s.get(node, 0.0), silent_s.get(node, 0.0))
-        rows.append(
-            VoterRow(
-                node=node,
-                place=_voter_role(own, node),
-                connected=True if node == own.node else None if own.runs != "voter" else node not in missing_s,
-                missing_s=missing or None,
-                epoch=None if found is None else found.epoch,
-                seq=None if found is None else found.seq,
-                version=None if found is None else found.version,
-                trouble=str(response) if isinstance(response, CallError) else "" if found is None else found.trouble,
-            )
+        row = VoterRow(
+            node=node,
+            place=_voter_role(own, node),
+            connected=True if node == own.node else None if own.runs != "voter" else node not in missing_s,
+            missing_s=missing or None,
+            epoch=None if found is None else found.epoch,
+            seq=None if found is None else found.seq,
+            version=None if found is None else found.version,
+            trouble=str(response) if isinstance(response, CallError) else "" if found is None else found.trouble,
         )
+        rows.append(row)
     return VotersResponse(
         node_id=own.node,
         cluster_id=own.cluster_id,

@@ -392,7 +392,6 @@ class SignedClient:
         raise _parse_refusal(call.node, response.status, content)
 
     def _signing_middleware(self, call: NodeRequest) -> aiohttp.ClientMiddlewareType:
-        """A client middleware that signs a request each time it is sent."""
 
         async def send(request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
             request.headers[ENVELOPE_HEADER] = self._sign_request(call)
@@ -402,14 +401,10 @@ class SignedClient:
 
     def _sign_request(self, call: NodeRequest) -> str:
         caller = self._caller
-        return sign_request(
-            SignedRequestParts.of(call.method, call.target, call.body),
-            caller.node,
-            Recipient(call.node, caller.cluster_id(), caller.epoch()),
-            caller.key,
-            now=caller.wall() + self._offsets.get(call.node, 0.0),
-            nonce=caller.nonce(),
-        )
+        parts = SignedRequestParts.of(call.method, call.target, call.body)
+        recipient = Recipient(call.node, caller.cluster_id(), caller.epoch())
+        now = caller.wall() + self._offsets.get(call.node, 0.0)
+        return sign_request(parts, caller.node, recipient, caller.key, now=now, nonce=caller.nonce())
 
 
 @asynccontextmanager

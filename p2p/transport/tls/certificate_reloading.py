@@ -1,7 +1,6 @@
 """Reads PEM certificates and their chain, and keeps the TLS contexts up to date when those files change.
 
-New connections use the renewed files; open ones stay open. Raft and pinned connections rest on node keys, which do not
-expire.
+New connections use renewed files; open ones stay open. Raft and pinned connections use node keys, which never expire.
 """
 
 import base64
