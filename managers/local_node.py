@@ -145,9 +145,8 @@ class LocalNode:
     def leader_proposer(self, name: str) -> Proposer:
         """A proposer for a leader's decisions: the state refuses its commands once their epoch has ended."""
         if name not in self._proposers:
-            self._proposers[name] = Proposer(
-                self.consensus, self._proposer_client_name(name), self.clock, self.leadership
-            )
+            client = self._proposer_client_name(name)
+            self._proposers[name] = Proposer(self.consensus, client, self.clock, self.leadership)
         return self._proposers[name]
 
     async def write(self, body: CommandPayload) -> CommandResult:

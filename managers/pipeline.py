@@ -148,10 +148,8 @@ class Pipeline:
         self._own_training = LocalTrainingRunner(node.jobs, files.inputs, node, node.machine)
 
         # deciders
-        quarantine = node.membership.reliability.quarantine
-        self.evidence = GauntletVerifier(
-            node.folder, node.launcher, node, quarantine, withdrawn=files.guest_withdrawal_times
-        )
+        quarantine, withdrawn = node.membership.reliability.quarantine, files.guest_withdrawal_times
+        self.evidence = GauntletVerifier(node.folder, node.launcher, node, quarantine, withdrawn=withdrawn)
         self.promotions = PromotionController(settings, self.evidence.read_result, self.evidence.find_promotion_blocker)
 
         # nets that people promote or roll back
@@ -395,9 +393,8 @@ class Pipeline:
     def _decide_experiments(self, state: ClusterState, now: float) -> Decision:
         if not any(experiment.is_running for experiment in state.experiments.values()):
             return Decision()
-        return decide_experiments(
-            self.node.settings, state, now, self.node.unfit_nodes, self.files.guest_withdrawal_times()
-        )
+        node = self.node
+        return decide_experiments(node.settings, state, now, node.unfit_nodes, self.files.guest_withdrawal_times())
 
     def _dispatch_jobs(self, state: ClusterState, now: float) -> Decision:
         dispatcher, unfit = self.deciders.dispatcher, self.node.unfit_nodes
@@ -441,14 +438,11 @@ class Pipeline:
         self.node.jobs.reconcile(self.node.state, self._work, self.files.inputs)
 
     async def _revoke_stale_leases(self) -> None:
-        self.node.membership.update(self.node.state, time.monotonic())
-        decision = self.node.membership.decide_lease_revocations(
-            self.node.state, time.monotonic(), self.files.audit_failures
-        )
+        membership = self.node.membership
+        membership.update(self.node.state, time.monotonic())
+        decision = membership.decide_lease_revocations(self.node.state, time.monotonic(), self.files.audit_failures)
         if self.node.is_leader:
-            self.node.membership.reliability.quarantine_for_lost_nets(
-                self.node.state, self.lost, self.node.silent_nodes
-            )
+            membership.reliability.quarantine_for_lost_nets(self.node.state, self.lost, self.node.silent_nodes)
         await self._propose_decision("JOB_REAPER", self.node.leader_proposer("JOB_REAPER"), decision)
         if self._is_due("job folders", CLEAN_S):
             await asyncio.to_thread(self.node.jobs.cleanup_completed_jobs, self.node.state)
@@ -458,10 +452,8 @@ class Pipeline:
             count = await asyncio.to_thread(self.files.game_counter.delete_abandoned_files, self.node.clock())
             if count:
                 logger.info("removed %d unfinished files left by killed processes", count)
-        is_idle = time.monotonic() - self._worked_at >= IDLE_S
-        if not (
-            self.files.game_counter.is_report_due and self._is_due("data", IDLE_S - PASS_S / 2 if is_idle else 0.0)
-        ):
+        interval_s = IDLE_S - PASS_S / 2 if time.monotonic() - self._worked_at >= IDLE_S else 0.0
+        if not (self.files.game_counter.is_report_due and self._is_due("data", interval_s)):
             return
         with self._counting.track_attempt():
             decision = await asyncio.to_thread(self.files.game_counter.decide_count_updates, self.node.state)

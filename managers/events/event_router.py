@@ -16,16 +16,11 @@ from itertools import count
 from types import TracebackType
 from typing import Any, Self, TypeVar, overload
 
+from managers.events import isolated_handler_delivery as delivery
 from managers.events.builtin_event_classes import make_event_by_name
 from managers.events.event_base_classes import CUSTOM, Event, parse_event_type
 from managers.events.event_journal import EVENTS_KEPT_MAX, LAST, EventJournal
-from managers.events.isolated_handler_delivery import (
-    DeadLetter,
-    Handler,
-    Subscriber,
-    SubscriberStatus,
-    current_subscriber,
-)
+from managers.events.isolated_handler_delivery import DeadLetter, Handler, Subscriber
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 
 EVERYTHING = "*"
@@ -219,7 +214,7 @@ class EventRouter(BaseRouter):
         if not event.event_id:
             name = f"{self._source}/{self._boot_id}/{next(self._numbers)}"
             event = event.model_copy(update={"event_id": name})
-        publisher = current_subscriber.get()
+        publisher = delivery.current_subscriber.get()
         if publisher is not None and self._loop is not None:
             publisher.enforce_publish_limit(self._loop.time())
         if threading.get_ident() == self._thread:
@@ -252,7 +247,7 @@ class EventRouter(BaseRouter):
         """The last events that handlers failed on, oldest first."""
         return list(self._dead_letters)
 
-    def subscribers(self) -> list[SubscriberStatus]:
+    def subscribers(self) -> list[delivery.SubscriberStatus]:
         """The status of every subscriber."""
         return [subscriber.status() for subscriber in list(self._subscribers.values())]
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any
 
-from managers.events import builtin_event_classes
+from managers.events import builtin_event_classes as events
 from managers.events.event_base_classes import CustomEvent, Event
 from managers.events.event_base_classes import DataEventType as Type
 from managers.events.transition_text import Importance, short_digest
@@ -38,13 +38,11 @@ GB = 1e9
 
 def event_importance(event: Event) -> Importance:
     """Whether an event is a result, a problem, or a step on the way."""
-    if isinstance(event, builtin_event_classes.ConditionEvent) and event.severity == Severity.INFO:
+    if isinstance(event, events.ConditionEvent) and event.severity == Severity.INFO:
         return "outcome"
-    if event.type in OUTCOMES or (isinstance(event, builtin_event_classes.EvaluationCompleted) and event.passed):
+    if event.type in OUTCOMES or (isinstance(event, events.EvaluationCompleted) and event.passed):
         return "outcome"  # for a lost gauntlet, MODEL_PROMOTION_FAILED is the outcome
-    if event.type in PROBLEM_TYPES or (
-        isinstance(event, builtin_event_classes.DaemonStatusChanged) and _is_service_down(event)
-    ):
+    if event.type in PROBLEM_TYPES or (isinstance(event, events.DaemonStatusChanged) and _is_service_down(event)):
         return "trouble"
     return "step"
 
@@ -54,37 +52,37 @@ def describe_event(event: Event) -> str:
     text = f"{event.type} was published." if isinstance(event, CustomEvent) else _TEXTS[event.type](event)
     publisher = event.event_id.rpartition("/")[0].partition("/")[0]
     of_itself = event.type in NODE_EVENT_TYPES and getattr(event, "node_id", None) in {None, publisher}
-    if isinstance(event, builtin_event_classes.ConditionEvent):
+    if isinstance(event, events.ConditionEvent):
         of_itself |= text.removeprefix("Resolved: ").startswith(f"{publisher}: ")
     return text if event.seq is not None or not publisher or of_itself else f"{publisher} reports: {text}"
 
 
-def _is_service_down(event: builtin_event_classes.DaemonStatusChanged) -> bool:
+def _is_service_down(event: events.DaemonStatusChanged) -> bool:
     return event.stalled or event.status != "running"
 
 
-def _format_node_suffix(event: builtin_event_classes.DaemonEvent | builtin_event_classes.TrainingEvent) -> str:
+def _format_node_suffix(event: events.DaemonEvent | events.TrainingEvent) -> str:
     return "" if event.node_id is None else f" on {event.node_id}"
 
 
-def _retry_note(event: builtin_event_classes.WorkFailed | builtin_event_classes.WorkLost) -> str:
+def _retry_note(event: events.WorkFailed | events.WorkLost) -> str:
     return "It will be retried." if event.attempts_left else "It will not be retried."
 
 
-def _describe_gauntlet_result(event: builtin_event_classes.EvaluationCompleted) -> str:
+def _describe_gauntlet_result(event: events.EvaluationCompleted) -> str:
     won = "" if event.win_rate is None else f": it won {_format_percent(event.win_rate)} of {event.games_played} games"
     passed = "passed" if event.passed else "did not pass"
     return f"{event.config_key}: candidate {short_digest(event.model_sha256)} {passed} its gauntlet{won}."
 
 
-def _describe_promotion(event: builtin_event_classes.ModelPromoted) -> str:
+def _describe_promotion(event: events.ModelPromoted) -> str:
     name = short_digest(event.model_sha256) if event.version is None else f"v{event.version}"
     elo = "" if event.new_elo is None else f", Elo {event.new_elo:.0f}"
     gain = "" if event.elo_delta is None else f", {event.elo_delta:+.0f} over the previous champion"
     return f"{event.config_key} has a new champion: {name}{elo}{gain}."
 
 
-def _describe_service(event: builtin_event_classes.DaemonStatusChanged) -> str:
+def _describe_service(event: events.DaemonStatusChanged) -> str:
     if not _is_service_down(event):
         return f"{event.daemon}{_format_node_suffix(event)} is running again."
     reason = "" if event.reason is None else f": {event.reason}"
@@ -93,19 +91,19 @@ def _describe_service(event: builtin_event_classes.DaemonStatusChanged) -> str:
     )
 
 
-def _describe_training_progress(event: builtin_event_classes.TrainingProgress) -> str:
+def _describe_training_progress(event: events.TrainingProgress) -> str:
     step = "" if event.step is None or event.steps is None else f", step {event.step} of {event.steps}"
     loss = "" if event.loss is None else f", loss {event.loss:.3f}"
     return f"{event.config_key}: training{step}{loss}."
 
 
-def _describe_gauntlet_progress(event: builtin_event_classes.EvaluationProgress) -> str:
+def _describe_gauntlet_progress(event: events.EvaluationProgress) -> str:
     won = "" if event.win_rate is None else f", {_format_percent(event.win_rate)} won"
     games = f"{event.games_played or 0} games against {event.opponent or 'its opponents'}"
     return f"{event.config_key}: testing a candidate, {games}{won}."
 
 
-def _describe_restart(event: builtin_event_classes.NodeRestartedAfterCrash) -> str:
+def _describe_restart(event: events.NodeRestartedAfterCrash) -> str:
     duration = "" if event.down_seconds is None else f" for up to {math.ceil(event.down_seconds / 60) or 1:,} min"
     return f"{event.node_id} is back after being down{duration}. It had not been shut down cleanly."
 

@@ -167,10 +167,8 @@ def _job_failed_events(job: Job, before: ClusterState, after: ClusterState) -> T
 
 def _training_failed_events(job: Job) -> TypedPayloads:
     if isinstance(job.task, tasks.TrainingTask):
-        yield (
-            DataEventType.TRAINING_FAILED,
-            {**_training_payload(job), "reason": describe_job_end_reason(job) or NO_REASON},
-        )
+        reason = describe_job_end_reason(job) or NO_REASON
+        yield DataEventType.TRAINING_FAILED, {**_training_payload(job), "reason": reason}
 
 
 def _failure_payload(job: Job) -> Payload:

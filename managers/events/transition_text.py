@@ -10,17 +10,11 @@ from typing import Literal
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.printable_line import Line
 from managers.state.reason_code_messages import describe_job_end_reason
+from managers.state.records import tasks
 from managers.state.records.base import StateRecord, Time
 from managers.state.records.cluster_settings_revisions import SettingsChangeSource, SettingsRevision
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.learners import Learner
-from managers.state.records.tasks import (
-    GauntletOutcome,
-    GauntletTask,
-    TrainingOutcome,
-    TrainingTask,
-    is_dry_run_gauntlet,
-)
 
 DIGEST_CHARS = 10  # of a net's digest, in texts for people
 
@@ -91,7 +85,7 @@ def _describe_settings_change(revision: SettingsRevision) -> WeightedText:
 
 def _describe_job_transition(state: ClusterState, what: TransitionKind, job: Job, node: str | None) -> WeightedText:
     name = partial(format_net_name, state.learner(job.game))
-    gauntlet = "dry run" if is_dry_run_gauntlet(job.task) else "gauntlet"
+    gauntlet = "dry run" if tasks.is_dry_run_gauntlet(job.task) else "gauntlet"
     if what in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
         again = "; it was queued again" if job.status is JobStatus.QUEUED else ""
         where = "" if node is None else f" on {node}"
@@ -99,18 +93,18 @@ def _describe_job_transition(state: ClusterState, what: TransitionKind, job: Job
         weight: Importance = "step" if again and job.cause is JobEndCause.NODE_RESTARTED else "trouble"
         return weight, f"{job.id} {what.removeprefix('job_')}{where}: {describe_job_end_reason(job)}{again}"
     match job.task, job.outcome:
-        case _, GauntletOutcome() as outcome:
-            assert isinstance(job.task, GauntletTask)
+        case _, tasks.GauntletOutcome() as outcome:
+            assert isinstance(job.task, tasks.GauntletTask)
             return "outcome", f"{gauntlet} of {name(job.task.candidate)}: {describe_verdict(outcome)}"
-        case TrainingTask(size=str(smaller), rival_size=str(larger)), TrainingOutcome() as outcome:
+        case tasks.TrainingTask(size=str(smaller), rival_size=str(larger)), tasks.TrainingOutcome() as outcome:
             return "outcome", _describe_net_growth(smaller, larger, outcome.arch)
-        case _, TrainingOutcome() as outcome:
+        case _, tasks.TrainingOutcome() as outcome:
             losses = ", ".join(f"{name} {value:.3f}" for name, value in sorted(outcome.losses.items()))
             candidate = short_digest(outcome.candidate)
             return "step", f"trained {candidate}: {outcome.steps} steps, {losses or 'no validation'}"
-        case GauntletTask() as task, _ if what is TransitionKind.JOB_STARTED:
+        case tasks.GauntletTask() as task, _ if what is TransitionKind.JOB_STARTED:
             return "outcome", f"{gauntlet} of {name(task.candidate)} started"
-        case TrainingTask() as task, _ if what is TransitionKind.JOB_STARTED:
+        case tasks.TrainingTask() as task, _ if what is TransitionKind.JOB_STARTED:
             if _may_have_run_before(state, job):
                 return "outcome", f"training of {task.steps:,} steps restarted, from its last checkpoint if it has one"
             parent = name(task.parent) if task.parent else "random weights"
@@ -127,7 +121,7 @@ def _describe_net_growth(smaller: str, larger: str, winner: str) -> str:
     return f"the net stays {smaller}: a {larger} net was not clearly stronger in the same time"
 
 
-def describe_verdict(outcome: GauntletOutcome) -> str:
+def describe_verdict(outcome: tasks.GauntletOutcome) -> str:
     """The verdict of a gauntlet with its reason."""
     if outcome.verdict == "passed":
         return f"passed against {', '.join(matchup.opponent for matchup in outcome.rows)}"

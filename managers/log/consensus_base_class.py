@@ -94,7 +94,6 @@ class ConsensusBase(Generic[S, R]):
         self._state, self._version = state, version
 
     def _replace_state(self, state: S, version: int) -> None:
-        """Replace the state by a snapshot and call the snapshot listeners."""
         version_before, before = self._version, self._state
         self._set_initial_state(state, version)
         for listener in self._snapshot_listeners:

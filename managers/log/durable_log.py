@@ -11,26 +11,9 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise
 
+from managers.log import log_format, log_recovery
 from managers.log.disk_io_layer import LogFileProtocol, LogFolderProtocol
-from managers.log.log_format import (
-    HEADER_BYTES,
-    LOG_BYTES_MAX,
-    LOG_MAGIC,
-    SALT_BYTES,
-    VERSION,
-    encode_frame,
-    encode_header,
-    encode_snapshot,
-)
-from managers.log.log_recovery import (
-    LOG,
-    SNAPSHOT,
-    LogFolderContent,
-    file_name,
-    parse_file_numbers,
-    read_log_folder,
-    read_snapshot,
-)
+from managers.log.log_recovery import LOG, SNAPSHOT, file_name, parse_file_numbers
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import ADVICE, TEMP_PREFIX
 
@@ -55,7 +38,7 @@ class LogSegment:
     name: str
     file: LogFileProtocol
     salt: bytes
-    end: int = HEADER_BYTES  # size of the valid part, in bytes
+    end: int = log_format.HEADER_BYTES  # size of the valid part, in bytes
 
 
 class DurableLog:
@@ -63,7 +46,7 @@ class DurableLog:
 
     def __init__(self, files: LogFolderProtocol, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
         self._files = files
-        self._new_salt = partial(random_bytes, SALT_BYTES)
+        self._new_salt = partial(random_bytes, log_format.SALT_BYTES)
         self._segment: LogSegment | None = None
         self._unusable_reason = "is not open"
         self._last = 0
@@ -71,7 +54,7 @@ class DurableLog:
         self._firsts: list[int] = []  # number of the first record of each log file
         self._bytes = 0  # of frames since the snapshot
         self._damaged = False
-        self._schema = VERSION
+        self._schema = log_format.VERSION
 
     @property
     def required_schema(self) -> int:
@@ -106,8 +89,8 @@ class DurableLog:
         more until it is opened again.
         """
         segment = self._current_segment()
-        frame = encode_frame(segment.salt, segment.end, self._last + 1, bodies)
-        if segment.end + len(frame) > LOG_BYTES_MAX:
+        frame = log_format.encode_frame(segment.salt, segment.end, self._last + 1, bodies)
+        if segment.end + len(frame) > log_format.LOG_BYTES_MAX:
             raise StorageError(
                 f"{self._files.where}: the log is full because no snapshot could be written; check the disk"
             )
@@ -154,15 +137,15 @@ class DurableLog:
         assert self._snapshot < number <= self._last
         before = self._bytes
         with self._as_storage_errors():
-            if segment.end > HEADER_BYTES:
+            if segment.end > log_format.HEADER_BYTES:
                 self._start_segment()
                 yield
-            content = encode_snapshot(self._new_salt(), number, dump())
+            content = log_format.encode_snapshot(self._new_salt(), number, dump())
             yield
             file = self._create_temp_file(file_name(SNAPSHOT, number))
             yield from self._write_atomically(file, file_name(SNAPSHOT, number), content)
             self._close_file(file)
-        read_snapshot(self._files, number)
+        log_recovery.read_snapshot(self._files, number)
         previous, self._snapshot = self._snapshot, number
         self._bytes -= before
         self._damaged = False
@@ -173,13 +156,13 @@ class DurableLog:
 
         Begins a new log file first, whose name shows where the last one must end, so that later damage there is found.
         """
-        if self._segment is not None and not self._unusable_reason and self._segment.end > HEADER_BYTES:
+        if self._segment is not None and not self._unusable_reason and self._segment.end > log_format.HEADER_BYTES:
             with suppress(OSError):  # all records are durable even without the new file
                 self._start_segment()
         self._close_and_unlock()
 
     def _recover(self) -> RecoveredLog:
-        stored = read_log_folder(self._files)
+        stored = log_recovery.read_log_folder(self._files)
         for name in self._files.names():
             if name.startswith(TEMP_PREFIX):
                 self._files.remove(name)
@@ -195,7 +178,7 @@ class DurableLog:
         self._resync_last_segment(stored)
         return RecoveredLog(stored.number, stored.snapshot, stored.records, stored.damaged)
 
-    def _resync_last_segment(self, stored: LogFolderContent) -> None:
+    def _resync_last_segment(self, stored: log_recovery.LogFolderContent) -> None:
         """Make the records that were read durable: without a successful fsync they may only be in the kernel's memory.
 
         This can only concern the last frame. It is written again in place, because the kernel marks pages as clean even
@@ -213,12 +196,13 @@ class DurableLog:
         if content.frames:
             self._start_segment()
 
-    def _start_segment(self, schema: int = VERSION) -> None:
+    def _start_segment(self, schema: int = log_format.VERSION) -> None:
         """Continue in a new log file, which replaces an empty one. Its name implies that all records are durable."""
         first, schema = self._last + 1, max(schema, self._schema)
         name, salt = file_name(LOG, first), self._new_salt()
         file = self._create_temp_file(name)
-        for _ in self._write_atomically(file, name, encode_header(LOG_MAGIC, salt, first, schema)):
+        header = log_format.encode_header(log_format.LOG_MAGIC, salt, first, schema)
+        for _ in self._write_atomically(file, name, header):
             pass
         if self._segment is not None:
             self._close_file(self._segment.file)

@@ -9,15 +9,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
+from managers.log import log_format
 from managers.log.disk_io_layer import LogFolderProtocol
-from managers.log.log_format import (
-    LOG_BYTES_MAX,
-    REPAIR_HINT,
-    SNAPSHOT_BYTES_MAX,
-    DecodedLogFile,
-    decode_log,
-    decode_snapshot,
-)
+from managers.log.log_format import REPAIR_HINT
 from ringrift_core.errors import StorageError
 
 LOG, SNAPSHOT = "log", "snapshot"
@@ -28,7 +22,7 @@ NAME = re.compile(r"(log|snapshot)-([0-9]{20})")
 class LastSegment:
     """The newest log file, which records are appended to."""
 
-    content: DecodedLogFile
+    content: log_format.DecodedLogFile
     last_frame: bytes
     size: int  # in bytes, including an incomplete end
 
@@ -58,7 +52,8 @@ def parse_file_numbers(names: Iterable[str], kind: str) -> list[int]:
 def read_snapshot(files: LogFolderProtocol, number: int) -> bytes:
     """Read the state in a snapshot; StorageError when anything in it is damaged."""
     name = file_name(SNAPSHOT, number)
-    return decode_snapshot(_read_file(files, name, SNAPSHOT_BYTES_MAX + (1 << 10)), number, f"{files.where}/{name}")
+    content = _read_file(files, name, log_format.SNAPSHOT_BYTES_MAX + (1 << 10))
+    return log_format.decode_snapshot(content, number, f"{files.where}/{name}")
 
 
 def read_log_folder(files: LogFolderProtocol) -> LogFolderContent | None:
@@ -99,8 +94,8 @@ def _read_newest_snapshot(files: LogFolderProtocol, snapshots: list[int]) -> tup
 def _read_segment(files: LogFolderProtocol, first: int, successor: int | None) -> LastSegment:
     """Read a log file; StorageError unless its records reach up to those of the `successor` file."""
     name = file_name(LOG, first)
-    content = _read_file(files, name, LOG_BYTES_MAX)
-    log = decode_log(content, first, f"{files.where}/{name}")
+    content = _read_file(files, name, log_format.LOG_BYTES_MAX)
+    log = log_format.decode_log(content, first, f"{files.where}/{name}")
     if log.frame_after_damage is not None or (successor is not None and log.last_number != successor - 1):
         raise StorageError(f"{files.where}/{name}: damaged after record {log.last_number}; {REPAIR_HINT}")
     last_frame = content[log.frames[-1].start : log.frames[-1].end] if log.frames else b""

@@ -1,4 +1,4 @@
-"""GpuProblemDetector: notices GPUs that have disappeared, that cannot be used, or that are idle although they have jobs.
+"""GpuProblemDetector: notices GPUs that have disappeared, cannot be used, or are idle although they have jobs.
 
 A missing GPU is reported for FORGET_S; by then somebody has removed it on purpose. Each message gives the cause, its
 figure and the remedy.

@@ -1,8 +1,8 @@
 """AutoScaler: decides whether to rent more machines, and which. Pure.
 
 Machines that drain for lack of work are resumed first. New ones are rented up to the plan, or to the number that is
-useful (useful_machine_limit.py), while the cluster has work in two checks in a row (the first ones at once) and the lists of the
-providers are fresh. Every machine counts against the plan until lists have proven that it is gone.
+useful (useful_machine_limit.py), while the cluster has work in two checks in a row (the first ones at once) and the
+providers' lists are fresh. Every machine counts against the plan until lists have proven that it is gone.
 
 Offers are ranked by the games per dollar, traffic included, that their kind has delivered so far. Of a kind that is not
 measured yet, a few are tried as if it were the best.
@@ -58,11 +58,9 @@ class _PlanUsageTotals:
     """The sums that a plan limits, kept up to date so that checking an offer does not scan the ledger."""
 
     def __init__(self, ledger: Ledger) -> None:
-        self.dollars, self.rate, self.traffic_rate = (
-            ledger.spent_dollars,
-            ledger.running_hourly_price,
-            ledger.hourly_traffic_cost,
-        )
+        self.dollars = ledger.spent_dollars
+        self.rate = ledger.running_hourly_price
+        self.traffic_rate = ledger.hourly_traffic_cost
         self.machines = Counter(rental.wish for rental in ledger.rentals.values())  # by entry of the plan
 
     def add(self, choice: MatchedOffer) -> None:

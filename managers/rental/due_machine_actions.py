@@ -21,9 +21,7 @@ def explain_runaway_cost_risk(ledger: Ledger, now: float) -> str:
     for provider in sorted({rental.provider for rental in ledger.rentals.values()}):
         if error := ledger.account_status(provider).trouble:
             return f"cannot list the machines at {provider}: {error}"
-    ending = (
-        rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.ENDING and rental.is_still_billed
-    )
+    ending = (it for it in ledger.rentals.values() if it.phase is RentalPhase.ENDING and it.is_still_billed)
     ended_before = now - DESTROY_S - 2 * ledger.listing_allowance_s
     late = sorted(rental.name for rental in ending if rental.machine_id and rental.since < ended_before)
     others = f" and {len(late) - 1} more" if len(late) > 1 else ""

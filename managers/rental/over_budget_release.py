@@ -42,10 +42,8 @@ def shutdown_reserve_s(settings: RentalSettings, machines: int) -> float:
 
 def budget_runway_s(ledger: Ledger, more: float = 0.0) -> float:
     """For how long all machines can run until the budget is used up, with others for `more` dollars per hour."""
-    rate, left = (
-        ledger.running_hourly_price + ledger.hourly_traffic_cost + more,
-        ledger.plan.budget_dollars - ledger.spent_dollars,
-    )
+    rate = ledger.running_hourly_price + ledger.hourly_traffic_cost + more
+    left = ledger.plan.budget_dollars - ledger.spent_dollars
     return max(0.0, left) / rate * HOUR_S if rate else float("inf")
 
 

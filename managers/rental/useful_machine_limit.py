@@ -1,7 +1,7 @@
-"""Demand: how many rented machines the cluster can use, and why not more. Pure.
+"""UsefulMachineLimit: how many rented machines the cluster can use, and why not more. Pure.
 
-More selfplay is useful by default: where training cannot keep up, the loop searches more deeply (learning/auto_steps_and_sims.py). So
-each rule here names a situation in which more games would not reach a net, and the lowest limit holds.
+More selfplay is useful by default: where training cannot keep up, the loop searches deeper (auto_steps_and_sims.py).
+So each rule here names a situation in which more games would not reach a net, and the lowest limit holds.
 """
 
 from collections.abc import Iterator, Sequence

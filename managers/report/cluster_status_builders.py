@@ -12,16 +12,7 @@ from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.promotion.request_tickets import PromotionTicket, list_tickets
 from managers.promotion.results_and_gauntlet_plans import last_evaluation
-from managers.report.status_records import (
-    REQUESTS_MAX,
-    ChampionRow,
-    EloStatus,
-    GameStatus,
-    NetInstallStatus,
-    NodeRow,
-    PendingPromotion,
-    PromotionStatus,
-)
+from managers.report import status_records
 from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState
 from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.rating_lookups import elo_at_promotion
@@ -38,14 +29,14 @@ def build_node_rows(
     silent: Mapping[str, str],
     versions: NodeVersions,
     seen: NodesSnapshot = EMPTY_SNAPSHOT,
-) -> Iterator[NodeRow]:
+) -> Iterator[status_records.NodeRow]:
     """The members, in the order of joining; only the leader knows versions and resources of others."""
     selector = NodeSelector(state)
     for member in state.members.values():
         is_self = member.node == own
         report = None if is_self else seen.reports.get(member.node)
         output = seen.outputs.get(member.node, NodeThroughput())
-        yield NodeRow(
+        yield status_records.NodeRow(
             node_id=member.node,
             self=is_self,
             session=member.session,
@@ -73,27 +64,27 @@ def build_node_rows(
         )
 
 
-def build_champion_rows(games: Iterable[GameStatus]) -> dict[str, ChampionRow]:
+def build_champion_rows(games: Iterable[status_records.GameStatus]) -> dict[str, status_records.ChampionRow]:
     """The champions, by configuration."""
     return {
-        game.game: ChampionRow(sha256=it.sha256, version=it.version, elo=it.elo, since=it.since)
+        game.game: status_records.ChampionRow(sha256=it.sha256, version=it.version, elo=it.elo, since=it.since)
         for game in games
         if (it := game.champion) is not None
     }
 
 
-def build_elo_status(learner: Learner) -> EloStatus:
+def build_elo_status(learner: Learner) -> status_records.EloStatus:
     """The champion's Elo, and the best of all nets, each with the gate's search."""
     rating = learner.rating(learner.champion)
     champion = elo_at_promotion(learner, learner.champion) if rating is None else rating.elo
     ratings = (learner.rating(sha256) for sha256 in {it.sha256 for it in learner.ratings} & learner.nets.keys())
     known = [it.elo for it in ratings if it is not None] + ([] if champion is None else [champion])
-    return EloStatus(champion=champion, best=max(known, default=None))
+    return status_records.EloStatus(champion=champion, best=max(known, default=None))
 
 
 def champion_install_statuses(
     state: ClusterState, nets: ChampionInstallReports, settings: Settings
-) -> dict[str, NetInstallStatus]:
+) -> dict[str, status_records.NetInstallStatus]:
     """Which nodes have the champions, by digest."""
     return {
         learner.champion: champion_install_status(state, learner, learner.champion, nets, settings)
@@ -104,7 +95,7 @@ def champion_install_statuses(
 
 def champion_install_status(
     state: ClusterState, learner: Learner, champion: str, nets: ChampionInstallReports, settings: Settings
-) -> NetInstallStatus:
+) -> status_records.NetInstallStatus:
     """Which nodes have installed a champion; it is missing on all others that should."""
     members = state.members.keys() | nets.installed.keys()
     has = {node for node in members if nets.installed.get(node, {}).get(learner.game) == champion}
@@ -112,7 +103,7 @@ def champion_install_status(
     awaited = {node: pending for node in missing if (pending := nets.awaited.get(node, {}).get(champion)) is not None}
     awaited |= {node: PendingNetDownload(problem=nets.silent[node]) for node in missing if node in nets.silent}
     receipts = [(node, it[champion]) for node, it in nets.receipts.items() if node in has and champion in it]
-    return NetInstallStatus(
+    return status_records.NetInstallStatus(
         nodes=tuple(sorted(has)),
         missing=missing,
         awaited=awaited,
@@ -123,13 +114,13 @@ def champion_install_status(
 
 def build_promotion_status(
     state: ClusterState, settings: Settings, games: Iterable[str], accepted: Mapping[int, PromotionTicket]
-) -> PromotionStatus:
+) -> status_records.PromotionStatus:
     """The latest gauntlet, the requests to promote, and the net that may be promoted next in each configuration."""
-    return PromotionStatus(
+    return status_records.PromotionStatus(
         last_evaluation=last_evaluation(state),
-        requests=list_tickets(state, REQUESTS_MAX, accepted),
+        requests=list_tickets(state, status_records.REQUESTS_MAX, accepted),
         games={
-            game: PendingPromotion(
+            game: status_records.PendingPromotion(
                 waiting=next_promotable_net(state.learner(game)), thresholds=gate_thresholds(settings, game)
             )
             for game in games

@@ -5,7 +5,7 @@ from typing import Literal
 
 from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.report.diagnostics.advice_records import RESUME, RemedyButton
-from managers.runtime import node_unschedulable_reasons
+from managers.runtime import node_unschedulable_reasons as unschedulable
 from managers.runtime.condition import Condition, ConditionType, join_clauses
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
@@ -43,13 +43,13 @@ NOTE_TYPES = frozenset(
     }
 )
 CAUSE_KINDS: Mapping[str, CauseKind] = {  # by type, or by the reason of NodeUnschedulable
-    node_unschedulable_reasons.SILENT: "silent",
-    node_unschedulable_reasons.PAUSED: "work",
-    node_unschedulable_reasons.DUPLICATE_KEY: "twin",
-    node_unschedulable_reasons.PROTOCOL_TOO_OLD: "version",
-    node_unschedulable_reasons.RULES_DIFFER: "version",
-    node_unschedulable_reasons.DISK_PRESSURE: "disk",
-    node_unschedulable_reasons.MEMORY_PRESSURE: "memory",
+    unschedulable.SILENT: "silent",
+    unschedulable.PAUSED: "work",
+    unschedulable.DUPLICATE_KEY: "twin",
+    unschedulable.PROTOCOL_TOO_OLD: "version",
+    unschedulable.RULES_DIFFER: "version",
+    unschedulable.DISK_PRESSURE: "disk",
+    unschedulable.MEMORY_PRESSURE: "memory",
     ConditionType.OVERHEATING: "heat",
     ConditionType.CPU_THROTTLED: "quota",
     ConditionType.DISK_FILLING: "disk",
@@ -146,8 +146,6 @@ def _remedy_button(condition: Condition, node: str) -> RemedyButton | None:
     if condition.type is ConditionType.NODE_IDLE:
         is_halted = condition.reason == ConditionType.HALTED
         return RESUME if is_halted else RemedyButton(label="See waiting jobs", view="jobs")
-    if action := {node_unschedulable_reasons.SILENT: "remove", node_unschedulable_reasons.PAUSED: "resume"}.get(
-        condition.reason
-    ):
+    if action := {unschedulable.SILENT: "remove", unschedulable.PAUSED: "resume"}.get(condition.reason):
         return RemedyButton(label=action.title(), method="POST", path=f"/admin/nodes/{node}/{action}", body={})
     return None

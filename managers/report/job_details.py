@@ -11,14 +11,9 @@ from managers.deciders.scheduling.node_free_capacity import ReportedCapacity
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import EventRow, JournalEntry
 from managers.events.transition_text import describe_verdict
+from managers.report import node_status_builder
 from managers.report.learning.next_champion_eta import EtaEstimator
-from managers.report.node_status_builder import (
-    JobActivity,
-    build_eta_estimator,
-    build_job_row,
-    job_net_digest,
-    sort_active_jobs,
-)
+from managers.report.node_status_builder import JobActivity, build_eta_estimator, build_job_row, job_net_digest
 from managers.report.status_records import JobStatusRow
 from managers.state.cluster_state import ClusterState
 from managers.state.printable_line import Line
@@ -75,7 +70,7 @@ def list_job_rows(
 ) -> tuple[tuple[JobStatusRow, ...], int]:
     """The first `limit` jobs that match, and how many match: running ones, then queued ones, then the latest ended."""
     state = outlook.state
-    jobs = (*sort_active_jobs(state), *reversed(state.jobs.finished.values()))
+    jobs = (*node_status_builder.sort_active_jobs(state), *reversed(state.jobs.finished.values()))
     wanted = [job for job in jobs if _matches_filter(job, job_filter)]
     return tuple(build_job_row(job, work.get(job.id), outlook) for job in wanted[:limit]), len(wanted)
 
@@ -158,10 +153,8 @@ def _explain_queued(job: Job, context: DispatchContext) -> str:
         return later
     dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: context.doubted)
     back = f"; returned to the queue: {describe_job_end_reason(job)}" if describe_job_end_reason(job) else ""
-    return (
-        describe_unschedulable_job(dispatcher.unschedulable_reasons(job, state, now, context.unfit, context.machines))
-        + back
-    )
+    reasons = dispatcher.unschedulable_reasons(job, state, now, context.unfit, context.machines)
+    return describe_unschedulable_job(reasons) + back
 
 
 def _describe_task(job: Job) -> str:

@@ -25,14 +25,8 @@ from managers.machine.resource_monitor import ResourceSnapshot
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.request_tickets import PromotionTicket
 from managers.promotion.results_and_gauntlet_plans import opponent_results
+from managers.report import cluster_status_builders as builders
 from managers.report import status_records
-from managers.report.cluster_status_builders import (
-    build_champion_rows,
-    build_elo_status,
-    build_node_rows,
-    build_promotion_status,
-    champion_install_statuses,
-)
 from managers.report.conditions_as_status_lists import NOTE_TYPES, render_findings, render_wait_row
 from managers.report.diagnostics.cluster_gpu_problems import find_gpu_conditions
 from managers.report.diagnostics.problems_from_status import derive_conditions, escalate_severity
@@ -167,7 +161,8 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
     state, node, seen = inputs.state, inputs.settings.node.node_id, inputs.known_nodes
     games = _GameStatusBuilder(inputs)
     rows = tuple(games.build_game_status(game) for game in inputs.games)
-    others = tuple(it for it in build_node_rows(state, node, inputs.silent, inputs.versions, seen) if not it.self)
+    nodes = builders.build_node_rows(state, node, inputs.silent, inputs.versions, seen)
+    others = tuple(it for it in nodes if not it.self)
     alive = tuple(it for it in others if it.alive)
     leader = state.roles.get(LEADER)
     return status_records.NodeStatus(
@@ -198,16 +193,16 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
         halt=state.halt,
         clock_apart_s=inputs.clock_apart_s,
         games=rows,
-        champions=build_champion_rows(rows),
+        champions=builders.build_champion_rows(rows),
         current_net={row.game: row.current for row in rows if row.current is not None},
-        elo={game: build_elo_status(state.learner(game)) for game in inputs.games},
+        elo={game: builders.build_elo_status(state.learner(game)) for game in inputs.games},
         jobs=tuple(games.build_job_status(job) for job in sort_active_jobs(state)[: status_records.JOBS_MAX]),
         jobs_total=len(state.jobs.active),
         work_queue=_summarize_work_queue(state),
         gpu_efficiency=None if inputs.gpu_efficiency is None else describe_gpu_efficiency(inputs.gpu_efficiency),
         duties=inputs.duties,
-        promotion_status=build_promotion_status(state, inputs.settings, inputs.games, inputs.promotions),
-        model_distribution=champion_install_statuses(state, inputs.nets, inputs.settings),
+        promotion_status=builders.build_promotion_status(state, inputs.settings, inputs.games, inputs.promotions),
+        model_distribution=builders.champion_install_statuses(state, inputs.nets, inputs.settings),
         sync_strategy=inputs.settings.exchange.strategy,
         daemons={it.name: build_daemon_row(it) for it in inputs.services[: status_records.DAEMONS_MAX]},
         loops=dict(_build_loop_rows(inputs)),
@@ -461,10 +456,8 @@ def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, status_records
             age_s, state = service.progress_age_s, service.state.value
             last = None if age_s is None else inputs.now - age_s
             interval_s = inputs.settings.rental.check_seconds if daemon == "AUTO_SCALING" else PASS_S
-            yield (
-                name,
-                status_records.PeriodicLoopRow(daemon=daemon, interval_s=interval_s, last_run_at=last, state=state),
-            )
+            row = status_records.PeriodicLoopRow(daemon=daemon, interval_s=interval_s, last_run_at=last, state=state)
+            yield name, row
 
 
 def _build_self_status(inputs: StatusInputs) -> status_records.OwnMachineStatus:

@@ -18,16 +18,9 @@ from managers.cluster.rented_gpu_waste_meter import GpuEfficiency, RentedGpuEffi
 from managers.cluster.warnings_in_heartbeats import LEADER_TYPES
 from managers.events.transition_text import ActivityLine, describe_transitions
 from managers.pipeline import Pipeline
+from managers.report import status_records
 from managers.report.learning.live_progress_curves import CurveSample, CurveSampler
 from managers.report.node_status_builder import StatusInputs, build_status_and_conditions, collect_job_activity
-from managers.report.status_records import (
-    CONDITIONS_MAX,
-    EVENTS_MAX,
-    OUTCOMES_MAX,
-    REQUESTS_MAX,
-    NodeStatus,
-    encode_status,
-)
 from managers.runtime.condition import Condition, dedupe_conditions, pick_top_conditions
 from managers.runtime.health import Health, compute_health, degrades_health
 from managers.runtime.monotonic_wall_clock import SteadyClock
@@ -107,7 +100,7 @@ class StatusCache:
         self._samplers = defaultdict[str, CurveSampler](CurveSampler)
         self._meter = NodeThroughputMeter()
         self._efficiency = RentedGpuEfficiencyMeter()
-        self._recent: deque[ActivityLine] = deque(maxlen=OUTCOMES_MAX)
+        self._recent: deque[ActivityLine] = deque(maxlen=status_records.OUTCOMES_MAX)
         self._notes: tuple[str, ...] = ()
         self.addresses: tuple[str, ...] = ()  # where the node listens
         self._unhealthy: tuple[str, ...] = ()
@@ -226,7 +219,7 @@ class StatusCache:
         pipeline, now = self._pipeline, self._node.clock()
         self._record_selfplay_rates(now)
         self._sampled = tuple(self._collect_own_conditions())
-        self._forwarded = pick_top_conditions(self._node.member_conditions, CONDITIONS_MAX)
+        self._forwarded = pick_top_conditions(self._node.member_conditions, status_records.CONDITIONS_MAX)
         active = self._node.conditions.refresh()
         services = tuple(self._node.service_statuses.values())
         silent, known_nodes = self._node.silent_nodes, self._known_nodes(self._health(services))
@@ -254,8 +247,8 @@ class StatusCache:
             games_per_h={game: rate.games_per_h(now) for game, rate in self._rates.items()},
             games_spread={game: rate.range_per_h(now) for game, rate in self._rates.items()},
             recent=tuple(self._recent),
-            events=pipeline.journal.latest(EVENTS_MAX),
-            promotions=pipeline.promotion.accepted_tickets(REQUESTS_MAX),
+            events=pipeline.journal.latest(status_records.EVENTS_MAX),
+            promotions=pipeline.promotion.accepted_tickets(status_records.REQUESTS_MAX),
             nets=pipeline.net_reports,
             silent=silent,
             withdrawn=frozenset(pipeline.files.guest_withdrawal_times()),
@@ -306,6 +299,6 @@ def describe_unhealthy_nodes(silent: Mapping[str, str], unfit: Mapping[str, str]
     return tuple(f"{node}: {reason}" for node, reason in sorted(reasons.items())[:UNHEALTHY_NODES_MAX])
 
 
-def _build_and_encode(inputs: StatusInputs) -> tuple[NodeStatus, bytes, tuple[Condition, ...]]:
+def _build_and_encode(inputs: StatusInputs) -> tuple[status_records.NodeStatus, bytes, tuple[Condition, ...]]:
     status, derived = build_status_and_conditions(inputs)
-    return status, encode_status(status), derived
+    return status, status_records.encode_status(status), derived

@@ -249,7 +249,7 @@ class NodeRow(StateRecord):
     games_per_h: float | None = None  # new ones that count; None: not measured yet, as the next
     speed: float | None = None  # at its jobs, relative to the fastest node at each: 1 is as fast
     gpu_devices: tuple[GpuReport, ...] = ()  # of this node and, while it leads, of the others by their heartbeats
-    # The next three only in `/nodes` (diagnostics/node_slowdown_causes.py); those of other nodes as the leader knows them
+    # The next three only in `/nodes` (node_slowdown_causes.py); those of other nodes as the leader knows them
     hardware: Line = ""  # processor, cores and GPUs in short; the same for comparable machines
     expected_per_h: float | None = None  # new games that it should make; None: no other machine shows it yet
     causes: tuple[SlowdownCause, ...] = ()  # why it makes fewer

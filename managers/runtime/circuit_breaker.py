@@ -170,9 +170,8 @@ class CircuitBreaker:
         for circuit in list(rows)[:TARGETS_MAX]:
             left_s = None if circuit.retry_at is None else min(max(circuit.retry_at - wall, 0.0), self._reset_s)
             retry_at = None if left_s is None else now + left_s
-            self._records[circuit.target] = _FailureRecord(
-                max(circuit.failures, 1), one_line(circuit.reason), now, retry_at
-            )
+            failures = max(circuit.failures, 1)
+            self._records[circuit.target] = _FailureRecord(failures, one_line(circuit.reason), now, retry_at)
 
     def _allows_call(self, record: _FailureRecord, now: float) -> bool:
         match record.circuit_state(now):

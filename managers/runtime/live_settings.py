@@ -12,13 +12,8 @@ from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import StateSource
 from managers.state.records.members import LEADER
+from ringrift_core.config import setting_scopes
 from ringrift_core.config.schema import Settings
-from ringrift_core.config.setting_scopes import (
-    MACHINE_OVERRIDES,
-    apply_cluster_values,
-    explicit_cluster_values,
-    split_valid_values,
-)
 
 PLAYED_RECENTLY_S = 3600.0
 
@@ -112,8 +107,9 @@ def _get_cluster_values(state: ClusterState) -> Mapping[str, object] | None:
 def _merge_settings(local: Settings, values: Mapping[str, object] | None, *, prefer_local: bool) -> _ResolvedSettings:
     if values is None:
         return _ResolvedSettings(None, local, local)
-    explicit = explicit_cluster_values(local)
-    usable, unusable = split_valid_values({**values, **explicit} if prefer_local else values)
-    overrides = {key: explicit[key] for key in MACHINE_OVERRIDES if key in explicit}
-    current, for_own_jobs = apply_cluster_values(local, usable), apply_cluster_values(local, {**usable, **overrides})
+    explicit = setting_scopes.explicit_cluster_values(local)
+    usable, unusable = setting_scopes.split_valid_values({**values, **explicit} if prefer_local else values)
+    overrides = {key: explicit[key] for key in setting_scopes.MACHINE_OVERRIDES if key in explicit}
+    current = setting_scopes.apply_cluster_values(local, usable)
+    for_own_jobs = setting_scopes.apply_cluster_values(local, {**usable, **overrides})
     return _ResolvedSettings(values, current, for_own_jobs, unusable)

@@ -33,7 +33,7 @@ ASSUMED_TRAFFIC = {vast.NAME: TrafficPrice(download=0.01, upload=0.01), runpod.N
 # Heartbeats and the state, as measured by tests/soak/measurements/many_guests.py and rounded up
 BASE_CORES, MACHINE_CORES = 0.1, 0.0004
 BASE_BYTES_S, MACHINE_BYTES_S = 100_000, 500  # each way
-NET_READING_CORES = 0.15  # three CPU seconds every transfer_budgets.LEADER_NET_S
+NET_READING_CORES = 0.15  # three CPU seconds every rental_traffic_budgets.LEADER_NET_S
 AUDITORS_MIN = 3  # with fewer machines, the owner audits too
 MBIT_BYTES = 125_000
 

@@ -1,6 +1,6 @@
 """Renter: carries out what managers/rental decides: it rents machines, watches them and destroys them.
 
-It exists on one node of the cluster at a time (renter_role_services.py). Each intent is on the disk before the order is sent.
+It exists on one node at a time (renter_role_services.py). Each intent is on the disk before the order is sent.
 The ledger is only replaced atomically, between two awaits, so orders may be under way while machines are watched.
 """
 
@@ -36,7 +36,7 @@ POLL_S = 30.0  # between two polls of all machines
 SWEEP_S = 300.0  # between two lists while nothing is rented or wanted
 REFUSALS_MAX = 10  # in a row, after which a check gives up
 BATCH = 20  # orders, after which the offers and the demand are read again
-ORDERING_S = 660.0  # after which a check sends no more orders; with the last one it must fit rental_service.STEP_S
+ORDERING_S = 660.0  # after which a check stops ordering; with the last order it must fit renter_role_services.STEP_S
 UPKEEP_S = 120.0  # after which a poll leaves the remaining calls to a provider to the next poll
 PROVIDER_CALLS = 8  # at a time; they queue for the provider's rate limit
 NODE_CALLS = 32  # at a time
@@ -133,9 +133,8 @@ class Renter:
         if not self._cluster.holds_renter_role():
             return
         cluster, now = self._cluster.view(), self._clock()
-        await run_concurrently(
-            self._scaling.machines_to_resume(self.ledger, cluster), self._undrain_machine, NODE_CALLS
-        )
+        to_resume = self._scaling.machines_to_resume(self.ledger, cluster)
+        await run_concurrently(to_resume, self._undrain_machine, NODE_CALLS)
         count, self.waits = self._scaling.decide_scale_up(self.ledger, cluster, now)
         self.useful, self._refusals = count_useful_machines(self.ledger, cluster), 0
         self._error = cluster.join_problem if self.waits == cluster.join_problem else ""
@@ -271,10 +270,8 @@ class Renter:
         await self._refresh_machine_lists()
         before, now = self.ledger, self._clock()
         pause_s = now - self._watched_at - 2 * poll_interval_s(self._settings) - before.listing_allowance_s
-        ledger, self._watched_at = (
-            extend_deadlines_after_pause(ledger_updates.accrue_running_costs(before, now), pause_s, now),
-            now,
-        )
+        ledger = extend_deadlines_after_pause(ledger_updates.accrue_running_costs(before, now), pause_s, now)
+        self._watched_at = now
         ledger = update_rental_phases(ledger, self._cluster.view(), self._settings, now)
         self.ledger = release_over_limits(ledger, self._settings, now)
         self._log_phase_changes(before)

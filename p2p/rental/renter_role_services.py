@@ -15,14 +15,9 @@ from typing import Any, Self
 from pydantic import ValidationError
 
 from managers.local_node import LocalNode
+from managers.rental import cost_report
 from managers.rental.cluster_view_builder import RenterObservations
-from managers.rental.cost_report import (
-    BudgetChangeRequest,
-    CostReport,
-    apply_budget_request,
-    build_cost_report,
-    is_all_destroyed,
-)
+from managers.rental.cost_report import BudgetChangeRequest, CostReport, build_cost_report, is_all_destroyed
 from managers.rental.due_machine_actions import explain_runaway_cost_risk
 from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
 from managers.rental.provider import MachineLaunchSpec, Provider
@@ -282,7 +277,7 @@ class RentalService:
             raise StorageError(
                 "this node cannot rent machines right now: the cluster has not assigned the renter role to any node"
             )
-        self.renter.ledger = apply_budget_request(self.renter.ledger, request, self._node.clock())
+        self.renter.ledger = cost_report.apply_budget_request(self.renter.ledger, request, self._node.clock())
         await self.renter.save_ledger()
         self._read_error = ""
         self._wake_services()

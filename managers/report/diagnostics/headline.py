@@ -5,21 +5,11 @@ from types import MappingProxyType
 from typing import Literal
 
 from managers.cluster.learning_loop_watchdog import DUTY_OF_JOB
+from managers.report import text_format
 from managers.report.diagnostics.advice_records import AdviceRow, Headline
 from managers.report.diagnostics.problems_from_status import RECENT_S, champion_label, unpaused_games
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
-from managers.report.text_format import (
-    DAY_S,
-    MINUTE_S,
-    add_period,
-    as_sentence,
-    count_with_noun,
-    format_date,
-    format_duration,
-    format_eta_range,
-    format_since,
-    join_names,
-)
+from managers.report.text_format import DAY_S, MINUTE_S, as_sentence, count_with_noun, format_duration, join_names
 from managers.runtime.condition import Condition, ConditionType
 
 HeadlineRule = Callable[[NodeStatus, Sequence[AdviceRow]], Headline | None]
@@ -105,7 +95,7 @@ def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> He
     old = [(game, champion) for game, champion in _champions_newest_first(status) if game not in new]
     parts = [f"{join_names([game for game, _ in old])} {'has' if len(old) == 1 else 'have'} not"] if old else []
     if len(old) == 1:
-        parts[0] += f" {format_since(old[0][1].since, status.at)}"
+        parts[0] += f" {text_format.format_since(old[0][1].since, status.at)}"
     first = [it.game for it in status.games if it.champion is None]
     parts += [f"{join_names(first)} {'has' if len(first) == 1 else 'have'} no champion yet"] if first else []
     text = f"{join_names(new)} improved in the last {format_duration(RECENT_S)}."
@@ -119,7 +109,7 @@ def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> He
         return None
     game, champion = champions[0]
     age_s, distribution = status.at - champion.since, status.model_distribution.get(champion.sha256)
-    age = f"{format_duration(age_s)} old" if age_s < DAY_S else f"since {format_date(champion.since)}"
+    age = f"{format_duration(age_s)} old" if age_s < DAY_S else f"since {text_format.format_date(champion.since)}"
     parts = [format_elo(champion), age]
     if distribution is not None:
         installed = len(distribution.nodes)
@@ -135,7 +125,7 @@ def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> He
 def _no_champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline:
     """What happens before there is a champion, in the configuration that is nearest to one."""
     nearest = max(status.games, key=lambda it: (0, 0.0) if it.step is None else (it.step.number, it.step.share or 0.0))
-    now = "" if nearest.step is None else f" {add_period(nearest.step.text)}"
+    now = "" if nearest.step is None else f" {text_format.add_period(nearest.step.text)}"
     text = f"No champion yet for {nearest.game}.{now}"
     return Headline(id="beginning", level="quiet", text=text, second=_first_champion_eta(nearest))
 
@@ -145,7 +135,7 @@ def _first_champion_eta(game: GameStatus) -> str:
     verdict = next((it for it in game.milestones if it.what == "verdict"), None)
     if verdict is not None and verdict.in_s_low is not None and verdict.in_s_high is not None:
         low_s, high_s = (MINUTE_S * round(it / MINUTE_S) for it in (verdict.in_s_low, verdict.in_s_high))  # as its text
-        return f"The first champion is expected {format_eta_range(low_s, high_s)}."
+        return f"The first champion is expected {text_format.format_eta_range(low_s, high_s)}."
     known = next((it for it in game.milestones if it.in_s is not None), None)
     return "It is too early to say when the first champion will be ready." if known is None else as_sentence(known.text)
 
@@ -188,4 +178,4 @@ def _explain_plateau(status: NodeStatus, problems: Sequence[AdviceRow]) -> str:
     latest = max((it for it in status.games if it.candidates), key=lambda it: it.candidates[0].at, default=None)
     if latest is None or not latest.candidates[0].reason:
         return "No cause was found."
-    return f"The latest candidate of {latest.game}: {add_period(latest.candidates[0].reason)}"
+    return f"The latest candidate of {latest.game}: {text_format.add_period(latest.candidates[0].reason)}"

@@ -156,13 +156,8 @@ def summarize_changes(changes: Iterable[IncidentChange]) -> list[tuple[ChangeKin
     for change, condition in changes:
         groups.setdefault((change, condition.type), []).append(condition)
     return [
-        (
-            change,
-            describe_opened_incidents(conditions)
-            if change == "raised"
-            else describe_closed_incidents(change, conditions),
-        )
-        for (change, _), conditions in groups.items()
+        (change, describe_opened_incidents(group) if change == "raised" else describe_closed_incidents(change, group))
+        for (change, _), group in groups.items()
     ]
 
 

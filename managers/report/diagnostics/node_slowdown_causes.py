@@ -15,7 +15,7 @@ from managers.cluster.leader_heartbeat_table import NodesSnapshot
 from managers.report.conditions_as_status_lists import CAUSE_KINDS, SlowdownCause, render_slowdown_causes
 from managers.report.status_records import NodeRow
 from managers.report.text_format import count_with_noun, format_duration, join_names
-from managers.runtime import node_unschedulable_reasons
+from managers.runtime import node_unschedulable_reasons as unschedulable
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
@@ -27,9 +27,7 @@ IDLE_S = 60.0  # jobs take seconds to begin, so a shorter idle time is normal
 IDLE_SHARE = 0.25  # of a machine's cores; fewer may be idle, because a free GPU has a core kept for it
 SLOW_SHARE = 0.8  # of what a machine should play; above it the difference may be chance
 SLOWING = frozenset({"heat", "quota", "twin", "network"})  # causes with which a machine still gets jobs
-MEASURED = frozenset(
-    {node_unschedulable_reasons.DISK_PRESSURE, node_unschedulable_reasons.MEMORY_PRESSURE}
-)  # reported with their figures
+MEASURED = frozenset({unschedulable.DISK_PRESSURE, unschedulable.MEMORY_PRESSURE})  # reported with their figures
 MAKERS = ("NVIDIA ", "GeForce ", "Tesla ")  # uninformative words in GPU names
 
 
@@ -107,7 +105,7 @@ class SlowdownAnalyzer:
         how = "no contact" if for_s is None else f"no contact for {format_duration(for_s)}"
         return Condition(
             type=ConditionType.NODE_UNSCHEDULABLE,
-            reason=node_unschedulable_reasons.SILENT,
+            reason=unschedulable.SILENT,
             message=f"{how}; {probed}" if probed else how,
             value=for_s,
             since=None if for_s is None else max(0.0, self._inputs.now - for_s),
@@ -115,11 +113,11 @@ class SlowdownAnalyzer:
 
     def _unschedulable_causes(self, row: NodeRow) -> Iterator[Condition]:
         """Why a machine gets no jobs, whatever its free capacity."""
-        reason = node_unschedulable_reasons.infer_reason_code(row.unfit_reason, row.unfit)
+        reason = unschedulable.infer_reason_code(row.unfit_reason, row.unfit)
         colocated, machine = self._colocated.get(row.node_id, ()), self._inputs.seen.machines.get(row.node_id)
         if reason and not (reason in MEASURED and machine is not None):
             yield Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=row.unfit)
-        if colocated and machine is not None and reason != node_unschedulable_reasons.DUPLICATE_KEY:
+        if colocated and machine is not None and reason != unschedulable.DUPLICATE_KEY:
             offered = row.cores + sum(it.cores for it in colocated)
             others = join_names(sorted(it.node for it in colocated))
             text = (
@@ -188,11 +186,7 @@ def expected_games_per_h(rows: Sequence[NodeRow], shares: Mapping[str, float]) -
     expected: dict[str, float | None] = {}
     for row in rows:
         share, own = shares.get(row.node_id, 0.0), [row.node_id]
-        if (
-            not share
-            or node_unschedulable_reasons.infer_reason_code(row.unfit_reason, row.unfit)
-            in node_unschedulable_reasons.INTENDED
-        ):
+        if not share or unschedulable.infer_reason_code(row.unfit_reason, row.unfit) in unschedulable.INTENDED:
             expected[row.node_id] = 0.0
         elif row.hardware in best and alike[row.hardware] != own:
             expected[row.node_id] = share * best[row.hardware]

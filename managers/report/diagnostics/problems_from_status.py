@@ -9,17 +9,10 @@ from collections.abc import Iterator, Sequence
 from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.learning.signal_computer import CANDIDATES_STUCK
 from managers.events.transition_text import short_digest
+from managers.report import text_format
 from managers.report.conditions_as_status_lists import findings_to_conditions
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
-from managers.report.text_format import (
-    add_period,
-    as_sentence,
-    format_ago,
-    format_since,
-    join_names,
-    spell_number,
-    upper_first,
-)
+from managers.report.text_format import add_period, as_sentence, format_ago, format_since, join_names
 from managers.runtime.condition import Condition, ConditionType, Severity, dedupe_conditions
 from managers.runtime.health import HEALTHY_STATES
 from managers.runtime.node_unschedulable_reasons import INTENDED, SILENT, infer_reason_code
@@ -219,7 +212,7 @@ def _check_rejected_candidates(status: NodeStatus) -> Iterator[Condition]:
             yield Condition(
                 type=ConditionType.CANDIDATES_REJECTED,
                 message=f"{game.game} is not improving.",
-                detail=f"{spell_number(game.stuck)} candidates in a row did not pass{latest}",
+                detail=f"{text_format.spell_number(game.stuck)} candidates in a row did not pass{latest}",
                 remedy=PLATEAU_REMEDY,
                 game=game.game,
             )
@@ -269,7 +262,7 @@ def _check_stuck_work(status: NodeStatus) -> Iterator[Condition]:
                 type=ConditionType.WORK_STUCK,
                 reason=INSUFFICIENT_MEMORY if wait.lacks_memory else "",
                 severity=Severity.INFO if wait.what in {*LEARNING, "data"} else Severity.WARNING,
-                message=f"{upper_first(wait.what)} of {wait.game} is stuck.",
+                message=f"{text_format.upper_first(wait.what)} of {wait.game} is stuck.",
                 detail=wait.why,
                 remedy=f"Machines without jobs: {idle}" if idle else SEE_JOBS,
                 game=wait.game,

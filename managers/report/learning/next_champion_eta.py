@@ -76,12 +76,10 @@ class EtaEstimator:
             return TimeEstimate(likely_s, low_s, high_s).minus_elapsed(spent_s)
         if job.kind == "selfplay":
             return UNKNOWN
-        if (
-            compiled := self.job_progress_metrics(job).compiled
-        ) is not None and self.guess is not None:  # its work has not begun
-            return self.guess.compile_time_left(compiled).followed_by(
-                self.typical_job_duration(job.game, job.kind, job)
-            )
+        compiled = self.job_progress_metrics(job).compiled
+        if compiled is not None and self.guess is not None:  # its work has not begun
+            compile_time = self.guess.compile_time_left(compiled)
+            return compile_time.followed_by(self.typical_job_duration(job.game, job.kind, job))
         if longer_s := [it for it in self._recent_durations_s(job.game, job.kind) if it > spent_s]:
             return TimeEstimate.from_durations(longer_s).minus_elapsed(spent_s)
         expected = self.typical_job_duration(job.game, job.kind, job).minus_elapsed(spent_s)
@@ -89,11 +87,8 @@ class EtaEstimator:
 
     def kernel_compile_progress(self, game: str) -> float | None:
         """The share of the kernels that is ready, while all selfplay of a configuration is waiting for them."""
-        shares = [
-            self.job_progress_metrics(job).compiled
-            for job in self.state.jobs.active_for_game(game, "selfplay")
-            if job.started_at
-        ]
+        jobs = self.state.jobs.active_for_game(game, "selfplay")
+        shares = [self.job_progress_metrics(job).compiled for job in jobs if job.started_at]
         return None if None in shares else max((it for it in shares if it is not None), default=None)
 
     def time_to_play_games(self, game: str, count: int, rate: SelfplayRate) -> TimeEstimate:
@@ -160,9 +155,8 @@ def _iter_milestones(
     ordinal, pass_rate = "next" if learner.has_learning_started else "first", pass_probability(learner)
     gauntlet_time = eta.typical_job_duration(game, "gauntlet")
     training = next(iter(eta.state.jobs.active_for_game(game, "training")), None)
-    gauntlet = next(
-        (job for job in eta.state.jobs.active_for_game(game, "gauntlet") if not is_dry_run_gauntlet(job.task)), None
-    )
+    gauntlets = eta.state.jobs.active_for_game(game, "gauntlet")
+    gauntlet = next((job for job in gauntlets if not is_dry_run_gauntlet(job.task)), None)
     if training is not None:
         trained = eta.time_left(training)
         yield _build_milestone("candidate", f"{ordinal} candidate", trained)

@@ -15,20 +15,8 @@ from datetime import UTC, datetime
 
 from pydantic import AliasPath, BaseModel, ConfigDict, Field, ValidationError
 
-from managers.rental.provider import (
-    MEMORY_GB_PER_GPU,
-    AccountBlockedError,
-    ListedMachine,
-    MachineLaunchSpec,
-    MachineOffer,
-    MachineStatus,
-    OfferGoneError,
-    OfferHardware,
-    OfferSearchCriteria,
-    OrderRefusedError,
-    ProviderError,
-    meets_requirements,
-)
+from managers.rental import provider
+from managers.rental.provider import ListedMachine, MachineLaunchSpec, MachineOffer, MachineStatus, ProviderError
 from managers.state.printable_line import one_line
 from p2p.rental.container_launch_spec import CUDA_MIN, HOME
 from p2p.rental.own_machine import URLS
@@ -144,7 +132,7 @@ class RunpodProvider:
         self._clock = clock
         self._running: dict[_BootKey, _PodRuntime] = {}  # of machines whose container runs
 
-    async def search_offers(self, search: OfferSearchCriteria) -> Sequence[MachineOffer]:
+    async def search_offers(self, search: provider.OfferSearchCriteria) -> Sequence[MachineOffer]:
         """Machines that could be rented now, the cheapest first."""
         if search.spot or not search.gpus:
             return ()
@@ -154,7 +142,7 @@ class RunpodProvider:
             query |= {"count": str(search.gpus), "minCudaVersion": f"{CUDA_MIN:.1f}"}
             gpus = _require_status(await self._calls.request(OFFERS, query=query)).parse(_GpuCatalog).gpus
             parsed = (offer for gpu in gpus for offer in _parse_offers(gpu, cloud, search))
-            offers += (offer for offer in parsed if meets_requirements(offer, search))
+            offers += (offer for offer in parsed if provider.meets_requirements(offer, search))
         return sorted(offers, key=lambda it: it.dollars_per_hour)
 
     async def list_machines(self) -> Sequence[ListedMachine]:
@@ -212,7 +200,7 @@ def _require_last_page(page: _PodListPage) -> None:
         )
 
 
-def _parse_offers(gpu: _GpuType, cloud: str, search: OfferSearchCriteria) -> Iterator[MachineOffer]:
+def _parse_offers(gpu: _GpuType, cloud: str, search: provider.OfferSearchCriteria) -> Iterator[MachineOffer]:
     """An offer for each data center that has enough of these GPUs; one for the cloud if it names no data center."""
     price, most = gpu.price.get(cloud.lower()), gpu.most.get(cloud.lower())
     wanted = search.gpu.replace("_", " ").casefold()
@@ -233,7 +221,7 @@ def _parse_offers(gpu: _GpuType, cloud: str, search: OfferSearchCriteria) -> Ite
             spot=False,
             dollars_per_hour=dollars,
             host=f"{center.id or cloud} {gpu.id}",
-            hardware=OfferHardware(
+            hardware=provider.OfferHardware(
                 compute_capability=0.0 if UNSUPPORTED.search(gpu.id) else None, gpu_memory_gb=gpu.memory
             ),
             is_pool=center.availability in PLENTIFUL,
@@ -250,7 +238,12 @@ def _build_order_body(offer: MachineOffer, order: MachineLaunchSpec, until: floa
     return {
         "name": order.name,
         "image": order.image,
-        "gpu": {"id": gpu, "count": offer.gpus, "minCudaVersion": f"{CUDA_MIN:.1f}", "minRamPerGpu": MEMORY_GB_PER_GPU},
+        "gpu": {
+            "id": gpu,
+            "count": offer.gpus,
+            "minCudaVersion": f"{CUDA_MIN:.1f}",
+            "minRamPerGpu": provider.MEMORY_GB_PER_GPU,
+        },
         "cloud": cloud,
         **({"dataCenterIds": [center]} if center else {}),
         "disk": SYSTEM_GB,
@@ -299,10 +292,10 @@ def _require_status(response: ApiResponse, status: int = 200) -> ApiResponse:
     message = " ".join(map(str, filter(None, (problem.title, problem.detail, *problem.errors))))
     text = f"{NAME} responded with status {response.status}: {one_line(message) or response.excerpt}"
     if response.status in {401, 402, 403}:
-        raise AccountBlockedError(text)
+        raise provider.AccountBlockedError(text)
     if response.status == 400:  # no capacity is available; the same status as for some mistakes
-        raise OfferGoneError(text)
-    raise OrderRefusedError(text) if response.status in REFUSALS else ProviderError(text)
+        raise provider.OfferGoneError(text)
+    raise provider.OrderRefusedError(text) if response.status in REFUSALS else ProviderError(text)
 
 
 def _parse_error_body(response: ApiResponse) -> _ErrorBody | None:

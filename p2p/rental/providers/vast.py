@@ -11,23 +11,8 @@ from collections.abc import Mapping, Sequence
 
 from pydantic import BaseModel, Field, ValidationError
 
-from managers.rental.provider import (
-    COMPUTE_CAPABILITY_MIN,
-    GPU_MEMORY_GB_MIN,
-    LINK_MBIT_MIN,
-    AccountBlockedError,
-    ListedMachine,
-    MachineLaunchSpec,
-    MachineOffer,
-    MachineStatus,
-    OfferGoneError,
-    OfferHardware,
-    OfferSearchCriteria,
-    OrderRefusedError,
-    ProviderError,
-    meets_requirements,
-    required_host_ram_gb,
-)
+from managers.rental import provider
+from managers.rental.provider import ListedMachine, MachineLaunchSpec, MachineOffer, MachineStatus, ProviderError
 from managers.rental.traffic_costs import FREE, TrafficPrice
 from managers.state.printable_line import one_line
 from p2p.rental.container_launch_spec import CUDA_MIN
@@ -150,7 +135,7 @@ class VastProvider:
     def __init__(self, calls: ProviderClient) -> None:
         self._calls = calls
 
-    async def search_offers(self, search: OfferSearchCriteria) -> Sequence[MachineOffer]:
+    async def search_offers(self, search: provider.OfferSearchCriteria) -> Sequence[MachineOffer]:
         """Machines that could be rented now, the cheapest first."""
         price = "min_bid" if search.spot else "dph_total"
         filters: dict[str, object] = {
@@ -160,9 +145,9 @@ class VastProvider:
             "external": {"eq": False},
             "num_gpus": {"eq": search.gpus},
             "disk_space": {"gte": search.disk_gb},
-            "cpu_ram": {"gte": MB_PER_GB * required_host_ram_gb(search.gpus)},
-            "inet_down": {"gte": LINK_MBIT_MIN},
-            "inet_up": {"gte": LINK_MBIT_MIN},
+            "cpu_ram": {"gte": MB_PER_GB * provider.required_host_ram_gb(search.gpus)},
+            "inet_down": {"gte": provider.LINK_MBIT_MIN},
+            "inet_up": {"gte": provider.LINK_MBIT_MIN},
             "direct_port_count": {"gte": 1},
             price: {"lte": search.dollars_per_hour_max},
             "allocated_storage": search.disk_gb,
@@ -172,15 +157,16 @@ class VastProvider:
         }
         if search.gpus:
             filters["cuda_max_good"] = {"gte": CUDA_MIN}
-            filters["compute_cap"] = {"gte": round(CAPABILITY_SCALE * COMPUTE_CAPABILITY_MIN)}
-            filters["gpu_ram"] = {"gte": round(MB_PER_GB * GPU_MEMORY_GB_MIN)}
+            filters["compute_cap"] = {"gte": round(CAPABILITY_SCALE * provider.COMPUTE_CAPABILITY_MIN)}
+            filters["gpu_ram"] = {"gte": round(MB_PER_GB * provider.GPU_MEMORY_GB_MIN)}
         if search.gpu:
             filters["gpu_name"] = {"eq": search.gpu.replace("_", " ")}
         listed = _require_ok(await self._calls.request(OFFERS, body=filters)).parse(_OfferList).offers
         offers = [_parse_offer(it, spot=search.spot) for it in listed if not search.spot or it.min_bid is not None]
         price_max, bid_max = search.dollars_per_hour_max, BID_DOLLARS[1]
         affordable = (it for it in offers if it.dollars_per_hour <= price_max and it.bid <= bid_max)
-        return sorted((it for it in affordable if meets_requirements(it, search)), key=lambda it: it.dollars_per_hour)
+        suitable = (it for it in affordable if provider.meets_requirements(it, search))
+        return sorted(suitable, key=lambda it: it.dollars_per_hour)
 
     async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account; ProviderError if the list cannot be read or a part of it is missing."""
@@ -200,7 +186,9 @@ class VastProvider:
     async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         """Rent a machine; returns its id."""
         if len(_compress_start_script(order.start)) > START_CHARS_MAX:
-            raise OrderRefusedError(f"{NAME}: the packed start script is longer than {START_CHARS_MAX} characters")
+            raise provider.OrderRefusedError(
+                f"{NAME}: the packed start script is longer than {START_CHARS_MAX} characters"
+            )
         response = await self._calls.request(RENT, offer.offer_id, body=_build_order_body(offer, order))
         result = _parse_order_response(response)
         if result.success and result.new_contract is not None:
@@ -215,7 +203,7 @@ class VastProvider:
                 f"{refusal}; machine {result.new_contract} was left behind by the failed order and could not be "
                 f"destroyed: {error}"
             ) from None
-        raise OfferGoneError(f"{refusal}; the machine left over from the failed order was destroyed")
+        raise provider.OfferGoneError(f"{refusal}; the machine left over from the failed order was destroyed")
 
     async def destroy(self, machine_id: str) -> None:
         """End a machine and all its costs."""
@@ -254,7 +242,7 @@ def _parse_offer(offer: _Offer, *, spot: bool) -> MachineOffer:
         host=str(offer.machine_id),
         bid=bid,
         traffic_price=offer.traffic_price,
-        hardware=OfferHardware(
+        hardware=provider.OfferHardware(
             compute_capability=offer.compute_cap and offer.compute_cap / CAPABILITY_SCALE,
             gpu_memory_gb=offer.gpu_ram and offer.gpu_ram / MB_PER_GB,
             memory_gb=offer.cpu_ram and offer.cpu_ram / MB_PER_GB,
@@ -339,8 +327,8 @@ def _classify_error(response: ApiResponse, result: _OrderResponse) -> ProviderEr
     """The error for a response that is not the expected one; it says whether a machine may have been made."""
     text = f"{NAME} responded with status {response.status}: {one_line(result.error_text) or response.excerpt}"
     if response.status in {401, 402, 403} or any(it in result.error_text for it in CLOSED_CODES):
-        return AccountBlockedError(text)
+        return provider.AccountBlockedError(text)
     if "no_such_ask" in result.error_text:
-        return OfferGoneError(text)
+        return provider.OfferGoneError(text)
     is_refusal = response.status in REFUSALS or (response.status == 200 and result.success is False)
-    return OrderRefusedError(text) if is_refusal else ProviderError(text)
+    return provider.OrderRefusedError(text) if is_refusal else ProviderError(text)
