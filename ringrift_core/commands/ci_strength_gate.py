@@ -5,7 +5,7 @@ from pathlib import Path
 from ringrift_core.commands.progress_line import progress_display
 from ringrift_core.config.environment import win_rate_overrides
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.gate import ci_regression
+from ringrift_core.evaluation.gate import ci_regression as ci
 from ringrift_core.evaluation.gate.required_win_rates import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import fsync_folder, make_writable_folder, write_atomic
@@ -15,26 +15,22 @@ from ringrift_core.text_normalization import normalize_keyword
 def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int, output: Path | None) -> int:
     """Run the command; returns its exit code: 0 passed, 1 not passed. The report is written either way."""
     mode = normalize_keyword(mode)
-    if mode not in list(ci_regression.GateThoroughness):
-        raise InvalidArgumentError(f"unknown mode {mode!r}; choose from {', '.join(ci_regression.GateThoroughness)}")
-    level = ci_regression.GateThoroughness(mode)
+    if mode not in list(ci.GateThoroughness):
+        raise InvalidArgumentError(f"unknown mode {mode!r}; choose from {', '.join(ci.GateThoroughness)}")
+    level = ci.GateThoroughness(mode)
     if output is not None:
         make_writable_folder(output.parent)
     agent = None
     if model is not None and game is not None:
         key = ConfigKey.parse(game)
-        agent = ci_regression.load_model_agent(str(model), key)
-        matches = ci_regression.model_match_specs(
-            key, agent.identity.name, level, GateThresholds(**win_rate_overrides())
-        )
+        agent = ci.load_model_agent(str(model), key)
+        matches = ci.model_match_specs(key, agent.identity.name, level, GateThresholds(**win_rate_overrides()))
     else:
-        defaults = ci_regression.CI_GAMES if level is ci_regression.GateThoroughness.CI else ci_regression.NIGHTLY_GAMES
+        defaults = ci.CI_GAMES if level is ci.GateThoroughness.CI else ci.NIGHTLY_GAMES
         names = (game,) if game else defaults
-        matches = [
-            match for name in names for match in ci_regression.built_in_match_specs(ConfigKey.parse(name), level)
-        ]
+        matches = [match for name in names for match in ci.built_in_match_specs(ConfigKey.parse(name), level)]
     with progress_display() as line:
-        report = ci_regression.run_gate(matches, level, seed, agent, line.show)
+        report = ci.run_gate(matches, level, seed, agent, line.show)
     if output is not None:
         write_atomic(output, (report.model_dump_json(indent=1) + "\n").encode())
         fsync_folder(output.parent)
@@ -42,7 +38,7 @@ def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int,
     return 0 if report.passes else 1
 
 
-def format_gate_report(report: ci_regression.GateReport) -> str:
+def format_gate_report(report: ci.GateReport) -> str:
     """One line per match, and the verdict."""
     lines = []
     for match in report.matches:

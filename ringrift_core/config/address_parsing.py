@@ -165,8 +165,9 @@ def _split_ipv6_port(netloc: str) -> tuple[str, str | None]:
     front, _, last = netloc.rpartition(":")
     has_port = _is_ipv6(front) and PORT_TEXT.fullmatch(last) is not None
     if has_port and _is_ipv6(netloc):
+        shown = format_for_message(netloc)
         raise ValueError(
-            f"{format_for_message(netloc)} is ambiguous, because it may end in a port; put the IPv6 address in brackets: "
+            f"{shown} is ambiguous, because it may end in a port; put the IPv6 address in brackets: "
             f"[{front}]:{last} or [{netloc}]"
         )
     return (front, last) if has_port else (netloc, None)

@@ -6,7 +6,7 @@ from functools import cache
 from pathlib import Path
 from typing import cast
 
-from ringrift_core.config import setting_scopes
+from ringrift_core.config import setting_scopes as scopes
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import read_file_with_profile
 from ringrift_core.config.readers.strict_yaml import ConfigEntry, parse_yaml
@@ -47,12 +47,12 @@ def validate_patch(current: Values, patch: SettingsPatch) -> SettingsPatch:
 
     Current values that this release cannot use do not block a change of others.
     """
-    usable, _ = setting_scopes.split_valid_values(current)
+    usable, _ = scopes.split_valid_values(current)
     remaining = {key: value for key, value in usable.items() if key not in patch.unset}
     try:
-        normalized = cluster_values(setting_scopes.validate_cluster_values({**remaining, **patch.values}))
+        normalized = cluster_values(scopes.validate_cluster_values({**remaining, **patch.values}))
     except ConfigError as error:
-        lines = (line.removeprefix(f"{setting_scopes.CLUSTER_SOURCE}: ") for line in str(error).split("\n"))
+        lines = (line.removeprefix(f"{scopes.CLUSTER_SOURCE}: ") for line in str(error).split("\n"))
         raise ConfigError(". ".join(lines)) from None
     return SettingsPatch({key: normalized[key] for key in patch.values}, patch.unset)
 
@@ -61,7 +61,7 @@ def reject_per_node_key(key: str) -> None:
     """ConfigError, with what to do instead, if the key is that of a per-node setting."""
     if key == "profile":
         raise ConfigError("profile is a per-node setting; to use its values, `config apply` a file that names it")
-    if key in all_settings() and setting_scopes.get_scope(key) is setting_scopes.SettingScope.NODE:
+    if key in all_settings() and scopes.get_scope(key) is scopes.SettingScope.NODE:
         raise ConfigError(
             f"{key} is a per-node setting; restart that node with --set {key}=VALUE, or with the value in its file"
         )
@@ -70,9 +70,7 @@ def reject_per_node_key(key: str) -> None:
 def read_cluster_file(file: Path) -> tuple[Values, tuple[str, ...]]:
     """The cluster-wide values of a settings file and its profile, and warnings about the others; ConfigError."""
     entries, migration = read_file_with_profile(file)
-    values = {
-        key: _entry_to_value(key, entry) for key, entry in entries.items() if key in setting_scopes.cluster_keys()
-    }
+    values = {key: _entry_to_value(key, entry) for key, entry in entries.items() if key in scopes.cluster_keys()}
     if not values and "profile" not in entries:
         raise ConfigError(f"{file} has no cluster-wide settings; {UNCHANGED}")
     skipped = ", ".join(key for key in entries if key not in values and key != "profile")
@@ -82,12 +80,12 @@ def read_cluster_file(file: Path) -> tuple[Values, tuple[str, ...]]:
 
 def cluster_values(settings: Settings) -> Values:
     """All cluster-wide values of some settings."""
-    return {key: cast("Value", get_setting(settings, key)) for key in setting_scopes.cluster_keys()}
+    return {key: cast("Value", get_setting(settings, key)) for key in scopes.cluster_keys()}
 
 
 def explicitly_set_values(settings: Settings) -> Values:
     """The cluster-wide values that any source has set."""
-    return cast("Values", setting_scopes.explicit_cluster_values(settings))
+    return cast("Values", scopes.explicit_cluster_values(settings))
 
 
 def effective_values(explicit: Values) -> Values:
@@ -97,8 +95,8 @@ def effective_values(explicit: Values) -> Values:
 
 def flatten_cluster_values(tree: Mapping[str, object]) -> dict[str, object]:
     """The cluster-wide values in nested sections, unchecked."""
-    keys = setting_scopes.cluster_keys()
-    return {key: value for key, value in setting_scopes.flatten_sections(tree, "") if key in keys}
+    keys = scopes.cluster_keys()
+    return {key: value for key, value in scopes.flatten_sections(tree, "") if key in keys}
 
 
 def find_differences(local: Values, in_force: Values) -> Values:
@@ -109,7 +107,7 @@ def find_differences(local: Values, in_force: Values) -> Values:
 def find_overridden_values(explicit: Values, in_force: Values) -> Values:
     """The explicit values of a node that have no effect, not even on its own jobs."""
     differences = find_differences(explicit, in_force)
-    return {key: value for key, value in differences.items() if key not in setting_scopes.MACHINE_OVERRIDES}
+    return {key: value for key, value in differences.items() if key not in scopes.MACHINE_OVERRIDES}
 
 
 def describe_differences(local: Values, in_force: Values, owner: str) -> str:
@@ -124,14 +122,14 @@ def describe_differences(local: Values, in_force: Values, owner: str) -> str:
 
 @cache
 def _cluster_defaults() -> Values:
-    return cluster_values(setting_scopes.validate_cluster_values({}))
+    return cluster_values(scopes.validate_cluster_values({}))
 
 
 def _resolve_key(typed: str) -> str:
     key = ALIASES.get(typed, typed)
     if key in all_sections():
         raise ConfigError(f"{key} is a section; name one of its settings, which `ringrift-p2p config {key}` lists")
-    if setting_scopes.get_scope(key) is setting_scopes.SettingScope.NODE:
+    if scopes.get_scope(key) is scopes.SettingScope.NODE:
         reject_per_node_key(key)
     return key
 

@@ -14,30 +14,17 @@ from types import MappingProxyType
 from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 
+from ringrift_core.config import environment as env
+from ringrift_core.config import settings_catalog as catalog
 from ringrift_core.config.address_parsing import NODE_PORT
 from ringrift_core.config.compat.migration_report import MigrationReport
 from ringrift_core.config.compat.yaml_translation import translate_settings
-from ringrift_core.config.environment import (
-    ConfigError,
-    catch_config_error,
-    copy_environment,
-    environment_warnings,
-    format_for_message,
-    iter_env_overrides,
-    raise_collected_errors,
-)
+from ringrift_core.config.environment import ConfigError, format_for_message
 from ringrift_core.config.input_coercion import coerce_fields
 from ringrift_core.config.readers.node_env_file import EMPTY_CONF, parse_node_conf
 from ringrift_core.config.readers.strict_yaml import ConfigEntry, Plain, parse_yaml, read_yaml
 from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, GameConfigEntry, Settings
-from ringrift_core.config.settings_catalog import (
-    SettingInfo,
-    all_sections,
-    all_settings,
-    format_yaml_value,
-    get_setting,
-    unknown_setting_error,
-)
+from ringrift_core.config.settings_catalog import all_settings
 from ringrift_core.config.yaml_coercion import coerce_entry
 
 PROFILES = Path(__file__).parents[2] / "config" / "profiles"
@@ -58,14 +45,15 @@ class LoadedSettings:
         """A line with value, source and meaning for each setting at or below a path; ConfigError when there is none."""
         lines = [self._explain_setting(name) for name in all_settings() if name == path or name.startswith(f"{path}.")]
         if not lines:
-            raise unknown_setting_error(path)
+            raise catalog.unknown_setting_error(path)
         return "\n".join(lines)
 
     def _explain_setting(self, path: str) -> str:
         setting, source = all_settings()[path], self.provenance[path]
         if source != DEFAULT and setting.default:
             source = f"{source}; default {setting.default}"
-        return f"{path}: {format_yaml_value(get_setting(self.settings, path))} ({source}): {setting.meaning}"
+        value = catalog.format_yaml_value(catalog.get_setting(self.settings, path))
+        return f"{path}: {value} ({source}): {setting.meaning}"
 
 
 def load_settings(
@@ -81,7 +69,7 @@ def load_settings(
     `overrides` and `profile` come from the command line; `overrides` has dotted paths. `environment` replaces that of
     this process. `node_conf` is the file with this machine's variables, such as NODE_CONF (readers/node_env_file.py).
     """
-    variables = copy_environment() if environment is None else environment
+    variables = env.copy_environment() if environment is None else environment
     errors: list[str] = []
     cli_entries = ((path, ConfigEntry(value, COMMAND_LINE)) for path, value in (overrides or {}).items())
     from_cli = _resolve_setting_keys(cli_entries, errors)
@@ -90,20 +78,20 @@ def load_settings(
     in_file, migration = ({}, MigrationReport()) if file is None else read_settings_file(file, variables, errors)
     machine = EMPTY_CONF if node_conf is None else parse_node_conf(node_conf, errors)
     by_variable = dict(machine.settings)
-    with catch_config_error(errors):
-        by_variable |= {path: ConfigEntry(value, name) for name, path, value in iter_env_overrides(variables)}
+    with env.catch_config_error(errors):
+        by_variable |= {path: ConfigEntry(value, name) for name, path, value in env.iter_env_overrides(variables)}
     port = (in_file | by_variable | from_cli).get("node.port")
     entries = _merge_over_profile(in_file | _complete_advertised_address(by_variable, port) | from_cli, errors)
-    with catch_config_error(errors):
+    with env.catch_config_error(errors):
         settings = build_settings(entries)
-    raise_collected_errors(errors)
+    env.raise_collected_errors(errors)
     sources = {path: entries[path].source if path in entries else DEFAULT for path in all_settings()}
     reported = {*machine.migration.mapped, *machine.migration.ignored}  # systemd also puts these into the environment
     warnings = (
         *migration.warnings,
         *machine.migration.warnings,
         *machine.env_only_warnings(variables),
-        *environment_warnings({name: text for name, text in variables.items() if name not in reported}),
+        *env.environment_warnings({name: text for name, text in variables.items() if name not in reported}),
         *([FIND_WINS_IGNORED] if settings.selfplay.find_wins else []),
     )
     return LoadedSettings(settings, MappingProxyType(sources), warnings)
@@ -112,9 +100,9 @@ def load_settings(
 def read_file_with_profile(file: Path) -> tuple[dict[str, ConfigEntry], MigrationReport]:
     """The entries of a settings file over those of its profile, by path; ConfigError. Values are not validated."""
     errors: list[str] = []
-    entries, migration = read_settings_file(file, copy_environment(), errors)
+    entries, migration = read_settings_file(file, env.copy_environment(), errors)
     entries = _merge_over_profile(entries, errors)
-    raise_collected_errors(errors)
+    env.raise_collected_errors(errors)
     return entries, migration
 
 
@@ -157,7 +145,7 @@ def _flatten_entries(tree: Mapping[str, ConfigEntry], prefix: str) -> Iterator[t
     """The entries of a file by dotted path; empty sections are skipped."""
     for name, entry in tree.items():
         path = f"{prefix}{name}"
-        if path not in all_sections() or (entry.below is None and entry.value is not None):
+        if path not in catalog.all_sections() or (entry.below is None and entry.value is not None):
             yield path, entry
         else:
             yield from _flatten_entries(entry.below or {}, f"{path}.")
@@ -168,14 +156,14 @@ def _resolve_setting_keys(pairs: Iterable[tuple[str, ConfigEntry]], errors: list
     entries: dict[str, ConfigEntry] = {}
     for path, entry in pairs:
         canonical = "games" if path == CONFIGURATIONS else ALIASES.get(path, path)
-        if canonical in all_sections():
+        if canonical in catalog.all_sections():
             errors.append(f"{entry.source}: {path} is a section; put its settings under it, each as NAME: VALUE")
         elif canonical not in all_settings():
-            errors.append(f"{entry.source}: {unknown_setting_error(path)}")
+            errors.append(f"{entry.source}: {catalog.unknown_setting_error(path)}")
         elif canonical in entries:
             errors.append(f"{entry.source}: {path} is already set in {entries[canonical].source}; keep one of them")
         else:
-            with catch_config_error(errors):
+            with env.catch_config_error(errors):
                 if path == CONFIGURATIONS:
                     entries[canonical] = _configurations_to_games(entry)
                     continue
@@ -186,7 +174,7 @@ def _resolve_setting_keys(pairs: Iterable[tuple[str, ConfigEntry]], errors: list
     return entries
 
 
-def _is_null_for_default(entry: ConfigEntry, setting: SettingInfo) -> bool:
+def _is_null_for_default(entry: ConfigEntry, setting: catalog.SettingInfo) -> bool:
     """Whether a file says `null` where that is not a value. A blank may be a forgotten value, and stays an error."""
     return entry.value is None and bool(entry.written) and "null" not in setting.types and setting.default != "[]"
 
@@ -254,7 +242,7 @@ def _error_setting_path(detail: ErrorDetails) -> tuple[str, tuple[int | str, ...
     """The setting or section of an error, and for a list of records the index and the field."""
     names = [str(name) for name in detail["loc"]]
     prefixes = (".".join(names[:end]) for end in range(len(names), -1, -1))
-    path = next(prefix for prefix in prefixes if prefix in all_settings() or prefix in all_sections())
+    path = next(prefix for prefix in prefixes if prefix in all_settings() or prefix in catalog.all_sections())
     within = detail["loc"][path.count(".") + 1 :]
     return path, within[:2] if len(within) > 1 and isinstance(within[0], int) else ()
 
@@ -262,7 +250,7 @@ def _error_setting_path(detail: ErrorDetails) -> tuple[str, tuple[int | str, ...
 def _describe_error(detail: ErrorDetails, entries: Mapping[str, ConfigEntry]) -> str:
     own = str(detail["ctx"]["error"]) if detail["type"] == "value_error" else None
     reason, (path, field) = own or detail["msg"], _error_setting_path(detail)
-    if path in all_sections():
+    if path in catalog.all_sections():
         sources = dict.fromkeys(entry.source for name, entry in entries.items() if name.startswith(f"{path}."))
         return f"{', '.join(sources)}: {path}: {reason}"
     if path not in entries:  # an invalid default: the name of the current folder is not UTF-8
@@ -273,7 +261,7 @@ def _describe_error(detail: ErrorDetails, entries: Mapping[str, ConfigEntry]) ->
     if path.startswith("notify."):  # the URLs are secrets
         text = "not valid"
     elif value is None or isinstance(value, bool):
-        text = format_yaml_value(value)
+        text = catalog.format_yaml_value(value)
     else:
         text = format_for_message(list(value) if isinstance(value, tuple) else value)
     return f"{entries[path].source}: {path} is {text}; {own or f'use {all_settings()[path].allowed}'}"

@@ -8,14 +8,8 @@ from typing import Annotated, Self
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, model_validator
 from pydantic.config import JsonDict
 
-from ringrift_core.config.address_parsing import (
-    NODE_PORT,
-    parse_address,
-    parse_listen_host,
-    parse_peers,
-    parse_public_url,
-    split_list,
-)
+from ringrift_core.config import address_parsing as addresses
+from ringrift_core.config.address_parsing import NODE_PORT, parse_address, parse_listen_host
 from ringrift_core.config.environment import PORT_MAX, format_for_message
 from ringrift_core.config.field_types import File, Folder
 from ringrift_core.config.section_base import SettingsSection, parse_list
@@ -37,19 +31,19 @@ def validate_peers(value: object, info: ValidationInfo) -> object:
         return texts
     for text in texts:
         if not isinstance(text, str):
+            shown = format_for_message(text)
             raise ValueError(  # noqa: TRY004 - pydantic reports this one
-                f"{format_for_message(text)} is not an address; use HOST:PORT in quotes, for example '10.0.0.1:{NODE_PORT}'"
+                f"{shown} is not an address; use HOST:PORT in quotes, for example '10.0.0.1:{NODE_PORT}'"
             )
         if "https:" in text.lower() and info.data.get("tls_cert") is None:
-            raise ValueError(
-                f"{format_for_message(text)} needs TLS, which is off on this node; use http://, or set tls_cert and tls_key"
-            )
-    return parse_peers(texts)
+            shown = format_for_message(text)
+            raise ValueError(f"{shown} needs TLS, which is off on this node; use http://, or set tls_cert and tls_key")
+    return addresses.parse_peers(texts)
 
 
 def split_hosts(value: object) -> object:
     """Host names from a list, or from a string with commas or spaces."""
-    return split_list(value) if isinstance(value, str) else parse_list(value)
+    return addresses.split_list(value) if isinstance(value, str) else parse_list(value)
 
 
 FILE_OR_NULL: JsonDict = {"allowed": "a file or null"}
@@ -116,7 +110,7 @@ class NodeSettings(SettingsSection):
     advertise: Address | None = Field(
         default=None, description="address at which other nodes reach this one; null: determined by the node"
     )
-    public_url: Annotated[str, AfterValidator(parse_public_url)] | None = Field(
+    public_url: Annotated[str, AfterValidator(addresses.parse_public_url)] | None = Field(
         default=None,
         description="URL of a web server in front of this node; if set, local users also need a token; null: none",
         json_schema_extra={"allowed": "a URL such as https://example.org/games/, or null"},

@@ -4,6 +4,7 @@ from copy import deepcopy
 from typing import Any
 
 from ringrift_core.errors import RulesError
+from ringrift_core.game import state_vector
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.illegal_ply_reasons import explain_illegal_ply
@@ -13,16 +14,7 @@ from ringrift_core.game.record_reader import RECORD_VERSION, GameRecord, coerce_
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit, single_game_kernels
 from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
-from ringrift_core.game.state_vector import (
-    END_REASONS,
-    PHASE_NAMES,
-    GameVariant,
-    StateVector,
-    initial_state,
-    load_json_state,
-    seat_values,
-    state_to_json,
-)
+from ringrift_core.game.state_vector import GameVariant, StateVector, seat_values
 from ringrift_core.game.svg_board import render_svg
 from ringrift_core.game.text_board import render_text_board
 from ringrift_core.game.typed_ply_normalization import normalise_ply
@@ -109,7 +101,7 @@ class Game:
         if not isinstance(end, dict):
             raise RulesError("invalid game record: 'end' must be a JSON object or null")
         actual = {
-            "r": END_REASONS[self._position.fields[at.REASON]] if self.over else "truncated",
+            "r": state_vector.END_REASONS[self._position.fields[at.REASON]] if self.over else "truncated",
             "w": self._position.fields[at.WINNER] or None,
             "n": len(self._record),
             "hash": f"{self.hash():016x}",
@@ -147,9 +139,9 @@ class Game:
 
     @classmethod
     def _start_from_state(cls, board: Board, variant: GameVariant, state: dict[str, Any] | None) -> "Game":
-        vector = initial_state(board, variant)
+        vector = state_vector.initial_state(board, variant)
         if state is not None:
-            load_json_state(board, vector, state)
+            state_vector.load_json_state(board, vector, state)
             if vector[at.PHASE] != at.PLACEMENT or set(state) & {"mm", "cc", "le", "rt"}:
                 raise RulesError(
                     "invalid game state: a game can only begin at the start of a turn ('f' must be rp, without "
@@ -173,7 +165,7 @@ class Game:
     @property
     def phase(self) -> str:
         """Name of the phase, such as "ring_placement"."""
-        return PHASE_NAMES[self._position.fields[at.PHASE]]
+        return state_vector.PHASE_NAMES[self._position.fields[at.PHASE]]
 
     @property
     def over(self) -> bool:
@@ -212,7 +204,7 @@ class Game:
 
     def state(self) -> dict[str, Any]:
         """The state in the JSON format of game records."""
-        return state_to_json(self.board, self._position.state)
+        return state_vector.state_to_json(self.board, self._position.state)
 
     def hash(self) -> int:
         """62-bit hash of the state, stable across versions and machines."""
@@ -230,7 +222,7 @@ class Game:
         hands = seat_values(state, at.HAND) if is_stalemate else [0] * self.variant.players
         winner = int(state[at.WINNER])
         return GameOutcome(
-            reason=END_REASONS[state[at.REASON]],
+            reason=state_vector.END_REASONS[state[at.REASON]],
             winner=winner,
             winner_agent=int(state[at.AGENT + winner]),
             ranks=[int(rank) for rank in ranks],

@@ -66,20 +66,17 @@ def describe_gains(text: str, territory: int, eliminated: int) -> str:
     gains = []
     if letter in {"M", "C", "K"}:
         if territory:
-            gains.append(
-                f"{_format_counted_noun(territory, 'marker')} on the way {_conjugate_become(territory)} territory"
-            )
+            markers = _format_counted_noun(territory, "marker")
+            gains.append(f"{markers} on the way {_conjugate_become(territory)} territory")
         if eliminated:
             gains.append("landing on a marker eliminates the top ring, which scores for the mover")
     elif letter == "T":
         if border := territory - len(rest.split()):
-            gains.append(
-                f"{_format_counted_noun(border, 'marker')} around it {_conjugate_become(border)} territory too"
-            )
+            markers = _format_counted_noun(border, "marker")
+            gains.append(f"{markers} around it {_conjugate_become(border)} territory too")
         if eliminated:
-            gains.append(
-                f"{_format_counted_noun(eliminated, 'ring')} in it {'is' if eliminated == 1 else 'are'} eliminated"
-            )
+            rings = _format_counted_noun(eliminated, "ring")
+            gains.append(f"{rings} in it {'is' if eliminated == 1 else 'are'} eliminated")
     return "".join(f"; {it}" for it in gains)
 
 
@@ -172,7 +169,8 @@ def _describe_slide(ply: _ParsedPly) -> str:
 
 def _describe_cap(ply: _ParsedPly) -> str:
     rings = ply.rings_on_cell(0)
-    return f"the cap of the stack on {ply.names[0]} ({_format_counted_noun(len(rings) - len(rings.rstrip(rings[-1])), 'ring')})"
+    cap = len(rings) - len(rings.rstrip(rings[-1]))
+    return f"the cap of the stack on {ply.names[0]} ({_format_counted_noun(cap, 'ring')})"
 
 
 _DESCRIBERS: dict[str, Callable[[_ParsedPly], str]] = {

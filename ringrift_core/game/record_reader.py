@@ -13,15 +13,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from ringrift_core import incompatible_data_detection as detection
 from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.incompatible_data_detection import (
-    GAMES,
-    format_rejection_message,
-    is_original_game,
-    reject_original_data,
-)
 from ringrift_core.text_normalization import normalize_keyword
 
 GameRecord = dict[str, Any]
@@ -39,10 +34,10 @@ def read_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
     A file with one game per line is read line by line, so it may have any length. From the first line that is not a
     game, the rest is read at once: it may have games on several lines, lists of games or another encoding than UTF-8.
     """
-    reject_original_data([path])
+    detection.reject_original_data([path])
     for number, record in _iter_file_records(path):
-        if is_original_game(record):  # in a layout or an encoding that only parsing reveals
-            raise StorageError(format_rejection_message(path, GAMES))
+        if detection.is_original_game(record):  # in a layout or an encoding that only parsing reveals
+            raise StorageError(detection.format_rejection_message(path, detection.GAMES))
         yield number, record
 
 

@@ -73,17 +73,17 @@ def layout_board(board: Board) -> tuple[BoardLayout, float, float]:
 
 def render_svg(game: GameView, *, targets: bool) -> str:
     """The whole picture as one SVG document."""
-    board = game.board
+    board, title = game.board, _format_status_title(game)
     view, board_width, board_height = layout_board(board)
     width = board_width + 2 * MARGIN_PX + PANEL_PX
     panel_height = 96.0 * game.variant.players + 40
     height = HEADER_PX + max(board_height + 2 * MARGIN_PX, panel_height + MARGIN_PX)
     parts = [
         f"<svg xmlns='http://www.w3.org/2000/svg' width='{width:.0f}' height='{height:.0f}' "
-        f"viewBox='0 0 {width:.0f} {height:.0f}' role='img' aria-label='{_format_status_title(game)}' {FONT}>",
+        f"viewBox='0 0 {width:.0f} {height:.0f}' role='img' aria-label='{title}' {FONT}>",
         _svg_defs(),
         f"<rect width='100%' height='100%' fill='{PAPER}'/>",
-        f"<text x='{MARGIN_PX}' y='36' font-size='20' font-weight='650' fill='{INK}'>{_format_status_title(game)}</text>",
+        f"<text x='{MARGIN_PX}' y='36' font-size='20' font-weight='650' fill='{INK}'>{title}</text>",
         f"<text x='{MARGIN_PX}' y='57' font-size='13' fill='{FAINT}'>{_format_turn_subtitle(game)}</text>",
         *_draw_cells(game, view),
         *_draw_coordinates(view),

@@ -23,14 +23,8 @@ from pydantic import BaseModel
 from ringrift_core.config.environment import disable_openmp_spinning
 from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
+from ringrift_core.play import http_api_models as api
 from ringrift_core.play.game_list_filter import GamesQuery
-from ringrift_core.play.http_api_models import (
-    GameRecording,
-    GamesResponse,
-    LiveGamesResponse,
-    PlayEndResponse,
-    SeatInfo,
-)
 from ringrift_core.play.lesson_attempt import replay_lesson_attempt
 from ringrift_core.play.lessons import find_lesson
 from ringrift_core.play.match_deciding_positions import find_decisive_positions, find_gauntlet_match
@@ -93,15 +87,15 @@ class PlayRequestHandler:
 
     # ---- recorded games ----
 
-    def do_games(self, after: list[Any] | None, **fields: Any) -> GamesResponse:  # noqa: ANN401 - of GamesQuery
+    def do_games(self, after: list[Any] | None, **fields: Any) -> api.GamesResponse:  # noqa: ANN401 - of GamesQuery
         """A page of games."""
         return self._archive.list_games(GamesQuery(after=None if after is None else (after[0], after[1]), **fields))
 
-    def do_live(self) -> LiveGamesResponse:
+    def do_live(self) -> api.LiveGamesResponse:
         """The games that jobs play now."""
-        return LiveGamesResponse(games=self._archive.list_live_games())
+        return api.LiveGamesResponse(games=self._archive.list_live_games())
 
-    def do_game(self, game: str, first: int) -> GameRecording:
+    def do_game(self, game: str, first: int) -> api.GameRecording:
         """One game, with its plies from `first` on."""
         return self._archive.get_recording(game, first)
 
@@ -118,7 +112,7 @@ class PlayRequestHandler:
 
     def do_begin(self, game: str, agents: list[dict[str, Any]], plies: list[str], hints_by: str) -> BaseModel:
         """Start a play session."""
-        participants = [SessionPlayer(it["who"], SeatInfo.model_validate(it["row"])) for it in agents]
+        participants = [SessionPlayer(it["who"], api.SeatInfo.model_validate(it["row"])) for it in agents]
         return self.sessions.start_game(game, participants, plies, hints_by)
 
     def do_state(self, table: str, first: int) -> BaseModel:
@@ -151,7 +145,7 @@ class PlayRequestHandler:
 
     def do_end(self, table: str) -> BaseModel:
         """End a game."""
-        return PlayEndResponse(ended=self.sessions.discard_session(table))
+        return api.PlayEndResponse(ended=self.sessions.discard_session(table))
 
     # ---- learning ----
 

@@ -14,18 +14,10 @@ from ringrift_core.game.legal_ply_notation import Position, format_ply, iter_leg
 from ringrift_core.game.ply_descriptions import PASSES, describe_gains, describe_ply, describe_victory
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import StateVector, rings_at, seat_values
-from ringrift_core.play.http_api_models import (
-    RESIGNED,
-    BoardShape,
-    GameLimits,
-    Phase,
-    PlyDetails,
-    SearchedPly,
-    SeatScore,
-)
+from ringrift_core.play import http_api_models as api
 from ringrift_core.play.recorded_game_file import SearchSummary
 
-PHASES: Mapping[str, Phase] = {
+PHASES: Mapping[str, api.Phase] = {
     "ring_placement": "place",
     "movement": "move",
     "capture": "capture",
@@ -54,7 +46,7 @@ class GameReplay:
             self.game = Game(start.board, start.variant, start.row, None)
         else:
             self.game = Game.start(start, swap=swap)
-        self.plies: list[PlyDetails] = []
+        self.plies: list[api.PlyDetails] = []
         self.choices: list[UnforcedDecision] = []
         self._state = self.game.row  # before the unfinished ply
         self._findings: SearchSummary | None = None  # of its first decision
@@ -78,7 +70,7 @@ class GameReplay:
         if self._is_mid_ply:
             return
         text, found, before = game.plies[-1], self._findings, self._state
-        ply = PlyDetails(
+        ply = api.PlyDetails(
             seat=seat,
             phase=PHASES[phase],
             turn=turn,
@@ -159,7 +151,7 @@ def narrate_ply(board: Board, text: str, before: StateVector, after: StateVector
     return describe_ply(board, before, text) + describe_gains(text, *score_gains(int(before[at.PLAYER]), before, after))
 
 
-def describe_planned_turn(start: Game, line: Iterable[int]) -> list[PlyDetails]:
+def describe_planned_turn(start: Game, line: Iterable[int]) -> list[api.PlyDetails]:
     """The plies of this turn that do something, as far as the principal variation `line` shows them."""
     replay = GameReplay(start)
     for action_id in line:
@@ -174,7 +166,7 @@ def describe_planned_turn(start: Game, line: Iterable[int]) -> list[PlyDetails]:
     return [first, *(ply for ply in rest if ply.text not in PASSES)]
 
 
-def narrate_plies(plies: Iterable[PlyDetails]) -> str:
+def narrate_plies(plies: Iterable[api.PlyDetails]) -> str:
     """What some plies of one player do, to follow the name of the player."""
     return ", then ".join(ply.says for ply in plies)
 
@@ -185,17 +177,17 @@ def score_gains(seat: int, before: StateVector, after: StateVector) -> tuple[int
     return territory, eliminated
 
 
-def seat_scores(state: StateVector) -> tuple[SeatScore, ...]:
+def seat_scores(state: StateVector) -> tuple[api.SeatScore, ...]:
     """The counts of all seats."""
     columns = (seat_values(state, block) for block in (at.ELIMINATED, at.TERRITORY, at.HAND))
-    return tuple(SeatScore(eliminated=e, territory=t, hand=h) for e, t, h in zip(*columns, strict=True))
+    return tuple(api.SeatScore(eliminated=e, territory=t, hand=h) for e, t, h in zip(*columns, strict=True))
 
 
-def most_visited_plies(position: Position, findings: SearchSummary) -> tuple[SearchedPly, ...]:
+def most_visited_plies(position: Position, findings: SearchSummary) -> tuple[api.SearchedPly, ...]:
     """The plies that a search visited in a position, most visits first."""
     texts = (decision_to_ply_text(position, id_) for id_, _, _ in findings.top)
     return tuple(
-        SearchedPly(text=text, cells=parse_ply_cells(position.board, text), prior=prior, visits=visits)
+        api.SearchedPly(text=text, cells=parse_ply_cells(position.board, text), prior=prior, visits=visits)
         for text, (_, prior, visits) in zip(texts, findings.top, strict=True)
     )
 
@@ -220,21 +212,21 @@ def parse_ply_cells(board: Board, text: str) -> tuple[int, ...]:
 
 def describe_ending(game: Game, reason: str | None) -> str:
     """How a game was won, to follow the winner's name; `reason` is the recorded one."""
-    return "by resignation" if reason == RESIGNED else describe_victory(game)
+    return "by resignation" if reason == api.RESIGNED else describe_victory(game)
 
 
 @cache
-def build_board_shape(board: Board) -> BoardShape:
+def build_board_shape(board: Board) -> api.BoardShape:
     """The cells of a board."""
-    return BoardShape(
+    return api.BoardShape(
         shape="hexagonal" if board.shape.hexagonal else "square", cells=board.cells, names=board.cell_text
     )
 
 
-def game_rule_thresholds(game: Game) -> GameLimits:
+def game_rule_thresholds(game: Game) -> api.GameLimits:
     """What a seat begins with and what it needs to win."""
     board, players = game.board, game.variant.players
-    return GameLimits(
+    return api.GameLimits(
         rings=board.shape.rings_per_player,
         eliminated=board.rings_to_win(players),
         territory=board.territory_to_win(players),

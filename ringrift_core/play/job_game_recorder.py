@@ -11,15 +11,8 @@ from time import monotonic
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.play import recorded_game_file
 from ringrift_core.play.http_api_models import GameKind, SeatInfo
-from ringrift_core.play.recorded_game_file import (
-    GAME_FORMAT,
-    LIVE,
-    game_file_path,
-    new_game_id,
-    prune_oldest_games,
-    write_game,
-)
 from ringrift_core.search.batched_search_base import RootSummary
 
 WRITE_INTERVAL_S = 1.0  # between two writes of the game that is played
@@ -48,7 +41,7 @@ class GameRecorder:
 
     def begin(self, players: Sequence[int], choices: Sequence[int]) -> None:
         """Start another game; `players` are by agent, `choices` grows with every decision that is not forced."""
-        self._id = new_game_id()
+        self._id = recorded_game_file.new_game_id()
         self._agents = [self.players[number].model_dump() for number in players]
         self._choices = choices
         self._searches = {}
@@ -65,10 +58,10 @@ class GameRecorder:
         """Save the game, which has ended; `winner` is an agent."""
         end = {"winner": winner, "reason": reason, "plies": plies}
         self._write_live_file(end)
-        path = game_file_path(self._folder, self._kind, self._game, self._id)
+        path = recorded_game_file.game_file_path(self._folder, self._kind, self._game, self._id)
         with suppress(StorageError):
-            write_game(path, self._to_dict(end))
-            prune_oldest_games(path.parent, self._bytes_max)
+            recorded_game_file.write_game(path, self._to_dict(end))
+            recorded_game_file.prune_oldest_games(path.parent, self._bytes_max)
 
     def close(self) -> None:
         """Remove the file of the game in progress, because the job is ending."""
@@ -78,16 +71,16 @@ class GameRecorder:
             self._live_path = None
 
     def _write_live_file(self, end: dict[str, object] | None) -> None:
-        path = game_file_path(self._folder, LIVE, self._game, self._id)
+        path = recorded_game_file.game_file_path(self._folder, recorded_game_file.LIVE, self._game, self._id)
         with suppress(StorageError):
-            write_game(path, self._to_dict(end))
+            recorded_game_file.write_game(path, self._to_dict(end))
         if self._live_path != path:
             self.close()
             self._live_path = path
 
     def _to_dict(self, end: dict[str, object] | None) -> dict[str, object]:
         return {
-            "form": GAME_FORMAT,
+            "form": recorded_game_file.GAME_FORMAT,
             "config_key": self._game,
             "rules_digest": RULES_DIGEST,
             "kind": self._kind,

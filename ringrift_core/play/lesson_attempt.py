@@ -8,13 +8,7 @@ from ringrift_core.errors import PreconditionError
 from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.state_vector import initial_state
-from ringrift_core.play.annotated_replay import (
-    GameReplay,
-    build_board_shape,
-    changed_cells,
-    game_rule_thresholds,
-    seat_scores,
-)
+from ringrift_core.play import annotated_replay
 from ringrift_core.play.http_api_models import LessonState, LessonVerdict
 from ringrift_core.play.lessons import GAME, Lesson
 from ringrift_core.play.play_sessions import build_legal_ply
@@ -29,7 +23,7 @@ class LessonAttempt:
             game.play(text)
         game.advance()
         self.lesson = lesson
-        self.replay = GameReplay(game)
+        self.replay = annotated_replay.GameReplay(game)
         self.verdict: LessonVerdict = "open"
         self._tasks_done = 0
 
@@ -73,10 +67,10 @@ def replay_lesson_attempt(lesson: Lesson, plies: Sequence[str]) -> LessonState:
     board, state = game.board, game.row
     legal = game.legal_plies() if attempt.verdict == "open" else []
     return LessonState(
-        board=build_board_shape(board),
-        limits=game_rule_thresholds(game),
-        cells=changed_cells(board, initial_state(board, game.variant), state),
-        standing=seat_scores(state),
+        board=annotated_replay.build_board_shape(board),
+        limits=annotated_replay.game_rule_thresholds(game),
+        cells=annotated_replay.changed_cells(board, initial_state(board, game.variant), state),
+        standing=annotated_replay.seat_scores(state),
         plies=tuple(attempt.replay.plies),
         verdict=attempt.verdict,
         says=attempt.feedback_text,

@@ -10,13 +10,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, read_gauntlet
 from ringrift_core.evaluation.matches.match_file_format import StoredGame, StoredMatch, read_match
 from ringrift_core.game.ply_descriptions import describe_ply
+from ringrift_core.play import http_api_models as api
 from ringrift_core.play.annotated_replay import GameReplay, parse_ply_cells
-from ringrift_core.play.http_api_models import (
-    DecisivePosition,
-    DecisivePositionsResponse,
-    NetMoveChoice,
-    short_player_name,
-)
 
 POSITIONS_MAX = 3
 NEW = 0  # the player that a gauntlet tests
@@ -45,12 +40,12 @@ def find_gauntlet_match(results: Path, new: str, old: str) -> Path | None:
     return max(matches)[1] if matches else None
 
 
-def find_decisive_positions(path: Path) -> DecisivePositionsResponse:
+def find_decisive_positions(path: Path) -> api.DecisivePositionsResponse:
     """The positions of a stored match, those late in a game first, because openings decide least."""
     match = read_match(path)
     decisive = (split for split in sorted(iter_divergences(match), reverse=True) if _is_decisive(match, split))
     positions = (_describe_divergence(path.stem, match, split) for split in islice(decisive, POSITIONS_MAX))
-    return DecisivePositionsResponse(positions=tuple(positions))
+    return api.DecisivePositionsResponse(positions=tuple(positions))
 
 
 def iter_divergences(match: StoredMatch) -> Iterator[GameDivergence]:
@@ -79,20 +74,20 @@ def agent_to_match_player(game: StoredGame, agent: int, players: int) -> int:
     return (agent - 1 + game.rotation) % players
 
 
-def _describe_divergence(stem: str, match: StoredMatch, split: GameDivergence) -> DecisivePosition:
+def _describe_divergence(stem: str, match: StoredMatch, split: GameDivergence) -> api.DecisivePosition:
     games = match.games
     new, old = (_replay_ply_at(match, games[number].decisions, split.at) for number in (split.won, split.lost))
     players = NEW, agent_to_match_player(games[split.lost], old.agent, match.players)
-    names = [short_player_name(match.agents[player].name) for player in players]
+    names = [api.short_player_name(match.agents[player].name) for player in players]
     game_id, says = f"{stem}.{split.won}", f"{names[0]} {new.says} and wins. {names[1]} {old.says} and loses."
-    return DecisivePosition(id=game_id, ply=new.ply, seat=new.seat, new=new.choice, old=old.choice, says=says)
+    return api.DecisivePosition(id=game_id, ply=new.ply, seat=new.seat, new=new.choice, old=old.choice, says=says)
 
 
 class _ReplayedPly(NamedTuple):
     agent: int
     seat: int
     ply: int
-    choice: NetMoveChoice
+    choice: api.NetMoveChoice
     says: str
 
 
@@ -104,5 +99,5 @@ def _replay_ply_at(match: StoredMatch, decisions: Sequence[int], at: int) -> _Re
     seat, agent = game.player, game.agent_of_seat[game.player - 1]
     replay.replay_decisions(decisions[at:], {}, complete=True, plies=number + 1)
     text = replay.plies[number].text
-    choice = NetMoveChoice(text=text, cells=parse_ply_cells(replay.board, text), values=None)
+    choice = api.NetMoveChoice(text=text, cells=parse_ply_cells(replay.board, text), values=None)
     return _ReplayedPly(agent, seat, number, choice, describe_ply(replay.board, state, text))

@@ -16,29 +16,16 @@ from ringrift_core.game import Board
 from ringrift_core.game.ply_descriptions import describe_ply, turn_prompt
 from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
 from ringrift_core.game.state_vector import StateVector
-from ringrift_core.play import http_api_models
-from ringrift_core.play.annotated_replay import (
-    PHASES,
-    GameReplay,
-    build_board_shape,
-    describe_ending,
-    game_rule_thresholds,
-    parse_ply_cells,
-    seat_scores,
-)
+from ringrift_core.play import annotated_replay
+from ringrift_core.play import http_api_models as api
+from ringrift_core.play import recorded_game_file as game_file
+from ringrift_core.play.annotated_replay import GameReplay, seat_scores
 from ringrift_core.play.move_search_engine import PlayEngine, PositionSnapshot, compute_hint
-from ringrift_core.play.recorded_game_file import (
-    GAME_FORMAT,
-    game_file_path,
-    new_game_id,
-    prune_oldest_games,
-    write_game,
-)
 
 SESSIONS_MAX = 32
 IDLE_TIMEOUT_S = 1800.0  # without a request after which a game may be ended for a new one
 PERSON = "person"
-PLY_KINDS: dict[str, http_api_models.PlyKind] = {
+PLY_KINDS: dict[str, api.PlyKind] = {
     "P": "place",
     "SW": "swap",
     "M": "move",
@@ -67,7 +54,7 @@ class SessionPlayer(NamedTuple):
     """Who plays for an agent."""
 
     who: str  # PERSON, a built-in player, or the path of a net
-    info: http_api_models.SeatInfo
+    info: api.SeatInfo
 
 
 @dataclass(slots=True)
@@ -82,7 +69,7 @@ class PlaySession:
     chosen: list[int] = field(default_factory=list)  # numbers of the plies that people have chosen
     changes: int = 0  # number of changes to the game so far
     error: str = ""  # why a computer player cannot continue
-    saved: http_api_models.GameRow | None = None
+    saved: api.GameRow | None = None
     resigned: int | None = None  # the seat that gave up
 
     @property
@@ -93,7 +80,7 @@ class PlaySession:
             return None if (outcome := game.outcome) is None else (outcome.winner, outcome.reason)
         counts = {seat: (it.territory, it.eliminated) for seat, it in enumerate(seat_scores(game.row), 1)}
         del counts[self.resigned]
-        return max(counts, key=counts.__getitem__), http_api_models.RESIGNED
+        return max(counts, key=counts.__getitem__), api.RESIGNED
 
     @property
     def player_to_move(self) -> SessionPlayer:
@@ -135,7 +122,7 @@ class PlaySessions:
 
     def start_game(
         self, game: str, agents: Sequence[SessionPlayer], plies: Sequence[str], hints_by: str
-    ) -> http_api_models.PlayState:
+    ) -> api.PlayState:
         """Start a game, after the given plies if it continues a recorded one; `agents` by seat in the position then."""
         replay = GameReplay(game)
         if len(agents) != replay.game.variant.players:
@@ -147,16 +134,16 @@ class PlaySessions:
         agents = [agents[seats.index(agent)] for agent in sorted(seats)]
         with self._lock:
             self._evict_idle_if_full()
-            session = PlaySession(new_game_id(), replay, agents, hints_by, self._wall())
+            session = PlaySession(game_file.new_game_id(), replay, agents, hints_by, self._wall())
             self._sessions[session.id] = session
             return self._queue_move_and_get_state(session, 0)
 
-    def state(self, session_id: str, first: int) -> http_api_models.PlayState:
+    def state(self, session_id: str, first: int) -> api.PlayState:
         """The game now, with its plies from `first` on."""
         with self._lock:
             return self._build_play_state(self._get_session(session_id), first)
 
-    def play(self, session_id: str, text: str) -> http_api_models.PlayState:
+    def play(self, session_id: str, text: str) -> api.PlayState:
         """Play a person's ply, and the forced ones after it."""
         with self._lock:
             session = self._require_human_turn(session_id)
@@ -166,7 +153,7 @@ class PlaySessions:
             session.chosen.append(number)
             return self._queue_move_and_get_state(session, number)
 
-    def undo_last_choice(self, session_id: str) -> http_api_models.PlayState:
+    def undo_last_choice(self, session_id: str) -> api.PlayState:
         """Undo a person's last choice in this turn, and everything that followed."""
         with self._lock:
             session = self._get_session(session_id)
@@ -176,7 +163,7 @@ class PlaySessions:
             session.replay.rewind_to_ply(number)
             return self._queue_move_and_get_state(session, number)
 
-    def undo_last_turn(self, session_id: str) -> http_api_models.PlayState:
+    def undo_last_turn(self, session_id: str) -> api.PlayState:
         """Undo all choices of the latest turn in which a person made one, and everything that followed."""
         with self._lock:
             session = self._get_session(session_id)
@@ -188,33 +175,33 @@ class PlaySessions:
             session.replay.rewind_to_ply(number)
             return self._queue_move_and_get_state(session, number)
 
-    def resign(self, session_id: str) -> http_api_models.PlayState:
+    def resign(self, session_id: str) -> api.PlayState:
         """End the game as a loss for the person to move."""
         with self._lock:
             session = self._require_human_turn(session_id)
             session.resigned = session.replay.game.player
             return self._queue_move_and_get_state(session, len(session.replay.plies))
 
-    def hint(self, session_id: str) -> http_api_models.HintResponse:
+    def hint(self, session_id: str) -> api.HintResponse:
         """What a search finds in the present position."""
         with self._lock:
             session = self._require_human_turn(session_id)
             game = GameReplay(session.replay.game).game
         return compute_hint(game, self._engine, session.hints_by)
 
-    def save_finished_game(self, session_id: str) -> http_api_models.GameRow:
+    def save_finished_game(self, session_id: str) -> api.GameRow:
         """Save a finished game among the recorded ones; once saved, it stays the same one."""
         with self._lock:
             session = self._get_session(session_id)
             if session.result is None:
                 raise GameStateError("only finished games can be saved")
             if session.saved is None:
-                name = new_game_id()
-                path = game_file_path(self._folder, PERSON, str(session.replay.game.config_key), name)
-                write_game(path, session_to_game_file(session))
-                prune_oldest_games(path.parent, self._bytes_max)
+                name = game_file.new_game_id()
+                path = game_file.game_file_path(self._folder, PERSON, str(session.replay.game.config_key), name)
+                game_file.write_game(path, session_to_game_file(session))
+                game_file.prune_oldest_games(path.parent, self._bytes_max)
                 meta = self._build_metadata(session).model_copy(update={"id": f"{name}~{self._node}"})
-                session.saved = http_api_models.GameRow(**dict(meta), plies=len(session.replay.plies))
+                session.saved = api.GameRow(**dict(meta), plies=len(session.replay.plies))
             return session.saved
 
     def discard_session(self, session_id: str) -> bool:
@@ -274,7 +261,7 @@ class PlaySessions:
             raise PlayBusyError(f"this node has reached its limit of {SESSIONS_MAX} games; use another node")
         del self._sessions[oldest.id]
 
-    def _queue_move_and_get_state(self, session: PlaySession, first: int) -> http_api_models.PlayState:
+    def _queue_move_and_get_state(self, session: PlaySession, first: int) -> api.PlayState:
         self._queue_computer_move(session)
         return self._build_play_state(session, first)
 
@@ -283,22 +270,22 @@ class PlaySessions:
         if session.is_computer_turn:
             self._waiting.put(session)
 
-    def _build_play_state(self, session: PlaySession, first: int) -> http_api_models.PlayState:
+    def _build_play_state(self, session: PlaySession, first: int) -> api.PlayState:
         game = session.replay.game
         is_thinking = session.is_computer_turn
         end = session.result
         legal = [] if end or is_thinking else game.legal_plies()
         state = game.row
-        return http_api_models.PlayState(
+        return api.PlayState(
             **dict(self._build_metadata(session)),
-            board=build_board_shape(game.board),
-            limits=game_rule_thresholds(game),
-            ending=describe_ending(game, end and end[1]),
+            board=annotated_replay.build_board_shape(game.board),
+            limits=annotated_replay.game_rule_thresholds(game),
+            ending=annotated_replay.describe_ending(game, end and end[1]),
             start={},
             plies=tuple(session.replay.plies[first:]),
             to_move=None if end else game.player,
             thinking=is_thinking,
-            phase=PHASES[game.phase],
+            phase=annotated_replay.PHASES[game.phase],
             asks=f"{session.player_to_move.info.name} is thinking." if is_thinking else turn_prompt(game, legal),
             legal=tuple(build_legal_ply(game.board, state, text) for text in legal),
             may_undo=session.may_undo,
@@ -306,10 +293,10 @@ class PlaySessions:
             changes=session.changes,
         )
 
-    def _build_metadata(self, session: PlaySession) -> http_api_models.GameMetadata:
+    def _build_metadata(self, session: PlaySession) -> api.GameMetadata:
         game = session.replay.game
         winner, reason = session.result or (None, None)
-        return http_api_models.GameMetadata(
+        return api.GameMetadata(
             id=session.id,
             game=str(game.config_key),
             kind="person",
@@ -329,7 +316,7 @@ def session_to_game_file(session: PlaySession) -> dict[str, object]:
     replay, (winner, reason) = session.replay, session.result
     findings = {number: it.findings.model_dump() for number, it in enumerate(replay.choices) if it.findings is not None}
     return {
-        "form": GAME_FORMAT,
+        "form": game_file.GAME_FORMAT,
         "config_key": str(replay.game.config_key),
         "rules_digest": RULES_DIGEST,
         "kind": PERSON,
@@ -340,9 +327,9 @@ def session_to_game_file(session: PlaySession) -> dict[str, object]:
     }
 
 
-def build_legal_ply(board: Board, state: StateVector, text: str) -> http_api_models.LegalPly:
+def build_legal_ply(board: Board, state: StateVector, text: str) -> api.LegalPly:
     """A legal ply with its cells by what they are for."""
-    cells = parse_ply_cells(board, text)
+    cells = annotated_replay.parse_ply_cells(board, text)
     kind = PLY_KINDS.get(text.partition(" ")[0], "pass")
     fields: dict[str, object] = {"from": None, "over": None, "to": None, "cells": ()}
     match kind:
@@ -359,4 +346,4 @@ def build_legal_ply(board: Board, state: StateVector, text: str) -> http_api_mod
         case "line" | "region":
             fields["cells"] = cells
     says = describe_ply(board, state, text)
-    return http_api_models.LegalPly.model_validate({"text": text, "says": says, "kind": kind, **fields})
+    return api.LegalPly.model_validate({"text": text, "says": says, "kind": kind, **fields})

@@ -9,14 +9,8 @@ from collections.abc import Iterable, Sequence
 
 from ringrift_core.game import Game
 from ringrift_core.game.ply_descriptions import turn_prompt
+from ringrift_core.play import game_review as review
 from ringrift_core.play.annotated_replay import GameReplay, describe_planned_turn, narrate_plies
-from ringrift_core.play.game_review import (
-    ProgressCallback,
-    UnforcedPly,
-    estimate_win_chances,
-    game_after_plies,
-    list_unforced_plies,
-)
 from ringrift_core.play.http_api_models import Difficulty, Puzzle, PuzzleOption, PuzzlesResponse
 from ringrift_core.play.move_search_engine import PlayEngine, PositionAnalysis, PositionSnapshot
 from ringrift_core.play.play_sessions import build_legal_ply
@@ -33,10 +27,11 @@ HARD_PRIOR = 0.1
 
 
 def find_puzzles(
-    key: str, plies: Sequence[str], engine: PlayEngine, report: ProgressCallback, sims: int = SIMS
+    key: str, plies: Sequence[str], engine: PlayEngine, report: review.ProgressCallback, sims: int = SIMS
 ) -> PuzzlesResponse:
     """The puzzles of a game; RulesError if a ply is not legal."""
-    choices = [it for it in list_unforced_plies(key, plies)[0] if _is_puzzle_candidate(it.before)][-POSITIONS_MAX:]
+    unforced, _ = review.list_unforced_plies(key, plies)
+    choices = [it for it in unforced if _is_puzzle_candidate(it.before)][-POSITIONS_MAX:]
     analyses = engine.analyse([PositionSnapshot.from_game(it.before) for it in choices], sims // 2)
     pairs = zip(choices, analyses, strict=True)
     promising = [pair for pair in pairs if _has_single_winning_ply(pair[1].chances.values(), 0.1)]
@@ -60,7 +55,7 @@ def find_puzzles(
 def win_chance_by_ply(game: Game, engine: PlayEngine, sims: int) -> dict[str, float]:
     """The chance of the player to move after each legal ply."""
     legal, agent = game.legal_plies(), PositionSnapshot.from_game(game).agent_to_move
-    values = estimate_win_chances([game_after_plies(game, [text]) for text in legal], engine, sims)
+    values = review.estimate_win_chances([review.game_after_plies(game, [text]) for text in legal], engine, sims)
     return {text: it[agent - 1] for text, it in zip(legal, values, strict=True)}
 
 
@@ -77,10 +72,10 @@ def _has_single_winning_ply(chances: Iterable[float], slack: float = 0.0) -> boo
 
 
 def _build_puzzle(
-    played: UnforcedPly, chances: dict[str, float], first: PositionAnalysis, engine: PlayEngine, sims: int
+    played: review.UnforcedPly, chances: dict[str, float], first: PositionAnalysis, engine: PlayEngine, sims: int
 ) -> Puzzle:
     game, solution = played.before, max(chances, key=chances.__getitem__)
-    (decision,), solved = game.ids_of(solution), game_after_plies(game, [solution])
+    (decision,), solved = game.ids_of(solution), review.game_after_plies(game, [solution])
     line = [] if solved.over else next(engine.analyse([PositionSnapshot.from_game(solved)], sims)).line
     return Puzzle(
         ply=played.number,

@@ -17,18 +17,10 @@ from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.evaluation.matches.match_file_format import MatchAgent, StoredMatch, read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.state_vector import END_REASONS
+from ringrift_core.play import http_api_models as api
 from ringrift_core.play.annotated_replay import GameReplay, build_board_shape, describe_ending, game_rule_thresholds
 from ringrift_core.play.game_list_filter import GamesQuery, matches_query
-from ringrift_core.play.http_api_models import (
-    RESIGNED,
-    GameMetadata,
-    GameRecording,
-    GameRow,
-    GamesResponse,
-    SeatInfo,
-    format_cursor,
-    paginate_games,
-)
+from ringrift_core.play.http_api_models import GameMetadata, GameRow
 from ringrift_core.play.recorded_game_file import KINDS, LIVE, SUFFIX, GameFile, SearchSummary, read_game
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard_io import Shard, read_shard
@@ -77,7 +69,7 @@ class GameArchive:
 
     # ---- lists ----
 
-    def list_games(self, query: GamesQuery) -> GamesResponse:
+    def list_games(self, query: GamesQuery) -> api.GamesResponse:
         """A page of games, newest first; it is short if FILES_READ_MAX files had too few."""
         rows: list[GameRow] = []
         end, unread = "", FILES_READ_MAX
@@ -85,11 +77,11 @@ class GameArchive:
             if query.after is not None and source.at > query.after[0]:
                 continue
             if unread == 0 or (len(rows) > query.limit and source.at < rows[-1].at):
-                end = format_cursor(source.at, "")
+                end = api.format_cursor(source.at, "")
                 break
             unread -= source.path not in self._row_cache
             rows += self._list_matching_games(source, query)
-        return paginate_games(rows, end, query.limit)
+        return api.paginate_games(rows, end, query.limit)
 
     def list_live_games(self) -> tuple[GameRow, ...]:
         """The games that jobs of this node play now, with their plies so far."""
@@ -191,10 +183,10 @@ class GameArchive:
             return self._replay_from_shard(path, first + number)
         raise MissingGameError(f"the game {game_id}", stem=stem)
 
-    def get_recording(self, game_id: str, first: int = 0) -> GameRecording:
+    def get_recording(self, game_id: str, first: int = 0) -> api.GameRecording:
         """A game with its plies from `first` on; errors as `replay_game`."""
         meta, replay = self.replay_game(game_id)
-        return GameRecording(
+        return api.GameRecording(
             **dict(meta),
             board=build_board_shape(replay.board),
             limits=game_rule_thresholds(replay.game),
@@ -337,17 +329,19 @@ def build_game_list_entry(meta: GameMetadata, replay: GameReplay) -> GameRow:
     return GameRow(**dict(meta), plies=len(replay.plies))
 
 
-def agent_seat_info(agent: MatchAgent) -> SeatInfo:
+def agent_seat_info(agent: MatchAgent) -> api.SeatInfo:
     """An agent of a match."""
-    return SeatInfo(name=agent.name, sha256=agent.sha256, version=agent.version, sims=agent.sims, search=agent.search)
+    return api.SeatInfo(
+        name=agent.name, sha256=agent.sha256, version=agent.version, sims=agent.sims, search=agent.search
+    )
 
 
-def _shard_seat_infos(manifest: ShardManifest, players: list[int]) -> tuple[SeatInfo, ...]:
+def _shard_seat_infos(manifest: ShardManifest, players: list[int]) -> tuple[api.SeatInfo, ...]:
     sims, search = manifest.header.search.get("sims"), manifest.header.search.get("search_version")
     table = manifest.header.players
     versions = [NET.fullmatch(player.name) for player in table]
     return tuple(
-        SeatInfo(
+        api.SeatInfo(
             name=table[it].name,
             sha256=table[it].sha256,
             search=search if isinstance(search, int) else 1,
@@ -385,7 +379,7 @@ def _verify_replay(meta: GameMetadata, replay: GameReplay, plies: int | None) ->
     """The metadata, updated from the replay; StorageError if the game ends otherwise than recorded."""
     outcome, agents = replay.game.outcome, replay.game.agent_of_seat
     winner, reason = (None, None) if outcome is None else (outcome.winner_agent, outcome.reason)
-    if outcome is None and meta.reason == RESIGNED:
+    if outcome is None and meta.reason == api.RESIGNED:
         winner, reason = meta.winner, meta.reason
     if plies is not None and (winner, reason, len(replay.plies)) != (meta.winner, meta.reason, plies):
         raise StorageError(f"invalid record: when replayed, game {meta.id} does not end as recorded")

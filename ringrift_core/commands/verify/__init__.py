@@ -1,1 +1,1 @@
-"""Commands that verify files by replay: traces, test vectors, stored matches and gauntlets. Open first: replay_game_traces.py."""
+"""Commands that verify traces, test vectors, matches and gauntlets by replay. Open first: replay_game_traces.py."""

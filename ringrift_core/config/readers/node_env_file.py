@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from difflib import get_close_matches
 from pathlib import Path
 
+from ringrift_core.config import environment as env
 from ringrift_core.config.compat.env_translation import (
     RENAMED,
     TRANSLATED,
@@ -23,17 +24,7 @@ from ringrift_core.config.compat.env_translation import (
     translate_variables,
 )
 from ringrift_core.config.compat.migration_report import MigrationReport
-from ringrift_core.config.environment import (
-    SIMILARITY_MIN,
-    TEXT,
-    VARIABLES,
-    ConfigError,
-    catch_config_error,
-    clean_env_value,
-    format_for_message,
-    raise_collected_errors,
-    read_variable,
-)
+from ringrift_core.config.environment import VARIABLES, ConfigError
 from ringrift_core.config.readers.strict_yaml import ConfigEntry, read_settings_text
 
 NODE_CONF = Path("/etc/ringrift/node.conf")
@@ -81,7 +72,7 @@ def read_node_conf(path: Path) -> NodeConf:
     """Read a file; ConfigError lists all invalid lines. Only the file at the standard path may be missing."""
     errors: list[str] = []
     conf = parse_node_conf(path, errors)
-    raise_collected_errors(errors)
+    env.raise_collected_errors(errors)
     return conf
 
 
@@ -102,7 +93,7 @@ def parse_node_conf(path: Path, errors: list[str]) -> NodeConf:
     variables |= {key: assignment for key, assignment in assignments.items() if key in VARIABLES}
     entries = []
     for variable, assignment in variables.items():
-        with catch_config_error(errors):
+        with env.catch_config_error(errors):
             entries.append(_to_setting_entry(variable, assignment))
     return NodeConf(variables, dict(filter(None, entries)), migration)
 
@@ -117,7 +108,7 @@ def _parse_lines(lines: Mapping[str, str], original: set[str], errors: list[str]
             break  # the next lines may be the rest of a secret, and must not be quoted as names
         if _parse_variable_name(line) in ignored:
             continue
-        with catch_config_error(errors):
+        with env.catch_config_error(errors):
             name, text = _parse_assignment(line, source)
             if name in assignments and not original:  # the original's scripts append lines, and the last one applies
                 raise ConfigError(f"{source}: {name} is already set in {assignments[name].source}; keep one of them")
@@ -142,12 +133,12 @@ def _parse_assignment(line: str, source: str) -> tuple[str, str]:
     if not equals:
         raise ConfigError(f"{source}: this line is not a setting; use NAME=VALUE, or put `#` before a comment")
     if name not in VARIABLES and name not in TRANSLATED:
-        near = get_close_matches(name.upper(), [*VARIABLES, *RENAMED], 1, SIMILARITY_MIN)
+        near = get_close_matches(name.upper(), [*VARIABLES, *RENAMED], 1, env.SIMILARITY_MIN)
         advice = f"; did you mean {near[0]}?" if near else "; docs/reference/configuration.md lists all variables"
-        raise ConfigError(f"{source}: unknown variable {format_for_message(name)}{advice}")
+        raise ConfigError(f"{source}: unknown variable {env.format_for_message(name)}{advice}")
     text = _unquote_value(after.lstrip(BLANKS), source)
-    if name in TRANSLATED or VARIABLES[name].kind is not TEXT:
-        text = clean_env_value(text)
+    if name in TRANSLATED or VARIABLES[name].kind is not env.TEXT:
+        text = env.clean_env_value(text)
     if not text.isprintable():
         raise ConfigError(f"{source}: {name} contains a control character; use printable text only")
     return name, text
@@ -197,7 +188,7 @@ def _to_setting_entry(name: str, assignment: Assignment) -> tuple[str, ConfigEnt
     if VARIABLES[name].secret:
         return None
     try:
-        value = read_variable(name, {name: assignment.text})
+        value = env.read_variable(name, {name: assignment.text})
     except ConfigError as error:
         raise ConfigError(f"{assignment.source}: {error}") from None
     path = VARIABLES[name].setting

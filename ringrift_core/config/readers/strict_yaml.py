@@ -129,8 +129,6 @@ def read_settings_text(path: Path, name: str, kind: str, bytes_max: int) -> str 
 
 
 class _YamlNodeConverter:
-    """Converts nodes of a YAML document to entries."""
-
     def __init__(self, loader: RestrictedYamlLoader, name: str) -> None:
         self._loader, self._name = loader, name
 

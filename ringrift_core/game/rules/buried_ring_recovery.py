@@ -6,15 +6,9 @@ the PENDING fields, so the eligible stacks are those before the slide.
 """
 
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules import stack_operations as stack_ops
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.marker_lines import collapse_along, next_cell_on_axis
-from ringrift_core.game.rules.stack_operations import (
-    eliminate_top,
-    extract_lowest_ring,
-    has_buried_ring,
-    put_marker,
-    remove_marker,
-)
 
 
 @kernel
@@ -113,7 +107,7 @@ def list_extractions(g: Table, s: Words, out: Words) -> int:
     k = 0
     for cell in range(g[at.CELLS]):
         code = s[at.CODE + cell]
-        if at.STACK < code <= at.STACK_LAST and has_buried_ring(g, s, cell, s[at.PLAYER]):
+        if at.STACK < code <= at.STACK_LAST and stack_ops.has_buried_ring(g, s, cell, s[at.PLAYER]):
             out[k] = g[at.ELIM_ID] + cell
             k += 1
     return k
@@ -140,11 +134,11 @@ def apply_slide(g: Table, s: Words) -> None:
     """Carry out the pending slide, the strike included; the payment is the caller's."""
     source = s[at.PENDING_FROM]
     landing = s[at.PENDING_TO]
-    remove_marker(s, source)
+    stack_ops.remove_marker(s, source)
     if s[at.CODE + landing] == at.EMPTY:
-        put_marker(s, landing, s[at.PLAYER])
+        stack_ops.put_marker(s, landing, s[at.PLAYER])
     else:
-        eliminate_top(g, s, landing)  # stack strike (R112)
+        stack_ops.eliminate_top(g, s, landing)  # stack strike (R112)
     s[at.PENDING] = 0
     s[at.PENDING_FROM] = at.NONE
     s[at.PENDING_TO] = at.NONE
@@ -169,7 +163,7 @@ def finish_slide_extraction(g: Table, s: Words, cell: int) -> None:
             if length >= s[at.LINE_LENGTH]:
                 apply_slide(g, s)
                 collapse_along(g, s, first, axis, length)
-                extract_lowest_ring(g, s, cell)
+                stack_ops.extract_lowest_ring(g, s, cell)
                 return
     apply_slide(g, s)
-    extract_lowest_ring(g, s, cell)
+    stack_ops.extract_lowest_ring(g, s, cell)

@@ -1,27 +1,11 @@
 """The two entry points of the rules: which decisions are legal, and what a decision does (R070-R076)."""
 
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.rules.buried_ring_recovery import (
-    can_recover,
-    collapse_partial_line,
-    finish_slide_extraction,
-    list_extractions,
-    list_line_options,
-    list_slides,
-    record_pending_slide,
-)
+from ringrift_core.game.rules import buried_ring_recovery as recovery
+from ringrift_core.game.rules import phase_transitions as transitions
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.marker_lines import collapse_along, list_line_actions, marker_run_length
 from ringrift_core.game.rules.movement import list_movement, list_stack_moves, move_or_capture
-from ringrift_core.game.rules.phase_transitions import (
-    advance_after_line,
-    advance_after_move,
-    advance_after_no_line,
-    advance_after_region,
-    end_turn,
-    enter_line_phase,
-    leave_territory_phase,
-)
 from ringrift_core.game.rules.placement import list_placement_actions, place_rings
 from ringrift_core.game.rules.stack_operations import eliminate_cap, eliminate_top, extract_lowest_ring
 from ringrift_core.game.rules.territory import claim_region, list_regions
@@ -65,11 +49,11 @@ def no_action_if_empty(g: Table, out: Words, k: int) -> int:
 def list_movement_actions(g: Table, s: Words, out: Words) -> int:
     """Moves and captures, else recovery, else no_movement_action."""
     if s[at.PENDING] == at.LINE_OPTION:
-        return list_line_options(g, s, out)
+        return recovery.list_line_options(g, s, out)
     if s[at.PENDING] == at.EXTRACTION:
-        return list_extractions(g, s, out)
-    if can_recover(s):
-        return list_slides(g, s, out)
+        return recovery.list_extractions(g, s, out)
+    if recovery.can_recover(s):
+        return recovery.list_slides(g, s, out)
     return no_action_if_empty(g, out, list_movement(g, s, out, 0))
 
 
@@ -78,7 +62,7 @@ def list_territory_actions(g: Table, s: Words, w: Words, out: Words) -> int:
     """The payment when one is due; else the regions and the skip, or no_territory_action."""
     if s[at.REGION_DUE] == 1:
         if s[at.RECOVERY_TURN] == 1:
-            return list_extractions(g, s, out)
+            return recovery.list_extractions(g, s, out)
         return list_stack_eliminations(g, s, out)
     k = list_regions(g, s, w, out)
     if k > 0:
@@ -147,11 +131,11 @@ def apply_move_or_slide(g: Table, s: Words, ray: int) -> None:
     """A move, a capture, or the first decision of a recovery slide (a marker moves)."""
     source = g[g[at.RAY_FROM] + ray]
     if s[at.CODE + source] <= at.MARKER_LAST:
-        record_pending_slide(g, s, ray)
+        recovery.record_pending_slide(g, s, ray)
         return
     count_real_ply(s)
     captured = move_or_capture(g, s, ray)
-    advance_after_move(g, s, g[g[at.RAY_TO] + ray], captured)
+    transitions.advance_after_move(g, s, g[g[at.RAY_TO] + ray], captured)
 
 
 @kernel
@@ -166,21 +150,21 @@ def apply_line_collapse(g: Table, s: Words, action: int) -> None:
             s[at.PENDING] = at.EXTRACTION
             return
         count_real_ply(s)
-        collapse_partial_line(g, s, cell, axis)
-        enter_line_phase(s)
+        recovery.collapse_partial_line(g, s, cell, axis)
+        transitions.enter_line_phase(s)
         return
     count_real_ply(s)
     count = marker_run_length(g, s, cell, axis) if whole else s[at.LINE_LENGTH]
     collapse_along(g, s, cell, axis, count)
-    advance_after_line(g, s, whole)
+    transitions.advance_after_line(g, s, whole)
 
 
 @kernel
 def apply_elimination(g: Table, s: Words, w: Words, out: Words, cell: int) -> None:
     """ELIM: what it takes from the stack depends on what is due."""
     if s[at.PENDING] == at.EXTRACTION:
-        finish_slide_extraction(g, s, cell)
-        enter_line_phase(s)
+        recovery.finish_slide_extraction(g, s, cell)
+        transitions.enter_line_phase(s)
     elif s[at.LINE_DUE] == 1:
         eliminate_top(g, s, cell)  # R122: one ring
         s[at.LINE_DUE] = 0
@@ -190,10 +174,10 @@ def apply_elimination(g: Table, s: Words, w: Words, out: Words, cell: int) -> No
         else:
             eliminate_cap(g, s, cell)  # R145: the whole cap
         s[at.REGION_DUE] = 0
-        advance_after_region(g, s, w, out)
+        transitions.advance_after_region(g, s, w, out)
     else:
         eliminate_cap(g, s, cell)  # R100: forced elimination
-        end_turn(g, s)
+        transitions.end_turn(g, s)
 
 
 @kernel
@@ -212,11 +196,11 @@ def apply_skip_or_swap(g: Table, s: Words, w: Words, out: Words, special: int) -
     if phase == at.PLACEMENT:
         s[at.PHASE] = at.MOVEMENT
     elif phase == at.MOVEMENT:
-        enter_line_phase(s)
+        transitions.enter_line_phase(s)
     elif phase == at.CAPTURE:  # skip_capture keeps the must-move cell
         s[at.PHASE] = at.LINES
         s[at.ACTIVE] = at.NONE
     elif phase == at.LINES:
-        advance_after_no_line(g, s, w, out)
+        transitions.advance_after_no_line(g, s, w, out)
     else:
-        leave_territory_phase(g, s)
+        transitions.leave_territory_phase(g, s)

@@ -4,18 +4,9 @@ One RAY id names both: a capture has exactly one stack between departure and lan
 """
 
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules import stack_operations as stack_ops
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.stack_operations import (
-    append_bottom,
-    cap_height,
-    collapse_cell,
-    eliminate_top,
-    height,
-    move_stack,
-    pop_top_ring,
-    put_marker,
-    remove_marker,
-)
+from ringrift_core.game.rules.stack_operations import cap_height, height
 
 
 @kernel
@@ -143,10 +134,10 @@ def flip_passed_markers(g: Table, s: Words, first: int, last: int) -> int:
         if code > at.MARKER_LAST:
             passed = cell
         elif code == seat:
-            collapse_cell(s, cell, seat)
+            stack_ops.collapse_cell(s, cell, seat)
         else:
-            remove_marker(s, cell)
-            put_marker(s, cell, seat)
+            stack_ops.remove_marker(s, cell)
+            stack_ops.put_marker(s, cell, seat)
     return passed
 
 
@@ -159,11 +150,11 @@ def move_or_capture(g: Table, s: Words, ray: int) -> bool:
     target = flip_passed_markers(g, s, start, ray)
     on_marker = s[at.CODE + landing] != at.EMPTY
     if on_marker:
-        remove_marker(s, landing)
-    move_stack(g, s, source, landing)
-    put_marker(s, source, s[at.PLAYER])
+        stack_ops.remove_marker(s, landing)
+    stack_ops.move_stack(g, s, source, landing)
+    stack_ops.put_marker(s, source, s[at.PLAYER])
     if target != at.NONE:
-        append_bottom(g, s, landing, pop_top_ring(g, s, target))
+        stack_ops.append_bottom(g, s, landing, stack_ops.pop_top_ring(g, s, target))
     if on_marker:  # R092, R102: the top ring pays for the marker
-        eliminate_top(g, s, landing)
+        stack_ops.eliminate_top(g, s, landing)
     return target != at.NONE

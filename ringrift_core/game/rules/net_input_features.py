@@ -5,15 +5,8 @@ mover; fields that hold a seat hold r + 1, and 0 for nobody. The names are in `C
 """
 
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules import stack_operations as stack_ops
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.stack_operations import (
-    bottom_ring_index,
-    cap_height,
-    height,
-    ring_below,
-    ring_owner,
-    top_ring_index,
-)
 
 CELL_FIELDS = (
     "controller",  # seat
@@ -77,19 +70,19 @@ def relative_seat(s: Words, seat: int) -> int:
 def observe_stack(g: Table, s: Words, cell: int, cells: Words) -> None:
     """The fields of one stack."""
     n = g[at.CELLS]
-    cells[HEIGHT * n + cell] = min(height(g, s, cell), CLIP)
-    cells[CAP * n + cell] = min(cap_height(g, s, cell), CLIP)
-    cells[BOTTOM * n + cell] = relative_seat(s, ring_owner(g, s, bottom_ring_index(g, s, cell)))
+    cells[HEIGHT * n + cell] = min(stack_ops.height(g, s, cell), CLIP)
+    cells[CAP * n + cell] = min(stack_ops.cap_height(g, s, cell), CLIP)
+    cells[BOTTOM * n + cell] = relative_seat(s, stack_ops.ring_owner(g, s, stack_ops.bottom_ring_index(g, s, cell)))
     depth = -1
-    ring = top_ring_index(g, s, cell)
+    ring = stack_ops.top_ring_index(g, s, cell)
     while ring != at.NONE:
-        seat = relative_seat(s, ring_owner(g, s, ring))
+        seat = relative_seat(s, stack_ops.ring_owner(g, s, ring))
         field = (RINGS + seat - 1) * n + cell
         cells[field] = min(cells[field] + 1, CLIP)
         if 0 <= depth < DEPTHS:
             cells[(SECOND + depth) * n + cell] = seat
         depth += 1
-        ring = ring_below(g, s, ring)
+        ring = stack_ops.ring_below(g, s, ring)
 
 
 @kernel

@@ -84,10 +84,7 @@ def open_ray_masks(
 
 @kernel
 def list_row_placements(g: Table, s: Words, first: int, free: tuple[int, int, int], out: Words, k: int) -> int:
-    """Append the placements in a row; free[i] has the bits of the cells where i + 1 rings can move.
-
-    Returns the new count.
-    """
+    """Append a row's placements; return the new count. free[i] has the bits of cells where i + 1 rings can move."""
     seat = s[at.PLAYER]
     most = min(s[at.HAND + seat], at.PLACE_MAX)
     for i in range(row_length(g, first)):

@@ -132,10 +132,7 @@ def count_labelled_cells(g: Table, w: Words, labels: int, label: int) -> int:
 def list_regions_by_border(
     g: Table, s: Words, w: Words, relative: int, outside: int, out: Words, first: int, k: int
 ) -> int:
-    """Append the processable regions of one border colour; return the new count.
-
-    `outside` is the number of stacks on the board that could pay.
-    """
+    """Append the processable regions of one border colour; return the new count. `outside`: stacks that could pay."""
     labels = (g[at.CELLS] + 1) * (1 + relative)
     marker = border_marker_code(s, relative)
     present = 0
