@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.errors import InvalidArgumentError, StorageError
-from ringrift_core.evaluation.matches import match_file_format
+from ringrift_core.evaluation.matches.match_file_format import OpeningBookRef
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
@@ -64,7 +64,7 @@ class OpeningBook:
     """The openings of one configuration."""
 
     key: ConfigKey
-    record: match_file_format.OpeningBookRef  # name and digest, as stored matches have them
+    record: OpeningBookRef  # name and digest, as stored matches have them
     openings: tuple[Opening, ...]
 
     @staticmethod
@@ -158,6 +158,4 @@ def _read_book(key: str, version: int = 1) -> OpeningBook:
         raise StorageError(f"the opening book {name} is damaged or from another version: reinstall RingRift")
     lines = content.decode("ascii").splitlines()[1:]
     openings = tuple(Opening(number, tuple(map(int, line.split()))) for number, line in enumerate(lines))
-    return OpeningBook(
-        ConfigKey.parse(key), match_file_format.OpeningBookRef(name=f"{key} v{version}", sha256=digest), openings
-    )
+    return OpeningBook(ConfigKey.parse(key), OpeningBookRef(name=f"{key} v{version}", sha256=digest), openings)

@@ -1,7 +1,7 @@
 """The levels of each game: opponents of known strength for people (docs/design/players.md). Loads no kernels.
 
-A level is `expert-v1` with a temperature (policy_sampling_player.py) or a short search. benchmarks/levels.py measures them;
-run it again whenever a net or a number here changes.
+A level is `expert-v1` with a temperature (policy_sampling_player.py) or a short search. benchmarks/levels.py measures
+them; run it again whenever a net or a number here changes.
 """
 
 from dataclasses import dataclass

@@ -17,43 +17,25 @@ import numpy as np
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.matches.match_file_format import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players import names
+from ringrift_core.players import protocol_and_baselines as baselines
 from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
-from ringrift_core.players.names import (
-    BUILT_IN_PLAYERS,
-    EXPERT_V1,
-    EXPERTS,
-    HEURISTIC_V1_DIGEST,
-    NET_SIMS,
-    UNIFORM_DIGEST,
-    expert_net_path,
-    format_search_options,
-    normalize_player_name,
-    parse_player,
-    parse_search_options,
-    require_net_file,
-)
+from ringrift_core.players.names import EXPERT_V1, format_search_options, parse_search_options
 from ringrift_core.players.names import SECONDS_MAX as SECONDS_MAX  # noqa: PLC0414 - released under this module
 from ringrift_core.players.names import SIMS_MAX as SIMS_MAX  # noqa: PLC0414
 from ringrift_core.players.policy_sampling_player import create_level_player
-from ringrift_core.players.protocol_and_baselines import (
-    ArgmaxPolicyPlayer,
-    EpsilonGreedyPlayer,
-    GreedyPlayer,
-    HeuristicPlayer,
-    Player,
-    RandomPlayer,
-)
+from ringrift_core.players.protocol_and_baselines import Player
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator, UniformEvaluator, runs_on_gpu
 from ringrift_core.search.settings import NEWEST_SEARCH
 
 PLAYER_FACTORIES: dict[str, Callable[[np.random.Generator], Player]] = {
-    "random": RandomPlayer,
-    "greedy": GreedyPlayer,
-    "beginner": partial(EpsilonGreedyPlayer, "beginner", 0.7),
-    "casual": partial(EpsilonGreedyPlayer, "casual", 0.4),
-    "heuristic": HeuristicPlayer,
+    "random": baselines.RandomPlayer,
+    "greedy": baselines.GreedyPlayer,
+    "beginner": partial(baselines.EpsilonGreedyPlayer, "beginner", 0.7),
+    "casual": partial(baselines.EpsilonGreedyPlayer, "casual", 0.4),
+    "heuristic": baselines.HeuristicPlayer,
 }
 NAME_MAX = 180  # characters of a label, the number of simulations not counted
 LABEL_MAX = 200  # with simulations and options, as stored matches allow
@@ -93,26 +75,26 @@ class Agent:
 
 def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False) -> NamedEvaluator:
     """Create the evaluator with a name; InvalidArgumentError or StorageError if that fails."""
-    name = normalize_player_name(name)
+    name = names.normalize_player_name(name)
     if name == "random":
-        return NamedEvaluator("uniform", UNIFORM_DIGEST, UniformEvaluator(), BATCH)
+        return NamedEvaluator("uniform", names.UNIFORM_DIGEST, UniformEvaluator(), BATCH)
     if name == "heuristic":
-        return NamedEvaluator("heuristic-v1", HEURISTIC_V1_DIGEST, HeuristicEvaluator(), BATCH)
-    path = expert_net_path(key, name) if name in EXPERTS else Path(name)
+        return NamedEvaluator("heuristic-v1", names.HEURISTIC_V1_DIGEST, HeuristicEvaluator(), BATCH)
+    path = names.expert_net_path(key, name) if name in names.EXPERTS else Path(name)
     if not path.suffix and not path.exists():
         raise InvalidArgumentError(
             f"unknown player {name!r}; choose random, heuristic, expert or the path of a net (.pth); "
             "greedy, beginner, casual and human cannot be used here"
         )
-    if name not in EXPERTS:
-        require_net_file(path)
+    if name not in names.EXPERTS:
+        names.require_net_file(path)
     from ringrift_core.nn.autotune.inference_settings import choose_device, make_evaluator  # noqa: PLC0415
     from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
 
     checkpoint = load_checkpoint(path, key)
     evaluator = make_evaluator(checkpoint.net, choose_device(device), deterministic=deterministic)
     header = checkpoint.head
-    label = name if name in EXPERTS else f"{path.stem} v{header.version}"
+    label = name if name in names.EXPERTS else f"{path.stem} v{header.version}"
     recorded = header.data.get("evaluations")
     evaluations = recorded if type(recorded) is int and recorded >= 0 else None
     return NamedEvaluator(label, checkpoint.sha256, evaluator, evaluator.batch, header.version, evaluations)
@@ -127,7 +109,7 @@ def build_player_and_evaluator(
     text: str, key: ConfigKey, rng: np.random.Generator
 ) -> tuple[Player, NamedEvaluator | None]:
     """As `build_player`; also returns the player's evaluator, if it has one."""
-    name, effort, options = parse_player(text)
+    name, effort, options = names.parse_player(text)
     if not isinstance(effort, float):
         agent = load_agent(text, key)
         return agent.player(rng), agent.evaluator
@@ -140,7 +122,7 @@ def load_agent(
     text: str,
     key: ConfigKey,
     *,
-    net_sims: int = NET_SIMS,
+    net_sims: int = names.NET_SIMS,
     search: int = NEWEST_SEARCH,
     drawn_turns: int = 0,
     device: str = "auto",
@@ -152,7 +134,7 @@ def load_agent(
     players with an evaluator sample their decisions instead of taking the best, for experiments that need different
     games from one opening; the identity does not record this.
     """
-    name, sims, options = parse_player(text)
+    name, sims, options = names.parse_player(text)
     if isinstance(sims, float):
         raise InvalidArgumentError(
             f"{text!r}: with a time per move, a player's strength depends on the machine; use :SIMS instead"
@@ -160,8 +142,8 @@ def load_agent(
     if sims is None and name.startswith(LEVEL_PREFIX):
         expert = load_evaluator(EXPERT_V1, key, device=device, deterministic=deterministic)
         return _create_level_agent(name, key, expert)
-    if sims is None and name in BUILT_IN_PLAYERS:
-        known = BUILT_IN_PLAYERS[name]
+    if sims is None and name in names.BUILT_IN_PLAYERS:
+        known = names.BUILT_IN_PLAYERS[name]
         return Agent(MatchAgent(name=known.label, sha256=known.sha256, sims=None), PLAYER_FACTORIES[name])
     named = _load_searchable_evaluator(name, key, device=device, deterministic=deterministic)
     number = net_sims if sims is None else sims
@@ -169,7 +151,7 @@ def load_agent(
 
     def player(rng: np.random.Generator) -> Player:
         if number == 0:
-            return ArgmaxPolicyPlayer(label, named.evaluator, rng, drawn_turns)
+            return baselines.ArgmaxPolicyPlayer(label, named.evaluator, rng, drawn_turns)
         return SearchPlayer(label, named.evaluator, number, rng, settings, drawn_turns)
 
     identity = MatchAgent(
@@ -196,7 +178,7 @@ def _load_searchable_evaluator(
 ) -> NamedEvaluator:
     if name.startswith(LEVEL_PREFIX):
         raise InvalidArgumentError(f"{name} has a fixed strength; {EXPERT_V1}:16 is the same net with 16 simulations")
-    if name in BUILT_IN_PLAYERS.keys() - {"random", "heuristic"}:
+    if name in names.BUILT_IN_PLAYERS.keys() - {"random", "heuristic"}:
         raise InvalidArgumentError(
             f"{name} has no search, so it takes no number of simulations; use a player that does, such as heuristic:64"
         )

@@ -15,7 +15,8 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state_vector import scratch_length
-from ringrift_core.players.kernels import heuristic_position_score, one_ply_lookahead
+from ringrift_core.players.kernels import heuristic_position_score as features
+from ringrift_core.players.kernels import one_ply_lookahead
 from ringrift_core.search.evaluator import Evaluation, Positions
 
 
@@ -23,23 +24,19 @@ from ringrift_core.search.evaluator import Evaluation, Positions
 class FeatureWeights:
     """Feature weights, separate for two players and for more, because with more players most regions can be claimed."""
 
-    by_feature: dict[
-        int, tuple[int, int]
-    ]  # index in kernels/heuristic_position_score.py: (two players, more); absent: 0
+    by_feature: dict[int, tuple[int, int]]  # index in `features`: (two players, more); absent: 0
 
     def to_array(self, players: int) -> IntArray:
         """The weights as the kernels take them, [features]."""
         column = 0 if players == 2 else 1
-        return np.array(
-            [self.by_feature.get(index, (0, 0))[column] for index in range(heuristic_position_score.WEIGHTS)], np.int64
-        )
+        return np.array([self.by_feature.get(index, (0, 0))[column] for index in range(features.WEIGHTS)], np.int64)
 
 
 GREEDY = FeatureWeights(
     {
-        heuristic_position_score.ELIMINATED: (10, 10),
-        heuristic_position_score.TERRITORY: (5, 5),
-        heuristic_position_score.CAP: (1, 1),
+        features.ELIMINATED: (10, 10),
+        features.TERRITORY: (5, 5),
+        features.CAP: (1, 1),
     }
 )
 """Counts material only: eliminated rings, territory and caps."""
@@ -48,33 +45,33 @@ GREEDY = FeatureWeights(
 # from new openings against random and greedy players and against the previous weights. The large boards were not used.
 HEURISTIC_V1 = FeatureWeights(
     {
-        heuristic_position_score.ELIMINATED: (104, 5),
-        heuristic_position_score.ELIMINATED_NEAR: (111, 12),
-        heuristic_position_score.TERRITORY: (39, 27),
-        heuristic_position_score.TERRITORY_NEAR: (31, 11),
-        heuristic_position_score.MARKER: (3, 12),
-        heuristic_position_score.PAIR: (2, 6),
-        heuristic_position_score.TRIPLE: (3, -7),
-        heuristic_position_score.STACK: (43, 50),
-        heuristic_position_score.CAP: (9, 3),
-        heuristic_position_score.HEIGHT: (6, 0),
-        heuristic_position_score.HAND: (11, 20),
-        heuristic_position_score.BURIED: (2, 0),
-        heuristic_position_score.OPEN_RAY: (8, 2),
-        heuristic_position_score.HIT_NEXT: (18, 110),
-        heuristic_position_score.HIT_LATER: (5, 1),
-        heuristic_position_score.STUCK: (-13, -9),
-        heuristic_position_score.LAST_ROUND: (4, 93),
-        heuristic_position_score.BARE: (-30, -21),
-        heuristic_position_score.FROZEN: (-140, -485),
-        heuristic_position_score.CLAIM_NEXT: (31, 20),
-        heuristic_position_score.CLAIM_LATER: (8, 8),
-        heuristic_position_score.WALLS: (4, 2),
-        heuristic_position_score.SNARE_NEXT: (650, 650),
-        heuristic_position_score.SNARE_LATER: (18, 300),
-        heuristic_position_score.NEAR_NEXT: (174, 174),
-        heuristic_position_score.NEAR_LATER: (81, 131),
-        heuristic_position_score.CUT_NEXT: (0, 60),
+        features.ELIMINATED: (104, 5),
+        features.ELIMINATED_NEAR: (111, 12),
+        features.TERRITORY: (39, 27),
+        features.TERRITORY_NEAR: (31, 11),
+        features.MARKER: (3, 12),
+        features.PAIR: (2, 6),
+        features.TRIPLE: (3, -7),
+        features.STACK: (43, 50),
+        features.CAP: (9, 3),
+        features.HEIGHT: (6, 0),
+        features.HAND: (11, 20),
+        features.BURIED: (2, 0),
+        features.OPEN_RAY: (8, 2),
+        features.HIT_NEXT: (18, 110),
+        features.HIT_LATER: (5, 1),
+        features.STUCK: (-13, -9),
+        features.LAST_ROUND: (4, 93),
+        features.BARE: (-30, -21),
+        features.FROZEN: (-140, -485),
+        features.CLAIM_NEXT: (31, 20),
+        features.CLAIM_LATER: (8, 8),
+        features.WALLS: (4, 2),
+        features.SNARE_NEXT: (650, 650),
+        features.SNARE_LATER: (18, 300),
+        features.NEAR_NEXT: (174, 174),
+        features.NEAR_LATER: (81, 131),
+        features.CUT_NEXT: (0, 60),
     }
 )
 

@@ -1,4 +1,4 @@
-"""PolicySamplingPlayer: samples from a net's policy without a search, so it sometimes plays a move that only looks good.
+"""PolicySamplingPlayer: samples from a net's policy without a search, so it may play a move that only looks good.
 
 It does not look ahead, so it misses threats, and it never plays a decision that the net rules out.
 """

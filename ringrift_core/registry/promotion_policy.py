@@ -10,17 +10,9 @@ from enum import Enum
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation.elo_conversion import PLAYERS
+from ringrift_core.evaluation.gate import required_win_rates as win_rates
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, MatchupResult
-from ringrift_core.evaluation.gate.required_win_rates import (
-    BETA,
-    DEFAULT_THRESHOLDS,
-    GateThresholds,
-    MatchupTestSpec,
-    OpponentRole,
-    PassRule,
-    alpha_for_nth_candidate,
-    matchup_rules,
-)
+from ringrift_core.evaluation.gate.required_win_rates import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
@@ -61,8 +53,8 @@ class PromotionDecision:
 class PromotionPolicy:
     """Decides about promotions, without side effects. InvalidArgumentError for thresholds that are out of range."""
 
-    def __init__(self, thresholds: GateThresholds = DEFAULT_THRESHOLDS) -> None:
-        self._rules = {players: matchup_rules(players, thresholds) for players in PLAYERS}
+    def __init__(self, thresholds: win_rates.GateThresholds = win_rates.DEFAULT_THRESHOLDS) -> None:
+        self._rules = {players: win_rates.matchup_rules(players, thresholds) for players in PLAYERS}
 
     def decide(self, result: GauntletResult, present: PresentState) -> PromotionDecision:
         """Promote unless there is an objection; the reason names the first one."""
@@ -109,13 +101,13 @@ class PromotionPolicy:
             yield "the gate requires the same search version for all nets, without search options"
         if not result.rows:
             yield "the gauntlet has no games"
-        alpha = alpha_for_nth_candidate(result.candidate_number)
+        alpha = win_rates.alpha_for_nth_candidate(result.candidate_number)
         for matchup in result.rows:
             yield from _matchup_refusal_reasons(matchup, self._rules[key.players][matchup.opponent], alpha)
         yield from _wrong_opponent_reasons(result, present)
 
 
-def _matchup_refusal_reasons(matchup: MatchupResult, rule: MatchupTestSpec, alpha: float) -> Iterator[str]:
+def _matchup_refusal_reasons(matchup: MatchupResult, rule: win_rates.MatchupTestSpec, alpha: float) -> Iterator[str]:
     who = f"against {matchup.opponent} {matchup.agent.sha256[:16]}"
     score = f"{matchup.share:.1%} of {matchup.games} games"
     if not matchup.games or not any(matchup.blocks):
@@ -130,7 +122,7 @@ def _matchup_refusal_reasons(matchup: MatchupResult, rule: MatchupTestSpec, alph
         yield (
             f"tested {who} with H0 {matchup.h0:.4f}, H1 {matchup.h1:.4f}, alpha {matchup.alpha:.6f}, beta "
             f"{matchup.beta:.6f}, which is too lenient; the gate requires {rule.h0:.4f}, {rule.h1:.4f}, "
-            f"{alpha:.6f}, {BETA:.6f}"
+            f"{alpha:.6f}, {win_rates.BETA:.6f}"
         )
     found = _recompute_outcome(matchup)
     if matchup.outcome is not found:
@@ -146,10 +138,10 @@ def _matchup_refusal_reasons(matchup: MatchupResult, rule: MatchupTestSpec, alph
         yield f"tested {who} with {matchup.agent.sims} simulations for that opponent, but the gate requires {NET_SIMS}"
 
 
-def _is_test_too_lenient(matchup: MatchupResult, rule: MatchupTestSpec, alpha: float) -> bool:
-    if rule.needs is PassRule.PROOF:
+def _is_test_too_lenient(matchup: MatchupResult, rule: win_rates.MatchupTestSpec, alpha: float) -> bool:
+    if rule.needs is win_rates.PassRule.PROOF:
         return matchup.h0 < rule.h0 - ROUNDING or matchup.alpha > alpha + ROUNDING
-    return matchup.h1 < rule.h1 - ROUNDING or matchup.beta < BETA - ROUNDING
+    return matchup.h1 < rule.h1 - ROUNDING or matchup.beta < win_rates.BETA - ROUNDING
 
 
 def _recompute_outcome(matchup: MatchupResult) -> SprtOutcome | None:

@@ -1,10 +1,10 @@
 """Decides when the production net is rolled back, by a sequential test that can run any number of times.
 
-H0: the net has lost no more strength than the thresholds allow. With anytime_valid_mean_bounds.py, a sound net is rolled back with a
-probability of at most 1 % in 30 days over all checks together, even when its loss is exactly at a threshold. Two tests
-share this probability. One covers the whole time since the install, and rejects only if the last window is bad too. The
-other covers windows of `elo_drop_window_hours`, a new one every half window, each with only its own games.
-docs/design/registry.md has the details.
+H0: the net has lost no more strength than the thresholds allow. With anytime_valid_mean_bounds.py, a sound net is
+rolled back with a probability of at most 1 % in 30 days over all checks together, even when its loss is exactly at a
+threshold. Two tests share this probability. One covers the whole time since the install, and rejects only if the last
+window is bad too. The other covers windows of `elo_drop_window_hours`, a new one every half window, each with only its
+own games. docs/design/registry.md has the details.
 """
 
 import math

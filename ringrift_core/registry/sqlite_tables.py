@@ -52,7 +52,7 @@ class PendingInstall:
 
 
 class RegistryIndex:
-    """The registry's SQLite file; it is reopened for each `read_transaction` and `write_transaction`, so there is nothing to close."""
+    """The registry's SQLite file; it is reopened for each transaction, so there is nothing to close."""
 
     def __init__(self, path: Path) -> None:
         self._database = SqliteDatabase(path, DATABASE_FORMAT)

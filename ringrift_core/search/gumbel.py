@@ -24,7 +24,8 @@ from ringrift_core.search.batched_search_base import (
     allocate_cache,
 )
 from ringrift_core.search.evaluator import Float32Array
-from ringrift_core.search.kernels import tree_arrays, tree_simulations
+from ringrift_core.search.kernels import tree_arrays as tree
+from ringrift_core.search.kernels import tree_simulations
 from ringrift_core.search.kernels.tree_top_k_actions import KEPT_SHARE
 from ringrift_core.search.principal_variation import RootBranch, extract_branches
 from ringrift_core.search.settings import GumbelSettings
@@ -43,7 +44,7 @@ class GumbelSearch(BatchedSearch):
     ) -> None:
         """`parallel_leaves`: collect all independent leaves of a slot at once, for larger batches and equal results."""
         self._leaves_max = settings.considered if parallel_leaves else 1
-        super().__init__(board, players, slots, slots * self._leaves_max, tree_arrays.SLOT_COLUMNS)
+        super().__init__(board, players, slots, slots * self._leaves_max, tree.SLOT_COLUMNS)
         self.settings = settings
         self._cache = allocate_cache(settings.cache_entries, settings.cache_entries * CACHE_LOGITS_PER_ENTRY)
         self._seeds = np.ones(slots, np.int64)
@@ -61,20 +62,16 @@ class GumbelSearch(BatchedSearch):
     def restrict_root(self, slot: int, logits: Mapping[int, float]) -> None:
         """Search only these legal decisions at the root, with these logits; call it once, directly after `begin`."""
         super().restrict_root(slot, logits)
-        self._slot[slot, tree_arrays.CONSIDERED] = min(len(logits), self.settings.considered)
+        self._slot[slot, tree.CONSIDERED] = min(len(logits), self.settings.considered)
 
     def stop(self, slots: IntArray) -> None:
         """End searches with the simulations that they have made; call it after `feed_evaluation`, when none waits."""
-        self._slot[slots, tree_arrays.BUDGET] = self._slot[slots, tree_arrays.DONE]
+        self._slot[slots, tree.BUDGET] = self._slot[slots, tree.DONE]
 
     def finished(self, slots: IntArray) -> IntArray:
         """Those of `slots` that have made all their simulations."""
         rows = self._slot[slots]
-        done = (
-            (rows[:, tree_arrays.NODES] > 0)
-            & (rows[:, tree_arrays.WAITING] == 0)
-            & (rows[:, tree_arrays.DONE] >= rows[:, tree_arrays.BUDGET])
-        )
+        done = (rows[:, tree.NODES] > 0) & (rows[:, tree.WAITING] == 0) & (rows[:, tree.DONE] >= rows[:, tree.BUDGET])
         ready: IntArray = slots[done]
         return ready
 
@@ -83,11 +80,11 @@ class GumbelSearch(BatchedSearch):
         self._require_finished(slots)
         k = len(slots)
         offsets = np.zeros(k + 1, np.int64)
-        np.cumsum(self._trees["node"][slots, 0, tree_arrays.COUNT], out=offsets[1:])
+        np.cumsum(self._trees["node"][slots, 0, tree.COUNT], out=offsets[1:])
         ids: Uint16Array = np.zeros(offsets[-1], np.uint16)
         tree_simulations.gather_root_ids(self._tree, jit.as_kernel_arg(slots), jit.as_kernel_arg(ids))
         target, visits = np.zeros(offsets[-1], np.float32), np.zeros(offsets[-1], np.int64)
-        values = np.zeros((k, tree_arrays.AGENTS_MAX), np.float32)
+        values = np.zeros((k, tree.AGENTS_MAX), np.float32)
         surprise = np.zeros(k, np.float32)
         best, drawn = np.zeros(k, np.int64), np.zeros(k, np.int64)
         arrays = (slots, offsets, target, visits, values, surprise, best, drawn)
@@ -98,16 +95,16 @@ class GumbelSearch(BatchedSearch):
 
     def prior(self, slot: int) -> Float32Array:
         """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""
-        return self._trees["root_priors"][slot, : self._trees["node"][slot, 0, tree_arrays.COUNT]].copy()
+        return self._trees["root_priors"][slot, : self._trees["node"][slot, 0, tree.COUNT]].copy()
 
     def nodes(self, slot: int) -> tuple[npt.NDArray[np.int32], Float32Array]:
-        """The rows of `node` and `stat` (kernels/tree_arrays.py) in the tree of a slot, until its next search begins."""
-        count = self._slot[slot, tree_arrays.NODES]
+        """The rows of `node` and `stat` (kernels/tree_arrays.py) in a slot's tree, until its next search begins."""
+        count = self._slot[slot, tree.NODES]
         return self._trees["node"][slot, :count], self._trees["stat"][slot, :count]
 
     def root_branches(self, slot: int) -> dict[int, RootBranch]:
         """What each visited decision of a slot's root leads to."""
-        ids = self._trees["root_ids"][slot, : self._trees["node"][slot, 0, tree_arrays.COUNT]].tolist()
+        ids = self._trees["root_ids"][slot, : self._trees["node"][slot, 0, tree.COUNT]].tolist()
         return extract_branches(*self.nodes(slot), ids, self.players)
 
     def _reset_slots(
@@ -116,7 +113,7 @@ class GumbelSearch(BatchedSearch):
         self._grow_trees(int(budgets.max(initial=0)) + 1, decisions)
         self._states[slots * self._nodes] = states
         self._slot[slots] = 0
-        self._slot[slots, tree_arrays.CONSIDERED] = self.settings.considered
+        self._slot[slots, tree.CONSIDERED] = self.settings.considered
         self._seeds[slots] = seeds
 
     def _collect_leaves(self, slots: IntArray) -> int:
@@ -129,7 +126,7 @@ class GumbelSearch(BatchedSearch):
         tree_simulations.feed(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
 
     def _count_distinct_positions(self, slots: IntArray) -> IntArray:
-        counts = self._slot[slots, tree_arrays.NODES]
+        counts = self._slot[slots, tree.NODES]
         keys = self._trees["keys"][slots, : counts.max(initial=1)]
         keys = np.where(np.arange(keys.shape[1]) < counts[:, None], keys, keys[:, :1])
         keys.sort(axis=1)
@@ -155,8 +152,8 @@ class GumbelSearch(BatchedSearch):
         self._nodes, self._choices = nodes, choices
         shapes: dict[str, tuple[tuple[int, ...], Any]] = {
             "states": ((nodes, state_length(self.board, self.players)), np.int16),
-            "node": ((nodes, tree_arrays.NODE_COLUMNS), np.int32),
-            "stat": ((nodes, tree_arrays.STAT_COLUMNS), np.float32),
+            "node": ((nodes, tree.NODE_COLUMNS), np.int32),
+            "stat": ((nodes, tree.STAT_COLUMNS), np.float32),
             "keys": ((nodes,), np.int64),
             "rest": ((nodes,), np.float64),
             "schedule": ((nodes,), np.int32),
@@ -173,7 +170,7 @@ class GumbelSearch(BatchedSearch):
         trees = self._trees
         rows = {name: trees[name].reshape(-1, trees[name].shape[2]) for name in ("states", "node", "stat")}
         flat = {name: trees[name].reshape(-1) for name in ("keys", "rest", "choice_ids", "choice_scores")}
-        self._tree = tree_arrays.Tree(
+        self._tree = tree.Tree(
             **{name: jit.as_kernel_arg(array) for name, array in {**trees, **self._fixed, **rows, **flat}.items()},
             cache=self._cache,
             nodes=self._nodes,

@@ -6,7 +6,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.search.evaluator import Float32Array
-from ringrift_core.search.kernels import tree_arrays
+from ringrift_core.search.kernels.tree_arrays import AGENT, DECISION, PARENT, VALUE_SUM, VISITS
 
 
 class RootBranch(NamedTuple):
@@ -21,13 +21,8 @@ def extract_branches(
     node: npt.NDArray[np.int32], stat: Float32Array, ids: list[int], players: int
 ) -> dict[int, RootBranch]:
     """The branches by decision, from the arrays of `GumbelSearch.nodes` and the legal ids of the root."""
-    agents, parents, decisions, visits = node[
-        :, [tree_arrays.AGENT, tree_arrays.PARENT, tree_arrays.DECISION, tree_arrays.VISITS]
-    ].T.tolist()
-    values = (
-        stat[:, tree_arrays.VALUE_SUM : tree_arrays.VALUE_SUM + players]
-        / np.maximum(node[:, tree_arrays.VISITS, None], 1)
-    ).tolist()
+    agents, parents, decisions, visits = node[:, [AGENT, PARENT, DECISION, VISITS]].T.tolist()
+    values = (stat[:, VALUE_SUM : VALUE_SUM + players] / np.maximum(node[:, VISITS, None], 1)).tolist()
     followed: dict[int, tuple[int, float, int]] = {}  # by node: visits, value and number of its most visited child
     for child, parent in enumerate(parents[1:], 1):
         rank = visits[child], values[child][agents[parent]], child

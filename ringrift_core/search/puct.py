@@ -35,7 +35,7 @@ CACHED_NODES_MIN, CACHED_NODES_MAX = 1 << 10, 1 << 16
 
 
 class PuctSearch(BatchedSearch):
-    """PUCT search with proofs; batched_search_base.py shows the calls. It may stop early, or run on to respond to a threat."""
+    """PUCT search with proofs; BatchedSearch has the calls. It may stop early, or run on to respond to a threat."""
 
     def __init__(
         self, board: Board, players: int, slots: int, settings: PuctSettings, *, parallel_leaves: bool = False

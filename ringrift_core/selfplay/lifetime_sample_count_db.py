@@ -93,16 +93,12 @@ class ShardScanResult:
 
 @dataclass(frozen=True, slots=True)
 class _IndexedShards:
-    """The entries of the index for one folder."""
-
     stems: Set[str]
     refused: Mapping[str, tuple[str, str]]  # by name of the shard: version of its manifest's file, and the reason
 
 
 @dataclass(frozen=True, slots=True)
 class _FolderDiff:
-    """The differences between a folder and its entries in the index."""
-
     found: tuple[shard_manifest.ShardManifest, ...]
     refused: Mapping[str, tuple[str, str]]  # all that are refused now, as in _IndexedShards
     gone: Set[str]

@@ -21,16 +21,10 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
 from ringrift_core.game.state_vector import END_REASONS
+from ringrift_core.selfplay import unfinished_game_files
 from ringrift_core.selfplay.played_game import FULL, GameEnding, PlayedGame
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardManifest
 from ringrift_core.selfplay.shard_npz_arrays import ShardColumns, counts_to_offsets, dequantize_policy
-from ringrift_core.selfplay.unfinished_game_files import (
-    BYTES_MAX,
-    list_unfinished,
-    modified_at,
-    split_manifest_and_arrays,
-    store_unfinished_file,
-)
 from ringrift_core.storage import UnreadableError, read_bounded
 
 FASTEST = 1  # compression level: the owner of a machine, or its provider, gives a job only seconds to end
@@ -51,7 +45,7 @@ def write_unfinished(folder: Path, games: Sequence[PlayedGame], header: ShardHea
     columns = ShardColumns.from_games(games)
     arrays = columns.to_npz(FASTEST)
     manifest = ShardManifest(BlobRef.from_bytes(arrays), header, RULES_DIGEST, columns.count_totals()).to_json()
-    store_unfinished_file(folder, json.dumps(json.loads(manifest)).encode() + b"\n" + arrays)
+    unfinished_game_files.store_unfinished_file(folder, json.dumps(json.loads(manifest)).encode() + b"\n" + arrays)
 
 
 def claim_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s: float) -> list[PlayedGame]:
@@ -59,12 +53,12 @@ def claim_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s
 
     `players`: digests of the job that continues, its learner first. Games against others are left out.
     """
-    for path in list_unfinished(folder, str(key)):
+    for path in unfinished_game_files.list_unfinished(folder, str(key)):
         try:
-            is_late = now_s - modified_at(path) > AGE_MAX_S
-            content = read_bounded(path, BYTES_MAX)
+            is_late = now_s - unfinished_game_files.modified_at(path) > AGE_MAX_S
+            content = read_bounded(path, unfinished_game_files.BYTES_MAX)
             path.unlink()
-            manifest, arrays = split_manifest_and_arrays(content)
+            manifest, arrays = unfinished_game_files.split_manifest_and_arrays(content)
             columns = ShardColumns.from_npz(arrays, manifest)
         except UnreadableError as error:
             logger.warning("leaving unfinished games to a later job: %s", error)

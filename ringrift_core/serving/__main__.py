@@ -123,7 +123,6 @@ class MoveWorker:
         return None
 
     def _run_and_respond(self, number: int, work: Callable[[], Response | None]) -> None:
-        """Do some work for a request, and send its response or its error if there is one."""
         try:
             response = work()
         except UnservableRequestError as error:

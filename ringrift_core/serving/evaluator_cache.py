@@ -7,12 +7,8 @@ from pathlib import Path
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.autotune.inference_settings import (
-    choose_device,
-    load_net_into_evaluator,
-    make_evaluator,
-    random_positions,
-)
+from ringrift_core.nn.autotune import inference_settings
+from ringrift_core.nn.autotune.inference_settings import choose_device
 from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.formats.checkpoint import parse_checkpoint
 from ringrift_core.nn.net import Net
@@ -83,7 +79,7 @@ class EvaluatorCache:
                 evaluator.release_gpu_memory()
 
     def _create_evaluator(self, net: Net) -> NetEvaluator:
-        evaluator = make_evaluator(net, self._device, deterministic=True)
+        evaluator = inference_settings.make_evaluator(net, self._device, deterministic=True)
         _require_finite_outputs(evaluator)
         return evaluator
 
@@ -91,13 +87,13 @@ class EvaluatorCache:
 def _swap_net_or_restore(evaluator: NetEvaluator, net: Net) -> None:
     """Load a net into an evaluator; after any error the evaluator has its previous weights."""
     with ExitStack() as rollback:
-        rollback.callback(load_net_into_evaluator, evaluator, evaluator.net)
-        load_net_into_evaluator(evaluator, net)
+        rollback.callback(inference_settings.load_net_into_evaluator, evaluator, evaluator.net)
+        inference_settings.load_net_into_evaluator(evaluator, net)
         _require_finite_outputs(evaluator)
         rollback.pop_all()
 
 
 def _require_finite_outputs(evaluator: NetEvaluator) -> None:
-    evaluation = evaluator.evaluate(random_positions(evaluator.net, TRIAL_POSITIONS))
+    evaluation = evaluator.evaluate(inference_settings.random_positions(evaluator.net, TRIAL_POSITIONS))
     if not all_finite(evaluation.logits, evaluation.values):
         raise StorageError(f"the net for {evaluator.net.key} is broken: its outputs are not finite")

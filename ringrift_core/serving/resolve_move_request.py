@@ -1,4 +1,4 @@
-"""Turns a request into a ResolvedMoveRequest for a worker: which evaluator searches, and for how long. Loads no kernels."""
+"""Builds a worker's ResolvedMoveRequest: which evaluator searches, and for how long. Loads no kernels."""
 
 from typing import Literal
 

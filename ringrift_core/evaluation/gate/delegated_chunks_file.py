@@ -1,6 +1,6 @@
 """Reads and writes the offer file of a gauntlet: which chunks other nodes play, and the paths of finished ones.
 
-A node's control process writes it, so this module must not load numba or torch. distributed_matchup.py checks the parts.
+A node's control process writes it, so this module must not load numba or torch. distributed_matchup.py checks parts.
 """
 
 from pathlib import Path

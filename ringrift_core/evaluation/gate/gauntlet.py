@@ -13,17 +13,10 @@ from pathlib import Path
 
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
-from ringrift_core.evaluation.gate import distributed_matchup, gauntlet_result
-from ringrift_core.evaluation.gate.required_win_rates import (
-    BETA,
-    DEFAULT_THRESHOLDS,
-    GAMES_MIN,
-    GateThresholds,
-    MatchupTestSpec,
-    OpponentRole,
-    alpha_for_nth_candidate,
-    matchup_rules,
-)
+from ringrift_core.evaluation.gate import distributed_matchup as distributed
+from ringrift_core.evaluation.gate import gauntlet_result
+from ringrift_core.evaluation.gate import required_win_rates as win_rates
+from ringrift_core.evaluation.gate.required_win_rates import GateThresholds, OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.matches.batched_match_runner import MatchGameRecord, MatchResult
 from ringrift_core.evaluation.matches.chunked_match_series import NO_HOOKS, MatchSeries, SeriesHooks
@@ -54,7 +47,7 @@ class GauntletSettings:
     games: int | None = None  # minimum per opponent before a decision; None: GAMES_MIN, or `games_max` if less
     games_max: int | None = None  # maximum per opponent; None: the cap in required_win_rates.py, or `games` if more
     candidate_number: int = 1  # counts the candidates since the champion was promoted; later ones get a smaller alpha
-    thresholds: GateThresholds = DEFAULT_THRESHOLDS
+    thresholds: GateThresholds = win_rates.DEFAULT_THRESHOLDS
     book: int = NEWEST_BOOK  # version of the opening book
 
     def __post_init__(self) -> None:
@@ -73,9 +66,9 @@ class GauntletSettings:
         """Minimum number of games against an opponent before a decision."""
         if self.games is not None:
             return self.games
-        return GAMES_MIN if self.games_max is None else min(GAMES_MIN, self.games_max)
+        return win_rates.GAMES_MIN if self.games_max is None else min(win_rates.GAMES_MIN, self.games_max)
 
-    def blocks(self, row: MatchupTestSpec, players: int) -> tuple[int, int]:
+    def blocks(self, row: win_rates.MatchupTestSpec, players: int) -> tuple[int, int]:
         """Minimum and maximum number of blocks of a matchup; InvalidArgumentError if no whole number fits."""
         least, most = -(-self.games_min // players), (self.games_max or row.cap) // players
         if self.games_max is None:
@@ -124,7 +117,7 @@ class GameGauntlet:
         settings: GauntletSettings,
         folder: Path,
         watch: SeriesHooks = NO_HOOKS,
-        helpers: distributed_matchup.HelperHooks = distributed_matchup.NO_HELPERS,
+        helpers: distributed.HelperHooks = distributed.NO_HELPERS,
     ) -> None:
         """InvalidArgumentError if the book has too few openings for the maximum number of games."""
         self._key = key
@@ -132,10 +125,10 @@ class GameGauntlet:
         self._folder = folder
         self._hooks = watch
         self._helpers = helpers
-        self._timeout = distributed_matchup.AdaptiveHelperTimeout()
+        self._timeout = distributed.AdaptiveHelperTimeout()
         self._book = OpeningBook.of(key, settings.book)
-        self._alpha = alpha_for_nth_candidate(settings.candidate_number)
-        self._rules = matchup_rules(key.players, settings.thresholds)
+        self._alpha = win_rates.alpha_for_nth_candidate(settings.candidate_number)
+        self._rules = win_rates.matchup_rules(key.players, settings.thresholds)
         self._book.draw(max(settings.blocks(rule, key.players)[1] for rule in self._rules.values()), settings.seed)
 
     def run(
@@ -184,15 +177,12 @@ class GameGauntlet:
         now: datetime,
         progress: Callable[[MatchupProgress], None],
     ) -> gauntlet_result.MatchupResult:
-        """Play one matchup and store its match."""
         rule = self._rules[opponent.role]
-        test = Sprt(rule.h0, rule.h1, self._alpha, BETA)
+        test = Sprt(rule.h0, rule.h1, self._alpha, win_rates.BETA)
         series = self.series(number, candidate, opponent)
         chunks = self.chunks(opponent.role)
         joined = join_chunks(chunks, series.chunks_at_once)
-        coming = chain.from_iterable(
-            distributed_matchup.MatchupRunner(number, series, joined, self._helpers, self._timeout)
-        )
+        coming = chain.from_iterable(distributed.MatchupRunner(number, series, joined, self._helpers, self._timeout))
         games: list[MatchGameRecord] = []
         result = series.result(games)
         for first, last in chunks:
@@ -219,11 +209,11 @@ class GameGauntlet:
         """Gives each matchup its own openings and random generators."""
         return [self._settings.seed, number]
 
-    def chunks(self, role: OpponentRole) -> tuple[distributed_matchup.ChunkRange, ...]:
+    def chunks(self, role: OpponentRole) -> tuple[distributed.ChunkRange, ...]:
         """The chunks of a matchup; one ends at the minimum number of blocks, where the test may first decide."""
         least, most = self._settings.blocks(self._rules[role], self._key.players)
         size = max(1, CHUNK_GAMES // self._key.players)
-        found: list[distributed_matchup.ChunkRange] = []
+        found: list[distributed.ChunkRange] = []
         first = 0
         while first < most:
             last = min(first + size, least if first < least else most)
@@ -244,9 +234,7 @@ class GameGauntlet:
         )
 
 
-def join_chunks(
-    chunks: Sequence[distributed_matchup.ChunkRange], at_once_max: int
-) -> tuple[distributed_matchup.ChunkRange, ...]:
+def join_chunks(chunks: Sequence[distributed.ChunkRange], at_once_max: int) -> tuple[distributed.ChunkRange, ...]:
     """Join consecutive chunks into longer ones: two at first, then as many as came before, up to `at_once_max`.
 
     Games after the chunk at which the test decides are discarded; this keeps them to at most half of all.
@@ -274,7 +262,7 @@ def validate_opponents(candidate: Agent, opponents: Sequence[GauntletOpponent]) 
 
 
 def build_matchup_result(
-    rule: MatchupTestSpec, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str
+    rule: win_rates.MatchupTestSpec, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str
 ) -> gauntlet_result.MatchupResult:
     """The result of a finished matchup; blocks[k]: openings with k of P games won by the candidate, [P + 1]."""
     games, wins = sum(blocks) * (len(blocks) - 1), sum(won * count for won, count in enumerate(blocks))

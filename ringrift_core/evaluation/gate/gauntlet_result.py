@@ -11,14 +11,7 @@ from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import Field, model_validator
 
-from ringrift_core.evaluation.digest_named_json import (
-    FrozenRecordBase,
-    Label,
-    ResultFileBase,
-    Stem,
-    read_record,
-    write_named_by_digest,
-)
+from ringrift_core.evaluation import digest_named_json
 from ringrift_core.evaluation.gate.required_win_rates import OpponentRole, PassRule
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
 from ringrift_core.evaluation.matches.match_file_format import MatchAgent, OpeningBookRef
@@ -30,7 +23,7 @@ Share = Annotated[float, Field(ge=0, le=1)]
 Count = Annotated[int, Field(ge=0)]
 
 
-class MatchupResult(FrozenRecordBase):
+class MatchupResult(digest_named_json.FrozenRecordBase):
     """The games against one opponent and the outcome of their sequential test."""
 
     opponent: OpponentRole
@@ -49,7 +42,7 @@ class MatchupResult(FrozenRecordBase):
     llr: float
     outcome: SprtOutcome
     needs: PassRule
-    match: Stem  # name of the stored match
+    match: digest_named_json.Stem  # name of the stored match
 
     @property
     def passes(self) -> bool:
@@ -68,7 +61,7 @@ class MatchupResult(FrozenRecordBase):
         return self
 
 
-class SearchParameters(FrozenRecordBase):
+class SearchParameters(digest_named_json.FrozenRecordBase):
     """The default settings of search version 1; each agent's version and options are in `MatchAgent`."""
 
     considered: int
@@ -77,7 +70,7 @@ class SearchParameters(FrozenRecordBase):
     noise: Literal[False] = False
 
 
-class GauntletResult(ResultFileBase):
+class GauntletResult(digest_named_json.ResultFileBase):
     """The matchups that were played, at least one, and the verdict."""
 
     INDENT: ClassVar[int | None] = 1
@@ -90,7 +83,7 @@ class GauntletResult(ResultFileBase):
     games_min: Annotated[int, Field(ge=1)]  # per opponent before a decision
     rows: Annotated[tuple[MatchupResult, ...], Field(min_length=1)]
     verdict: SprtOutcome
-    reason: Label
+    reason: digest_named_json.Label
     created_at: datetime
 
     @property
@@ -126,9 +119,9 @@ def overall_verdict(matchups: tuple[MatchupResult, ...]) -> SprtOutcome:
 
 def write_gauntlet(folder: Path, result: GauntletResult) -> Path:
     """Write a result into `gauntlets` below the folder of the matches, complete or not at all; return its path."""
-    return write_named_by_digest(folder / FOLDER, result)
+    return digest_named_json.write_named_by_digest(folder / FOLDER, result)
 
 
 def read_gauntlet(path: Path) -> GauntletResult:
     """Read a result; StorageError if it is damaged, was played by other rules, or is not a gauntlet result."""
-    return read_record(path, GauntletResult, "gauntlet", RESULT_BYTES_MAX)
+    return digest_named_json.read_record(path, GauntletResult, "gauntlet", RESULT_BYTES_MAX)

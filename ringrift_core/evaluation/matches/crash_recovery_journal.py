@@ -43,7 +43,7 @@ Line = TypeVar("Line", JournalHeader, ChunkLine)
 
 
 class ChunkJournal:
-    """A ChunkStore (chunked_match_series.py) in a file; the `with` block locks it, so that only one process uses it at a time."""
+    """A ChunkStore (chunked_match_series.py) in a file; the `with` block locks it against other processes."""
 
     def __init__(self, path: Path, job: bytes, now: datetime) -> None:
         """`job` identifies the job: chunks of other jobs are ignored. `now` becomes `begun_at` if the job is new."""

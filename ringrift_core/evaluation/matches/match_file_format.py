@@ -29,9 +29,7 @@ class MatchAgent(digest_named_json.FrozenRecordBase):
     """An agent that played. Its digest, simulations and search identify it; the other fields are labels."""
 
     name: digest_named_json.Label
-    sha256: (
-        digest_named_json.Digest
-    )  # of the net's file; for players without a net, a digest that stands for what they do
+    sha256: digest_named_json.Digest  # of the net's file; for players without a net, a digest of what they do
     sims: Annotated[int, Field(ge=0, le=100_000)] | None  # 0: the policy alone; None: plays without a search
     version: int | None = None  # of a net
     evaluations: Annotated[int, Field(ge=0)] | None = None  # positions evaluated by nets in selfplay until it was made

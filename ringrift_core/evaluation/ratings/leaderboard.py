@@ -10,15 +10,10 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.confidence_intervals import Z
 from ringrift_core.evaluation.digest_named_json import replace_unprintable
 from ringrift_core.evaluation.matches.match_file_format import MatchAgent, StoredMatch, read_match, read_rated_matches
+from ringrift_core.evaluation.ratings import joint_elo_fit as elo_fit
 from ringrift_core.evaluation.ratings.game_outcome_counts import GameTally, tally_by_config
 from ringrift_core.evaluation.ratings.goodness_of_fit import GoodnessOfFit, check_fit
-from ringrift_core.evaluation.ratings.joint_elo_fit import (
-    ANCHOR_ELO,
-    AnchorConnectivity,
-    FittedRatings,
-    Rating,
-    fit_ratings,
-)
+from ringrift_core.evaluation.ratings.joint_elo_fit import AnchorConnectivity, Rating
 from ringrift_core.game.config_key import ConfigKey
 
 NAME_COLUMNS_MAX = 48
@@ -45,7 +40,7 @@ class LeaderboardRow:
 class Leaderboard:
     """The rated agents of one configuration, best first."""
 
-    ratings: FittedRatings
+    ratings: elo_fit.FittedRatings
     rows: tuple[LeaderboardRow, ...]  # best first
     consistency: GoodnessOfFit
 
@@ -76,7 +71,7 @@ def tally_match_files(paths: list[Path], key: ConfigKey | None = None) -> GameTa
 
 def build_leaderboard(tally: GameTally) -> Leaderboard:
     """Rate all agents; PreconditionError if there are no games."""
-    ratings = fit_ratings(tally)
+    ratings = elo_fit.fit_ratings(tally)
     ranked = enumerate(ratings.ratings(), start=1)
     rows = tuple(LeaderboardRow(rank, tally.agents[rating.agent], rating) for rank, rating in ranked)
     return Leaderboard(ratings, rows, check_fit(ratings))
@@ -127,15 +122,15 @@ def format_leaderboard(board: Leaderboard) -> str:
     names = list(unique_display_names(row.agent for row in board.rows).values())
     width = max(map(len, [*names, "agent"]))
     lines = [
-        f"{tally.key}: {tally.games:,} games in {tally.matches:,} matches; {anchor} {ANCHOR_ELO:.0f} Elo",
+        f"{tally.key}: {tally.games:,} games in {tally.matches:,} matches; {anchor} {elo_fit.ANCHOR_ELO:.0f} Elo",
         f"{'':>4}  {'agent':{width}}  {'sims':>6}  {'elo':>6}  {'±95 %':>6}  {'games':>7}  {'wins':>7}",
     ]
     for row, name in zip(board.rows, names, strict=True):
-        rating = row.rating
+        rating, margin = row.rating, row.rating.confidence_half_width
         sims = "-" if row.agent.sims is None else row.agent.sims
         mark = "" if rating.link is AnchorConnectivity.MEASURED else f"  {rating.link.value}"
         lines.append(
-            f"{row.rank:>4}  {name:{width}}  {sims:>6}  {rating.elo:>6.0f}  {rating.confidence_half_width:>6.0f}  {rating.games:>7}  "
+            f"{row.rank:>4}  {name:{width}}  {sims:>6}  {rating.elo:>6.0f}  {margin:>6.0f}  {rating.games:>7}  "
             f"{rating.wins:>7}{tally.search_version_suffix(row.agent)}{mark}"
         )
     links = {row.rating.link for row in board.rows} - {AnchorConnectivity.MEASURED}

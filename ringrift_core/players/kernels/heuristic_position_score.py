@@ -10,11 +10,7 @@ from ringrift_core.game.rules.marker_lines import next_cell_on_axis
 from ringrift_core.game.rules.movement import first_obstacle
 from ringrift_core.game.rules.stack_operations import cap_height, height
 from ringrift_core.game.rules.victory_and_ranking import rings_to_win, territory_to_win
-from ringrift_core.players.kernels.self_enclosure_threats import (
-    can_create_pocket_threat,
-    count_closed_sides,
-    has_pocket_threat,
-)
+from ringrift_core.players.kernels import self_enclosure_threats as threats
 from ringrift_core.players.kernels.territory_claim_checks import claim_value_after_move, open_direction_mask
 
 # ---- indices into `weights` ----
@@ -173,10 +169,10 @@ def score_enclosure(g: Table, s: Words, w: Words, weights: Words, cell: int, soo
     seat = s[at.CODE + cell] - at.STACK
     tall = height(g, s, cell)
     mask = open_direction_mask(g, s, cell, seat)
-    closed = count_closed_sides(g, mask)
+    closed = threats.count_closed_sides(g, mask)
     value = weights[WALLS] * closed * closed
-    if has_pocket_threat(g, s, w, cell, seat, tall, at.NONE, mask):
+    if threats.has_pocket_threat(g, s, w, cell, seat, tall, at.NONE, mask):
         value += weights[SNARE_NEXT if soon else SNARE_LATER]
-    elif near and can_create_pocket_threat(g, s, w, cell, seat, tall):
+    elif near and threats.can_create_pocket_threat(g, s, w, cell, seat, tall):
         value += weights[NEAR_NEXT if soon else NEAR_LATER]
     return value

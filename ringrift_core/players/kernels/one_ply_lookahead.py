@@ -11,13 +11,8 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.list_and_apply_actions import apply_action, list_legal
 from ringrift_core.game.rules.stack_operations import cap_height
+from ringrift_core.players.kernels import territory_claim_checks as claim_checks
 from ringrift_core.players.kernels.heuristic_position_score import score_seats
-from ringrift_core.players.kernels.territory_claim_checks import (
-    is_board_connected,
-    largest_region,
-    may_cut_region,
-    write_best_claim_values,
-)
 
 FORCED_MAX = 32  # forced decisions played after one that is scored
 
@@ -47,22 +42,22 @@ def score_decisions(
     after = sums[2]
     for i in range(len(rows)):
         s = states[rows[i]]
-        whole = is_board_connected(g, s, w)
+        whole = claim_checks.is_board_connected(g, s, w)
         zero_claim_values(before)
         if not whole:
-            write_best_claim_values(g, s, w, before)
+            claim_checks.write_best_claim_values(g, s, w, before)
         score_seats(g, s, w, weights, before, values[i])
         agent = s[at.AGENT + s[at.PLAYER]]
         for j in range(offsets[i], offsets[i + 1]):
             for word in range(len(trial)):
                 trial[word] = s[word]
             apply_action(g, trial, w, out, ids[j])
-            cut = not whole or trial[at.RECOVERY_TURN] == 1 or may_cut_region(g, trial, ids[j])
+            cut = not whole or trial[at.RECOVERY_TURN] == 1 or claim_checks.may_cut_region(g, trial, ids[j])
             autoplay_rest_of_turn(g, trial, w, out, cut)
             if ids[j] < g[at.RAY_ID] or not cut:  # a placement cuts nothing off
                 score_seats(g, trial, w, weights, before, seats)
             else:
-                write_best_claim_values(g, trial, w, after)
+                claim_checks.write_best_claim_values(g, trial, w, after)
                 score_seats(g, trial, w, weights, after, seats)
             scores[j] = score_vs_opponents(trial, seats, agent)
 
@@ -106,7 +101,7 @@ def autoplay_rest_of_turn(g: Table, s: Words, w: Words, out: Words, cut: bool) -
                 return
             choice = cheapest_payment(g, s, out, count)
             if count > 1 and phase == at.TERRITORY_PHASE and s[at.REGION_DUE] == 0:
-                choice = largest_region(g, s, w, out, count)
+                choice = claim_checks.largest_region(g, s, w, out, count)
         if phase != at.TERRITORY_PHASE and choice < g[at.SPECIAL_ID]:
             cut = True
         apply_action(g, s, w, out, choice)

@@ -8,12 +8,11 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Table, Words, entry, kernel
 from ringrift_core.search.kernels import graph_nodes_and_edges as gr
-from ringrift_core.search.kernels import tree_arrays
 from ringrift_core.search.kernels.evaluation_cache import EvaluationCache, cache_key, find_evaluation, store_evaluation
 from ringrift_core.search.kernels.graph_nodes_and_edges import ROOT, AllSlotGraphs, Graph, PuctParameters
 from ringrift_core.search.kernels.graph_simulations import apply_leaf_evaluation, play_next_choice, run_until_cache_miss
 from ringrift_core.search.kernels.graph_win_proving import CrossSlotArrays
-from ringrift_core.search.kernels.tree_arrays import NODES, FloatRows, Floats
+from ringrift_core.search.kernels.tree_arrays import EVALUATED, EVALUATOR, NODES, WAITING, FloatRows, Floats
 from ringrift_core.search.kernels.tree_simulations import append_leaf
 
 PREFETCH_MAX = 8  # positions of a slot in one batch; they lie in spare nodes after those in use
@@ -29,14 +28,14 @@ def prefetch_child(g: Table, graph: Graph, shared: CrossSlotArrays, parent: int,
     row[gr.PREFETCHED] = choice
     count = play_next_choice(g, graph, shared, parent, graph.states[spare])
     graph.node[spare][gr.HASH] = state_hash(g, graph.states[spare])
-    key = cache_key(graph.node[spare][gr.HASH], graph.slot[tree_arrays.EVALUATOR])
+    key = cache_key(graph.node[spare][gr.HASH], graph.slot[EVALUATOR])
     return count if find_evaluation(shared.cache, key, count) < 0 else 0
 
 
 @entry("g graphs shared parameters int longs ids longs longs")
 def collect_leaves(
-    g: Table, graphs: AllSlotGraphs, shared: CrossSlotArrays, p: PuctParameters, prefetch: int, slots: Words, ids: Words,
-    leaves: Words, offsets: Words,
+    g: Table, graphs: AllSlotGraphs, shared: CrossSlotArrays, p: PuctParameters, prefetch: int, slots: Words,
+    ids: Words, leaves: Words, offsets: Words,
 ) -> int:  # fmt: skip
     """Run each slot up to its next leaf, and add up to `prefetch` positions for each; return how many there are.
 
@@ -46,7 +45,7 @@ def collect_leaves(
     for i in range(len(slots)):
         graph = gr.get_slot_graph(graphs, slots[i])
         run_until_cache_miss(g, graph, shared, p)
-        if graph.slot[tree_arrays.WAITING] == 0:
+        if graph.slot[WAITING] == 0:
             continue
         first, leaf, depth = slots[i] * len(graph.node), graph.slot[NODES] - 1, graph.slot[gr.DEPTH]
         spare = leaf + 1
@@ -57,7 +56,7 @@ def collect_leaves(
             count = prefetch_child(g, graph, shared, parent, spare)
             if count > 0:
                 append_leaf(first + spare, shared.legal, count, k, ids, leaves, offsets)
-                shared.counters[tree_arrays.EVALUATED] += 1
+                shared.counters[EVALUATED] += 1
                 k, spare = k + 1, spare + 1
         row = graph.node[leaf]
         append_leaf(first + leaf, graph.ids[row[gr.FIRST_CHOICE] :], row[gr.CHOICE_COUNT], k, ids, leaves, offsets)
@@ -73,10 +72,10 @@ def feed_leaves(
     """Apply the evaluations of the collected positions; values are by seat, [k, AGENTS_MAX]."""
     for i in range(len(slots)):
         graph = gr.get_slot_graph(graphs, slots[i])
-        if graph.slot[tree_arrays.WAITING] == 0:  # another search has begun here
+        if graph.slot[WAITING] == 0:  # another search has begun here
             continue
-        key = cache_key(graph.node[nodes[i]][gr.HASH], graph.slot[tree_arrays.EVALUATOR])
+        key = cache_key(graph.node[nodes[i]][gr.HASH], graph.slot[EVALUATOR])
         store_evaluation(cache, key, logits, offsets[i], offsets[i + 1] - offsets[i], values[i])
         if nodes[i] < graph.slot[NODES]:
-            graph.slot[tree_arrays.WAITING] = 0
+            graph.slot[WAITING] = 0
             apply_leaf_evaluation(graph, p, logits[offsets[i] :], values[i])

@@ -12,21 +12,12 @@ from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.list_and_apply_actions import apply_action, play_forced_decisions
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
 from ringrift_core.search.kernels import graph_nodes_and_edges as gr
+from ringrift_core.search.kernels import graph_win_proving as proving
+from ringrift_core.search.kernels import puct_select_and_backup as puct
 from ringrift_core.search.kernels import tree_arrays
 from ringrift_core.search.kernels.evaluation_cache import cache_key, find_evaluation, logits_offset
 from ringrift_core.search.kernels.graph_nodes_and_edges import ROOT, Graph, PuctParameters
-from ringrift_core.search.kernels.graph_win_proving import (
-    EFFORT_STEP,
-    CrossSlotArrays,
-    try_prove_node_win,
-    try_prove_root_win,
-)
-from ringrift_core.search.kernels.puct_select_and_backup import (
-    back_up_path,
-    select_edge,
-    select_final_edge,
-    should_stop_search,
-)
+from ringrift_core.search.kernels.graph_win_proving import CrossSlotArrays, try_prove_node_win
 from ringrift_core.search.kernels.tree_arrays import BUDGET, CHOICES, NODES, Floats
 
 EXCLUDED_LOGIT = -1e9  # of a root decision that must not be chosen
@@ -88,7 +79,7 @@ def apply_leaf_evaluation(graph: Graph, p: PuctParameters, logits: Floats, value
     softmax(logits, graph.priors[row[gr.FIRST_CHOICE] : graph.slot[CHOICES]], p.policy_temperature)
     gr.move_best_choice_to_front(graph, node)
     row[gr.VISITS] = 1
-    back_up_path(graph)
+    puct.back_up_path(graph)
 
 
 @kernel
@@ -124,11 +115,11 @@ def find_or_add_child(g: Table, graph: Graph, shared: CrossSlotArrays, p: PuctPa
 @kernel
 def descend_graph(g: Table, graph: Graph, shared: CrossSlotArrays, p: PuctParameters) -> int:
     """Go from the root to a new edge or a proof, and return the node there; NONE once the best line is verified."""
-    is_verifying = should_stop_search(graph, p)
+    is_verifying = puct.should_stop_search(graph, p)
     node = ROOT
     graph.slot[gr.DEPTH] = 0
     while True:
-        edge = select_final_edge(graph, p, node) if is_verifying else select_edge(graph, p, node)
+        edge = puct.select_final_edge(graph, p, node) if is_verifying else puct.select_edge(graph, p, node)
         if edge == at.NONE:
             edge = gr.add_edge(graph, node, find_or_add_child(g, graph, shared, p, node))
             gr.move_best_choice_to_front(graph, node)
@@ -160,7 +151,7 @@ def search_to_next_leaf(g: Table, graph: Graph, shared: CrossSlotArrays, p: Puct
         )
         return ROOT
     if slot[gr.EDGES] == 0:
-        try_prove_root_win(g, graph, shared, EFFORT_STEP * p.solver_effort * slot[BUDGET])
+        proving.try_prove_root_win(g, graph, shared, proving.EFFORT_STEP * p.solver_effort * slot[BUDGET])
     has_room = slot[NODES] < slot[gr.NODE_LIMIT] and slot[CHOICES] <= slot[gr.CHOICE_LIMIT]
     while has_room and slot[gr.DESCENTS_LEFT] > 0 and graph.node[ROOT][gr.WINNER] == at.NONE:
         slot[gr.DESCENTS_LEFT] -= 1
@@ -168,7 +159,7 @@ def search_to_next_leaf(g: Table, graph: Graph, shared: CrossSlotArrays, p: Puct
         if node == at.NONE or (node > ROOT and graph.node[node][gr.VISITS] == 0):
             return node
         shared.counters[tree_arrays.TERMINAL] += int(graph.node[node][gr.WINNER] != at.NONE)
-        back_up_path(graph)
+        puct.back_up_path(graph)
     return at.NONE
 
 

@@ -10,34 +10,9 @@ import math
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
-from ringrift_core.search.kernels.tree_arrays import (
-    AGENT,
-    BUDGET,
-    CHILD,
-    CONSIDERED,
-    COUNT,
-    DECISION,
-    EXPANDED,
-    GUMBEL_LOGIT,
-    KEPT,
-    NEXT,
-    PRIOR,
-    STARTED,
-    VALUE,
-    VALUE_SUM,
-    VISITS,
-    Floats,
-    Tree,
-    root_index,
-    simulations_started,
-)
-from ringrift_core.search.kernels.tree_top_k_actions import (
-    PRIOR_MIN,
-    best_unvisited_choice,
-    exponentiate_logits,
-    first_choice_index,
-    sample_gumbel_top_k,
-)
+from ringrift_core.search.kernels import tree_arrays as tree
+from ringrift_core.search.kernels import tree_top_k_actions as top_k
+from ringrift_core.search.kernels.tree_arrays import Floats, Tree, root_index, simulations_started
 
 
 @kernel
@@ -67,18 +42,18 @@ def plan_sequential_halving(plan: Words, considered: int, simulations: int) -> N
 def expand_root(t: Tree, slot: int, logits: Floats, first: int) -> None:
     """Store the root's logits, draw its noise and plan its simulations."""
     root = root_index(t, slot)
-    count = t.node[root][COUNT]
-    total = exponentiate_logits(t, logits, first, count)
+    count = t.node[root][tree.COUNT]
+    total = top_k.exponentiate_logits(t, logits, first, count)
     for i in range(count):
-        t.root_priors[slot][i] = max(t.priors[i] / total, PRIOR_MIN)
-    sample_gumbel_top_k(t, slot)
-    plan_sequential_halving(t.schedule[slot], min(count, t.slot[slot][CONSIDERED]), t.slot[slot][BUDGET])
+        t.root_priors[slot][i] = max(t.priors[i] / total, top_k.PRIOR_MIN)
+    top_k.sample_gumbel_top_k(t, slot)
+    plan_sequential_halving(t.schedule[slot], min(count, t.slot[slot][tree.CONSIDERED]), t.slot[slot][tree.BUDGET])
 
 
 @kernel
 def q_value(t: Tree, node: int, agent: int) -> float:
     """Mean value of the decision that leads to a visited node, for an agent."""
-    return t.stat[node][VALUE_SUM + agent] / t.node[node][VISITS]
+    return t.stat[node][tree.VALUE_SUM + agent] / t.node[node][tree.VISITS]
 
 
 @kernel
@@ -87,27 +62,28 @@ def completed_q(t: Tree, root: int, node: int) -> tuple[float, float, float, int
 
     Unvisited decisions get a mix of the evaluator's value and the visited decisions' values, weighted by prior.
     """
-    agent = t.node[node][AGENT]
+    agent = t.node[node][tree.AGENT]
     visits = 0
     most = 0
     mass = 0.0
     weighted = 0.0
     best = 0.0
-    after = t.node[node][CHILD]
+    after = t.node[node][tree.CHILD]
     while after != at.NONE:
         child = root + after
-        after = t.node[child][NEXT]
-        n = t.node[child][VISITS]
+        after = t.node[child][tree.NEXT]
+        n = t.node[child][tree.VISITS]
         q = q_value(t, child, agent)
         visits += n
         most = max(most, n)
-        mass += t.stat[child][PRIOR]
-        weighted += t.stat[child][PRIOR] * q
+        mass += t.stat[child][tree.PRIOR]
+        weighted += t.stat[child][tree.PRIOR] * q
         best = max(best, q)
-    mixed = float(t.stat[node][VALUE + agent])
+    mixed = float(t.stat[node][tree.VALUE + agent])
     if visits > 0:
         mixed = (mixed + visits * weighted / mass) / (1 + visits)
-    if t.node[node][EXPANDED] < t.node[node][COUNT]:  # else no decision has this value, and others may be too small
+    # With all decisions expanded, none has the mixed value, and the others may be too small.
+    if t.node[node][tree.EXPANDED] < t.node[node][tree.COUNT]:
         best = max(best, mixed)
     return mixed, best, (t.visit_weight + most) * t.value_weight, visits
 
@@ -115,7 +91,7 @@ def completed_q(t: Tree, root: int, node: int) -> tuple[float, float, float, int
 @kernel
 def improved_policy_weight(t: Tree, node: int, agent: int, best: float, weight: float) -> float:
     """Weight of the decision that leads to a visited node in the improved policy: prior * exp(weight * Q), scaled."""
-    return t.stat[node][PRIOR] * math.exp(weight * (q_value(t, node, agent) - best))
+    return t.stat[node][tree.PRIOR] * math.exp(weight * (q_value(t, node, agent) - best))
 
 
 @kernel
@@ -124,33 +100,34 @@ def select_interior_child(t: Tree, slot: int, node: int) -> int:
 
     That is the largest improved policy minus its share of the visits; of equal ones the lowest decision.
     """
-    if t.node[node][EXPANDED] == 0:
+    if t.node[node][tree.EXPANDED] == 0:
         return at.NONE
     root = root_index(t, slot)
     mixed, best, weight, visits = completed_q(t, root, node)
-    agent = t.node[node][AGENT]
+    agent = t.node[node][tree.AGENT]
     unseen = math.exp(weight * (mixed - best))
     total = 0.0
-    if t.node[node][EXPANDED] < t.node[node][COUNT]:
+    if t.node[node][tree.EXPANDED] < t.node[node][tree.COUNT]:
         total = t.rest[node] * unseen
-    after = t.node[node][CHILD]
+    after = t.node[node][tree.CHILD]
     while after != at.NONE:
         total += improved_policy_weight(t, root + after, agent, best, weight)
-        after = t.node[root + after][NEXT]
+        after = t.node[root + after][tree.NEXT]
     chosen = at.NONE
     highest = -2.0
-    after = t.node[node][CHILD]
+    after = t.node[node][tree.CHILD]
     while after != at.NONE:
         child = root + after
-        after = t.node[child][NEXT]
-        score = improved_policy_weight(t, child, agent, best, weight) / total - t.node[child][VISITS] / (1 + visits)
+        after = t.node[child][tree.NEXT]
+        visit_share = t.node[child][tree.VISITS] / (1 + visits)
+        score = improved_policy_weight(t, child, agent, best, weight) / total - visit_share
         if score > highest:
             highest = score
             chosen = child
-    if t.node[node][EXPANDED] < t.node[node][KEPT]:
-        choice = best_unvisited_choice(t, slot, node)
+    if t.node[node][tree.EXPANDED] < t.node[node][tree.KEPT]:
+        choice = top_k.best_unvisited_choice(t, slot, node)
         score = t.choice_scores[choice] * unseen / total
-        if score > highest or (score == highest and t.choice_ids[choice] < t.node[chosen][DECISION]):
+        if score > highest or (score == highest and t.choice_ids[choice] < t.node[chosen][tree.DECISION]):
             return at.NONE
     return chosen
 
@@ -162,16 +139,16 @@ def best_root_child(t: Tree, slot: int, visits: int, most: int) -> int:
     `most` is the largest number of visits under the root.
     """
     root = root_index(t, slot)
-    agent = t.node[root][AGENT]
+    agent = t.node[root][tree.AGENT]
     weight = (t.visit_weight + most) * t.value_weight
     chosen = at.NONE
     highest = -math.inf
-    after = t.node[root][CHILD]
+    after = t.node[root][tree.CHILD]
     while after != at.NONE:
         child = root + after
-        after = t.node[child][NEXT]
-        if t.node[child][STARTED] == visits:
-            score = t.stat[child][GUMBEL_LOGIT] + weight * q_value(t, child, agent)
+        after = t.node[child][tree.NEXT]
+        if t.node[child][tree.STARTED] == visits:
+            score = t.stat[child][tree.GUMBEL_LOGIT] + weight * q_value(t, child, agent)
             if score > highest:
                 highest = score
                 chosen = child
@@ -197,8 +174,8 @@ def select_final_action(t: Tree, slot: int) -> int:
     """Index of the best of the root's most visited decisions."""
     most = max_root_visits(t, slot)
     if most == 0:
-        return t.choice_ids[first_choice_index(t, slot, root_index(t, slot))]
-    return t.node[best_root_child(t, slot, most, most)][DECISION]
+        return t.choice_ids[top_k.first_choice_index(t, slot, root_index(t, slot))]
+    return t.node[best_root_child(t, slot, most, most)][tree.DECISION]
 
 
 @kernel
@@ -209,7 +186,7 @@ def sample_root_action(t: Tree, slot: int, target: Floats, first: int) -> int:
     """
     t.seeds[slot] = next_random(t.seeds[slot])
     left = t.seeds[slot] / LEHMER_MODULUS
-    count = t.node[root_index(t, slot)][COUNT]
+    count = t.node[root_index(t, slot)][tree.COUNT]
     for i in range(count - 1):
         left -= target[first + i]
         if left < 0:

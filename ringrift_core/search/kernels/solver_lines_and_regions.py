@@ -1,6 +1,7 @@
 """The end of a turn on bitboards: tries all orders of lines, regions and payments, depth first (R120-R145).
 
-Frames that wait form a stack behind the queue of solver_winning_move_search.py. Functions that push take and return its end, `top`.
+Frames that wait form a stack behind the queue of solver_winning_move_search.py. Functions that push take and return
+its end, `top`.
 """
 
 from ringrift_core.game.rules.jit import Words, kernel

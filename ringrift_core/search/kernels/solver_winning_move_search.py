@@ -156,7 +156,7 @@ def cells_that_can_capture(tables: Words, f: Words, height: int) -> int:
 
 @kernel
 def wins_from_cell(s: Words, tables: Words, f: Words, cell: int, attacks: tuple[int, int, int], effort: int) -> bool:
-    """Whether a turn that starts on a cell wins. `attacks`: `cells_that_can_capture` for stacks of one to three rings."""
+    """Whether a turn that starts on a cell wins. `attacks`: `cells_that_can_capture` for stacks of 1 to 3 rings."""
     hand = s[at.HAND + s[at.PLAYER]]
     is_empty = s[at.CODE + cell] == at.EMPTY
     fewest = 0 if s[at.CODE + cell] == at.STACK + s[at.PLAYER] else 1

@@ -4,8 +4,7 @@ A *slot* is one game's search. It owns the rows slot * nodes .. of the node arra
 refer to each other by their distance from it. A node is a state with a real choice or the end of a game: forced
 decisions are played when it is made (R070), so they cost no simulation. A decision has a node once it was visited; for
 the others a node has *choices*, which are followed most probable first. The root has all its decisions. Values are win
-probabilities by *agent*, not by seat, so backing up over swap_sides (R180) needs no exchange. Kernels import this
-module as `tree`.
+probabilities by *agent*, not by seat, so backing up over swap_sides (R180) needs no exchange.
 """
 
 from collections.abc import MutableSequence, Sequence

@@ -9,23 +9,8 @@ import math
 
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
-from ringrift_core.search.kernels.tree_arrays import (
-    BUDGET,
-    CHOICES,
-    CONSIDERED,
-    COUNT,
-    DONE,
-    EXPANDED,
-    FIRST,
-    KEPT,
-    NOISE,
-    PARENT,
-    SORTED,
-    VISITS,
-    Floats,
-    Tree,
-    root_index,
-)
+from ringrift_core.search.kernels import tree_arrays as tree
+from ringrift_core.search.kernels.tree_arrays import Floats, Tree, root_index
 
 PRIOR_MIN = 1e-9  # keeps the weighted mean of visited decisions defined where the evaluator gives one no chance
 KEPT_SHARE = 16  # a node below the root keeps all its decisions up to this many for each simulation that can come
@@ -36,7 +21,7 @@ MARGIN = 1.00001  # for rounding, where a bound spares the noise
 @kernel
 def first_choice_index(t: Tree, slot: int, node: int) -> int:
     """Index of a node's first choice."""
-    return slot * t.choices + t.node[node][FIRST]
+    return slot * t.choices + t.node[node][tree.FIRST]
 
 
 @kernel
@@ -72,18 +57,18 @@ def max_future_visits(t: Tree, slot: int, node: int) -> int:
     The schedule ends with the visits that a decision of the root has before its last one, and a node has no more than
     its parent.
     """
-    budget = t.slot[slot][BUDGET]
-    if budget - t.slot[slot][DONE] <= 1:
+    budget = t.slot[slot][tree.BUDGET]
+    if budget - t.slot[slot][tree.DONE] <= 1:
         return 0
-    parent = root_index(t, slot) + t.node[node][PARENT]
-    return min(budget - t.slot[slot][DONE] - 1, t.schedule[slot][budget - 1] - t.node[parent][VISITS])
+    parent = root_index(t, slot) + t.node[node][tree.PARENT]
+    return min(budget - t.slot[slot][tree.DONE] - 1, t.schedule[slot][budget - 1] - t.node[parent][tree.VISITS])
 
 
 @kernel
 def keep_top_priors(t: Tree, slot: int, node: int, ids: Words, start: int, total: float, capacity: int) -> None:
     """Keep the choices of a new node with the legal ids ids[start:], for `capacity` simulations: all or the best."""
-    count = t.node[node][COUNT]
-    t.node[node][FIRST] = t.slot[slot][CHOICES]
+    count = t.node[node][tree.COUNT]
+    t.node[node][tree.FIRST] = t.slot[slot][tree.CHOICES]
     first = first_choice_index(t, slot, node)
     kept = count
     if count <= min(KEPT_SHARE * capacity, t.kept_max):
@@ -94,13 +79,13 @@ def keep_top_priors(t: Tree, slot: int, node: int, ids: Words, start: int, total
         for i in range(count):
             rest += t.choice_scores[first + i]
         t.rest[node] = rest
-        t.node[node][SORTED] = 0
+        t.node[node][tree.SORTED] = 0
     else:
         kept = min(capacity, t.kept_max)
         t.rest[node] = sort_top_priors(t, first, kept, ids, start, total, count)
-        t.node[node][SORTED] = kept
-    t.node[node][KEPT] = kept
-    t.slot[slot][CHOICES] += kept
+        t.node[node][tree.SORTED] = kept
+    t.node[node][tree.KEPT] = kept
+    t.slot[slot][tree.CHOICES] += kept
 
 
 @kernel
@@ -127,11 +112,11 @@ def sort_top_priors(t: Tree, first: int, capacity: int, ids: Words, start: int, 
 def best_unvisited_choice(t: Tree, slot: int, node: int) -> int:
     """Index of the best choice without a node, the one with the lowest id of equal ones. There must be one."""
     first = first_choice_index(t, slot, node)
-    place = first + t.node[node][EXPANDED]
-    if t.node[node][EXPANDED] < t.node[node][SORTED]:
+    place = first + t.node[node][tree.EXPANDED]
+    if t.node[node][tree.EXPANDED] < t.node[node][tree.SORTED]:
         return place
     best = place
-    for i in range(place + 1, first + t.node[node][KEPT]):
+    for i in range(place + 1, first + t.node[node][tree.KEPT]):
         higher = t.choice_scores[i] > t.choice_scores[best]
         if higher or (t.choice_scores[i] == t.choice_scores[best] and t.choice_ids[i] < t.choice_ids[best]):
             best = i
@@ -141,7 +126,7 @@ def best_unvisited_choice(t: Tree, slot: int, node: int) -> int:
     t.choice_ids[best] = t.choice_ids[place]
     t.choice_scores[place] = score
     t.choice_ids[place] = decision
-    t.node[node][SORTED] = t.node[node][EXPANDED] + 1
+    t.node[node][tree.SORTED] = t.node[node][tree.EXPANDED] + 1
     return place
 
 
@@ -149,10 +134,10 @@ def best_unvisited_choice(t: Tree, slot: int, node: int) -> int:
 def sample_gumbel_top_k(t: Tree, slot: int) -> None:
     """Draw the noise of a new root and keep its choices, those with the largest noise + logit."""
     root = root_index(t, slot)
-    count = t.node[root][COUNT]
-    capacity = min(count, t.slot[slot][CONSIDERED], max(1, t.slot[slot][BUDGET]))
+    count = t.node[root][tree.COUNT]
+    capacity = min(count, t.slot[slot][tree.CONSIDERED], max(1, t.slot[slot][tree.BUDGET]))
     first = first_choice_index(t, slot, root)
-    noisy = t.slot[slot][NOISE] == 1
+    noisy = t.slot[slot][tree.NOISE] == 1
     kept = 0
     needed = math.inf
     seed = t.seeds[slot]
@@ -173,6 +158,6 @@ def sample_gumbel_top_k(t: Tree, slot: int) -> None:
         if kept == capacity:
             needed = MARGIN * math.exp(-t.choice_scores[first + capacity - 1])
     t.seeds[slot] = seed
-    t.node[root][KEPT] = kept
-    t.node[root][SORTED] = kept
-    t.slot[slot][CHOICES] = kept
+    t.node[root][tree.KEPT] = kept
+    t.node[root][tree.SORTED] = kept
+    t.slot[slot][tree.CHOICES] = kept

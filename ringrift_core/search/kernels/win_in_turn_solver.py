@@ -1,7 +1,7 @@
 """Decides whether the mover can win before its turn ends.
 
-Ordinary turns on the small boards are searched on bitboards (solver_winning_move_search.py). The large boards, recovery and a few rare
-endings are searched with the full rules. WIN and NO_WIN are exact; UNKNOWN means that `effort` did not suffice.
+Ordinary turns on the small boards are searched on bitboards (solver_winning_move_search.py). The large boards, recovery
+and a few rare endings use the full rules. WIN and NO_WIN are exact; UNKNOWN means that `effort` did not suffice.
 """
 
 from typing import NamedTuple

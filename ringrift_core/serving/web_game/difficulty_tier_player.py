@@ -1,4 +1,4 @@
-"""TierPlayer: chooses a decision at one difficulty. Its generators yield searches, as in serving/compute_move_response.py."""
+"""TierPlayer: chooses a decision at one difficulty. Its generators yield searches, as in compute_move_response.py."""
 
 from collections.abc import Generator
 from dataclasses import dataclass
