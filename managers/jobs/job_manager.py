@@ -1,10 +1,10 @@
 """JobManager: runs exactly the jobs that the state assigns to this node.
 
 Level-triggered: on every state change it starts assigned jobs that do not run and stops jobs that it should no longer
-run (released, cancelled, reassigned, halted). Each running job has one task, which reads its reports and proposes
-its outcome at the end; if the state refuses a completion, the job has failed. Selfplay continues with the next net of
-its configuration (selfplay_net_updater.py), and runs one process per core (multiprocess_selfplay_job.py). After a restart the node
-first runs a sweep that stops leftover processes; training and gauntlets then resume from their folders.
+run (released, cancelled, reassigned, halted). Each running job has one task, which reads its reports and proposes its
+outcome at the end; if the state refuses a completion, the job has failed. Selfplay continues with the next net of its
+configuration (selfplay_net_updater.py), and runs one process per core (multiprocess_selfplay_job.py). After a restart a
+sweep first stops leftover processes; training and gauntlets then resume from their folders.
 """
 
 import asyncio
@@ -20,15 +20,7 @@ from pydantic import ValidationError
 
 from managers.deciders.scheduling.cores_per_selfplay_job import is_open_ended
 from managers.deciders.scheduling.job_gpu_and_memory_needs import uses_gpu
-from managers.jobs.gpu.allocator import (
-    CPU,
-    POLL_S,
-    GpuAllocator,
-    cuda_device_id,
-    cuda_visible_devices,
-    describe_device_mismatch,
-    reported_device,
-)
+from managers.jobs.gpu import allocator
 from managers.jobs.gpu.selfplay_process_scaler import SelfplayGpuPool
 from managers.jobs.lost_games_detection import GamesLostError
 from managers.jobs.memory_budget import job_memory_budget
@@ -79,9 +71,7 @@ PAUSED_STOP_S = 4.0  # for jobs to end in a pause: the owner of the machine wait
 REQUEUE_DELAY_MIN_S = 1.0  # before a canary that the machine made fail is released
 GPU_RETRY_S = 30.0  # for which a job waits for a GPU before it is requeued, so that no leader reassigns it in a loop
 PROCESSES_PER_GPU = 4  # of a training run; selfplay that waits for the same GPU leaves them its cores
-LOCAL_JOB_PREFIX = (
-    "own-"  # of jobs outside the state (NoQuorumSelfplay, LocalTrainingRunner), which remove their folders
-)
+LOCAL_JOB_PREFIX = "own-"  # jobs not in the state (NoQuorumSelfplay, LocalTrainingRunner), which remove their folders
 FOLDERS_KEPT = 50  # of ended jobs, for inspection
 OnReport = Callable[[Job, JobMessage], None]
 
@@ -121,7 +111,7 @@ class ActiveJob:
     @property
     def device_mismatch(self) -> str:
         """Why the job computes elsewhere than on the granted device, and what to do; "" when it does not."""
-        return describe_device_mismatch(self.gpu_name, self.device)
+        return allocator.describe_device_mismatch(self.gpu_name, self.device)
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,7 +213,7 @@ class JobManager:
         launcher: Launcher,
         proposer_of: Callable[[str], Proposer],
         on_report: OnReport,
-        gpus: GpuAllocator,
+        gpus: allocator.GpuAllocator,
     ) -> None:
         """`proposer_of` returns the proposer of this session with a client name."""
         self._identity = identity
@@ -440,8 +430,8 @@ class JobManager:
             if waited_s >= GPU_RETRY_S:
                 self._requeue_for_gpu(running)
                 return
-            await asyncio.sleep(POLL_S)
-            waited_s += POLL_S
+            await asyncio.sleep(allocator.POLL_S)
+            waited_s += allocator.POLL_S
 
     def _requeue_for_gpu(self, running: ActiveJob) -> None:
         running.stop_reason = one_line(f"it needs a GPU, but on {self._identity.node} {self.gpus.unavailable_reason}")
@@ -471,10 +461,9 @@ class JobManager:
         """Start one selfplay process, perhaps on standby; call `release_gpus` when it has ended or failed to start."""
         if uses_gpu(process.task) and (devices := self.gpus.devices()):
             if is_open_ended(process) and not self.host.settings.uses_slurm:
-                gpu = cuda_device_id(devices[0])  # a placeholder: the pool chooses the GPU
-                return await self._pool.start(
-                    await self.host.prepare_launch_request(process, process.cores, gpu), process.game
-                )
+                gpu = allocator.cuda_device_id(devices[0])  # a placeholder: the pool chooses the GPU
+                request = await self.host.prepare_launch_request(process, process.cores, gpu)
+                return await self._pool.start(request, process.game)
             self.gpus.try_allocate(process.id, process.kind, preemptible=False)
         return await self._launch_process(process)
 
@@ -484,14 +473,14 @@ class JobManager:
         self.gpus.release(process)
 
     async def _launch_process(self, process: Job) -> JobProcess:
-        gpus = cuda_visible_devices(self.gpus.granted_gpus(process.id))
+        gpus = allocator.cuda_visible_devices(self.gpus.granted_gpus(process.id))
         return await self.launcher.start(await self.host.prepare_launch_request(process, process.cores, gpus))
 
     def _record_granted_gpus(self, running: ActiveJob) -> None:
         """Record which GPUs a job has now; those of selfplay change while it runs."""
         processes = split_into_processes(running.job, running.cores)
         running.gpus = tuple(gpu.index for process in processes for gpu in self.gpus.granted_gpus(process.id))
-        if (name := cuda_visible_devices(self.gpus.granted_gpus(running.job.id))) != running.gpu_name:
+        if (name := allocator.cuda_visible_devices(self.gpus.granted_gpus(running.job.id))) != running.gpu_name:
             running.gpu_name, running.device = name, ""
 
     def _release_job_gpus(self, running: ActiveJob) -> None:
@@ -510,9 +499,9 @@ class JobManager:
             process = str(report[PROCESS_KEY]) if isinstance(child, MultiprocessSelfplayJob) else job.id
             if process == job.id:
                 self._record_granted_gpus(running)
-                running.device = reported_device(report) or running.device
+                running.device = allocator.reported_device(report) or running.device
             self.gpus.check_device_report(process, report)
-            is_on_cpu = reported_device(report) == CPU
+            is_on_cpu = allocator.reported_device(report) == allocator.CPU
             if is_on_cpu and running.gpus and job.kind != "gauntlet" and self.gpus.must_wait_for_gpu(job.task):
                 self._requeue_for_gpu(running)
                 await child.stop(self.stop_timeout_s)
@@ -561,9 +550,8 @@ class JobManager:
         reason = job_exit.error or f"the job ended ({job_exit.cause.value}) without a result"
         machine_fault = job_exit.cause is ExitCause.KILLED or running.progress.get("event") == "device_failed"
         cause: ReportedCause | None = JobEndCause.OUT_OF_MEMORY if job_exit.out_of_memory else None
-        await (self._fail_job_or_release_canary if machine_fault else self._propose_failure)(
-            proposer, job, reason, cause
-        )
+        fail = self._fail_job_or_release_canary if machine_fault else self._propose_failure
+        await fail(proposer, job, reason, cause)
 
     async def _fail_job_or_release_canary(
         self, proposer: Proposer, job: Job, reason: str, cause: ReportedCause | None
@@ -585,13 +573,11 @@ class JobManager:
         await self._notify_failure(job, reason)
         doublings = min(job.attempts, BACKOFF_DOUBLINGS_MAX)
         wait_s = backoff_s(self.host.settings.jobs.backoff_seconds, doublings, BACKOFF_MAX_S) if retry else None
-        await proposer.propose(
-            Fail(job=job.id, fence=job.fence, reason=reason, cause=cause, retry_after_s=wait_s, available=available)
-        )
+        fail = Fail(job=job.id, fence=job.fence, reason=reason, cause=cause, retry_after_s=wait_s, available=available)
+        await proposer.propose(fail)
 
     async def _notify_failure(self, job: Job, reason: str) -> None:
         child = self._running[job.id].child
         for listener in self.failure_listeners:
-            await listener(
-                job, child.first_ended.name if isinstance(child, MultiprocessSelfplayJob) else job.id, reason
-            )
+            name = child.first_ended.name if isinstance(child, MultiprocessSelfplayJob) else job.id
+            await listener(job, name, reason)

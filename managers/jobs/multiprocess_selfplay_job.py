@@ -1,4 +1,4 @@
-"""MultiprocessSelfplayJob: the processes of a selfplay job with several cores, which the JobManager treats as one child.
+"""MultiprocessSelfplayJob: the processes of a multi-core selfplay job, which the JobManager treats as one child.
 
 They end together: when one ends, the others are stopped, and its exit reason becomes the job's.
 """

@@ -176,9 +176,8 @@ def _estimate_run_time(
 ) -> RunTimeEstimate:
     """The run time of a job with this many seconds left; the range allows for changes in the machine's load."""
     least_s, most_s = left_s if least_s is None else least_s, left_s if most_s is None else most_s
-    low_s, likely_s, high_s = (
-        _clamp_metric(spent_s + max(0.0, it)) for it in (FASTER * least_s, left_s, SLOWER * most_s)
-    )
+    remaining_s = FASTER * least_s, left_s, SLOWER * most_s
+    low_s, likely_s, high_s = (_clamp_metric(spent_s + max(0.0, it)) for it in remaining_s)
     return RunTimeEstimate(low_s=low_s, likely_s=likely_s, high_s=high_s)
 
 

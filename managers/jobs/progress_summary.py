@@ -42,7 +42,7 @@ class JobProgress(StateRecord):
 
     progress: Annotated[str, Field(max_length=TEXT_CHARS_MAX)] = ""
     silent_s: Annotated[float, Field(ge=0, le=SILENT_S_MAX)] | None = None  # since its last sign of work
-    # Older nodes refuse this field, so it is sent only to those that request it (p2p/membership/liveness/heartbeat_sender.py)
+    # Older nodes refuse this field; only those that request it get it (p2p/membership/liveness/heartbeat_sender.py)
     gauge: ProgressMetrics | None = Field(default=None, exclude_if=lambda it: it is None)
 
 

@@ -1,6 +1,6 @@
 """SelfplayNetUpdater: gives running selfplay jobs the next net of their configuration, so that none has to end for it.
 
-A job finds its net through a link in its folder and follows that link (ringrift_core/jobs/runtime/selfplay_net_reloader.py).
+A job follows a link in its folder to its net (ringrift_core/jobs/runtime/selfplay_net_reloader.py).
 Jobs that run on another machine through Slurm share this folder, too.
 """
 

@@ -3,8 +3,8 @@
 It stands in for `python -m ringrift_core.jobs SPEC_FILE` on the node's own machine: it submits the job with these
 options of sbatch, passes on its output and its exit code, and cancels it on a stop signal or when the node stops. When
 the node's machine is lost, the job stops on its own. The folder of the spec must be on a filesystem that the machines
-of Slurm share (slurm_shared_file_channel.py). Slurm retries nothing: a job that was preempted, timed out or lost its machine has
-failed, and the leader assigns it again. Only options that Slurm 20.11 has are used.
+of Slurm share (slurm_shared_file_channel.py). Slurm retries nothing: a job that was preempted, timed out or lost its
+machine has failed, and the leader assigns it again. Only options that Slurm 20.11 has are used.
 """
 
 import hashlib

@@ -1,7 +1,4 @@
-"""Parses a job's standard output into lines and reports, queues the reports for a reader, and formats them for the log.
-
-All sizes are bounded.
-"""
+"""Parses a job's stdout into lines and reports, and queues and formats the reports. All sizes are bounded."""
 
 import asyncio
 import json

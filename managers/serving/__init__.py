@@ -1,4 +1,1 @@
-"""Child processes that compute moves and play games for people, and the node's connection to them.
-
-Open first: move_worker_pool.py.
-"""
+"""Runs and calls the child processes that compute moves and play with people. Open first: move_worker_pool.py."""

@@ -1,4 +1,1 @@
-"""Writes, verifies and restores backups of a cluster's state, nets, results and games (docs/formats/backup.md).
-
-Open first: writer.py, then restore.py.
-"""
+"""Writes, verifies and restores a cluster's backups (docs/formats/backup.md). Open first: writer.py."""

@@ -83,9 +83,8 @@ def build_new_cluster_state(state: ClusterState, cluster_id: str) -> ClusterStat
     """
     alone = state.model_copy(update={"voters": (), "roles": {}, "admin_token": None, "answered": {}})
     for number, node in enumerate((*state.members, *state.invitations, *state.view_tokens), 1):
-        alone, _ = apply(
-            alone, CommandEnvelope(client=CLIENT, sequence=number, at=alone.now, body=RemoveMember(node=node))
-        )
+        envelope = CommandEnvelope(client=CLIENT, sequence=number, at=alone.now, body=RemoveMember(node=node))
+        alone, _ = apply(alone, envelope)
     learners = {game: _merge_node_data_counts(learner, state.cluster_id) for game, learner in alone.learners.items()}
     leap = {"cluster_id": cluster_id, "learners": learners, "answered": {}, "seq": alone.seq + SEQ_LEAP}
     return alone.model_copy(update=leap)

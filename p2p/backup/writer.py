@@ -21,20 +21,8 @@ from p2p.backup.header import HEADER, STATE, BackupHeader, read_backup_header
 from p2p.backup.mount_check import describe_unmounted_drive, record_mount_point
 from p2p.backup.restore import is_restored_from_cluster
 from p2p.backup.verify import FILE_BYTES_MAX, INVENTORY, PREVIOUS, BackupInventory, read_inventory
+from ringrift_core import storage
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.storage import (
-    TEMP_PREFIX,
-    copy_atomic,
-    exists,
-    fsync_folder,
-    list_folder,
-    make_folder,
-    make_writable_folder,
-    read_bounded,
-    remove_temporary_files,
-    stat_if_exists,
-    write_atomic,
-)
 
 LOCK = "backup.lock"
 # A merged shard is written before its parts are deleted, and is never merged again. So if the first pass misses a
@@ -78,9 +66,9 @@ def write_backup(
     """
     if problem := describe_unmounted_drive(folder, target):
         raise StorageError(problem)
-    if exists(NodeFolder(target).node_state):
+    if storage.exists(NodeFolder(target).node_state):
         raise RingriftError(f"{target} is the data folder of a node: choose another folder")
-    make_writable_folder(target)
+    storage.make_writable_folder(target)
     with lock_backup(target):
         record_mount_point(folder, target)
         header = read_backup_header(target)
@@ -109,16 +97,14 @@ def lock_backup(target: Path) -> Iterator[None]:
             logger.warning("%s cannot be locked (%s): run only one backup at a time", target, error.strerror)
         else:
             for subfolder in list_backup_subfolders(target):
-                remove_temporary_files(subfolder)
-            for path in list_folder(target):  # the user's own files may be here, too
-                if path.name.startswith(tuple(TEMP_PREFIX + name for name in (HEADER, STATE, INVENTORY))):
+                storage.remove_temporary_files(subfolder)
+            for path in storage.list_folder(target):  # the user's own files may be here, too
+                if path.name.startswith(tuple(storage.TEMP_PREFIX + name for name in (HEADER, STATE, INVENTORY))):
                     path.unlink()
         yield
 
 
 class _BackupWriter:
-    """One update of a backup folder."""
-
     def __init__(self, folder: NodeFolder, target: Path) -> None:
         self._target = target
         self._devices = {path: path.stat().st_dev for path in (folder.root, target, target / LOCK)}
@@ -161,7 +147,7 @@ class _BackupWriter:
                     "state: try again later, or back up another node"
                 )
         for subfolder in list_backup_subfolders(self._target):
-            fsync_folder(subfolder)
+            storage.fsync_folder(subfolder)
         snapshot = StateMachine().dump(state)
         inventory = BackupInventory(at=at, state_sha256=hashlib.sha256(snapshot).hexdigest(), files=self._checksums)
         for name, content in (
@@ -170,8 +156,8 @@ class _BackupWriter:
             (HEADER, BackupHeader(cluster_id=state.cluster_id, at=at).model_dump_json().encode()),
         ):
             self._require_drives_mounted()
-            write_atomic(self._target / name, content)
-            fsync_folder(self._target)
+            storage.write_atomic(self._target / name, content)
+            storage.fsync_folder(self._target)
         return BackupReport(
             copied=len(self._copied),
             copied_bytes=sum(self._copied.values()),
@@ -182,12 +168,12 @@ class _BackupWriter:
 
     def _has_net(self, sha256: str) -> bool:
         name = str(LAYOUT.net(sha256))
-        return name not in self._damaged and exists(self._target / name)
+        return name not in self._damaged and storage.exists(self._target / name)
 
     def _require_drives_mounted(self) -> None:
         """Without its drive, the source would look empty, and the target would be created again on another disk."""
         for path, device in self._devices.items():
-            status = stat_if_exists(path)
+            status = storage.stat_if_exists(path)
             if status is None or status.st_dev != device:
                 raise StorageError(f"{path} was unmounted or removed during the backup: reconnect it and try again")
 
@@ -216,7 +202,7 @@ def _read_inventory_checksums(target: Path) -> dict[str, str]:
 def _choose_newer_state(state: ClusterState, target: Path) -> ClusterState:
     """A member that was stopped or cut off must not turn back the state that another one has backed up."""
     try:
-        stored = StateMachine().load(read_bounded(target / STATE, FILE_BYTES_MAX))
+        stored = StateMachine().load(storage.read_bounded(target / STATE, FILE_BYTES_MAX))
     except StorageError as error:
         logger.warning("replacing the state in %s, which cannot be read: %s", target, error)
         return state
@@ -234,9 +220,9 @@ def _archive_previous_cluster(folder: NodeFolder, state: ClusterState, target: P
         )
     archive = target / PREVIOUS / (header.cluster_id if header.cluster_id.isalnum() else "unnamed")
     if read_backup_header(archive) != header:  # else an interrupted backup archived it, and may have replaced the state
-        make_folder(archive)
-        remove_temporary_files(archive)
+        storage.make_folder(archive)
+        storage.remove_temporary_files(archive)
         for name in (INVENTORY, STATE, HEADER):
-            copy_atomic(target / name, archive / name)
-            fsync_folder(archive)
-        fsync_folder(archive.parent)
+            storage.copy_atomic(target / name, archive / name)
+            storage.fsync_folder(archive)
+        storage.fsync_folder(archive.parent)

@@ -67,7 +67,7 @@ def probe_numba_kernels() -> dict[str, object]:
 
 def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
     """Examine a data folder without changing it; `held`: a process uses it, so its log is not read."""
-    from managers.deciders.audit.implausible_records import find_implausible_outcomes, find_implausible_records  # noqa: PLC0415
+    from managers.deciders.audit import implausible_records as checks  # noqa: PLC0415
     from managers.machine.node_folder import NodeFolder  # noqa: PLC0415 - takes seconds to load
     from ringrift_core.errors import StorageError  # noqa: PLC0415
 
@@ -78,7 +78,7 @@ def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
         try:
             state, records, damaged = read_stopped_node_state(paths)
             champions = {game: it.champion for game, it in state.learners.items() if it.champion is not None}
-            out_of_bounds = {**find_implausible_outcomes(state), **find_implausible_records(state)}
+            out_of_bounds = {**checks.find_implausible_outcomes(state), **checks.find_implausible_records(state)}
             facts = facts.model_copy(update={"records": records, "damaged": damaged, "untrue": out_of_bounds})
             facts = facts.model_copy(update={"schema_version": state.schema_version if state.seq else None})
         except (StorageError, OSError) as error:

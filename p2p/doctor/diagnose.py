@@ -37,9 +37,8 @@ def collect_facts(
     """
     folder = settings.node.data_dir.absolute()
     paths = NodeFolder(folder)
-    held = any(
-        map(local_node_probes.is_folder_locked, (paths.lock_folder, paths.log))
-    )  # only a single node locks the log
+    locks = paths.lock_folder, paths.log  # only a single node locks the log
+    held = any(map(local_node_probes.is_folder_locked, locks))
     running, apart_s = local_node_probes.probe_running_node(folder) if held else (None, None)
     works = running is not None and running.pid is not None and not running.trouble
     if running is not None and running.pid is not None and works:

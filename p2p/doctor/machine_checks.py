@@ -3,18 +3,8 @@
 import sys
 
 from managers.runtime.condition import Condition
+from p2p.doctor import facts as probed
 from p2p.doctor.check_result import fail, ok, warn
-from p2p.doctor.facts import (
-    ClockFacts,
-    CpuCoreFacts,
-    DataFolderFacts,
-    DiskFacts,
-    GpuFacts,
-    LibraryFacts,
-    MemoryFacts,
-    OpenFileLimitFacts,
-    RunningNodeFacts,
-)
 
 CLOCK_WARN_S = 5.0
 CLOCK_FAIL_S = 60.0  # from here on nodes refuse each other's calls
@@ -35,13 +25,13 @@ GB = 1e9
 RETRY = "the machine or its disk may be busy: run the doctor again later"
 
 
-def report_probe_failure(check: str, facts: LibraryFacts | DataFolderFacts) -> Condition:
+def report_probe_failure(check: str, facts: probed.LibraryFacts | probed.DataFolderFacts) -> Condition:
     """The result of a check whose child process returned no facts."""
     advice = RETRY if facts.timed_out else "fix the failure of the python check first"
     return warn(check, f"could not be checked: the test process {facts.trouble}", advice)
 
 
-def check_clock(facts: ClockFacts) -> Condition:
+def check_clock(facts: probed.ClockFacts) -> Condition:
     """Compare the machine's clock with that of the running node; check whether a time server keeps it."""
     ahead = facts.ahead_of_node_s
     if ahead is not None and abs(ahead) >= CLOCK_WARN_S:
@@ -56,7 +46,7 @@ def check_clock(facts: ClockFacts) -> Condition:
     return ok("clock", "synchronized with a time server")
 
 
-def check_disk(facts: DiskFacts) -> Condition:
+def check_disk(facts: probed.DiskFacts) -> Condition:
     """Whether the data folder can be written to, quickly, with space for jobs."""
     if facts.write_trouble:
         return fail("disk", facts.write_trouble, "make the folder writable, or choose another --data-dir")
@@ -80,7 +70,7 @@ def check_disk(facts: DiskFacts) -> Condition:
     return ok("disk", text if facts.sync_ms is None else f"{text}, a disk sync takes {facts.sync_ms:.0f} ms")
 
 
-def check_cores(facts: CpuCoreFacts) -> Condition:
+def check_cores(facts: probed.CpuCoreFacts) -> Condition:
     """Whether `node.cores` fits the machine or the container."""
     if facts.chosen is not None and facts.chosen > facts.usable:
         text = f"node.cores is {facts.chosen}, but this process may use {facts.usable}"
@@ -88,7 +78,7 @@ def check_cores(facts: CpuCoreFacts) -> Condition:
     return ok("cores", f"{facts.chosen or facts.usable} for jobs")
 
 
-def check_memory(facts: MemoryFacts) -> Condition:
+def check_memory(facts: probed.MemoryFacts) -> Condition:
     """Whether the memory is enough for the profile, and enough of it is free now."""
     text = f"{facts.free_bytes / GB:.1f} of {facts.total_bytes / GB:.1f} GB free"
     if facts.limited:
@@ -103,7 +93,7 @@ def check_memory(facts: MemoryFacts) -> Condition:
     return ok("memory", text)
 
 
-def check_open_file_limit(facts: OpenFileLimitFacts) -> Condition:
+def check_open_file_limit(facts: probed.OpenFileLimitFacts) -> Condition:
     """Whether a node may have enough files and connections open."""
     text = f"the limit on open files is only {facts.soft} per process"
     advice = "raise the limit: ulimit -n 4096, or LimitNOFILE=4096 in the systemd unit"
@@ -114,7 +104,7 @@ def check_open_file_limit(facts: OpenFileLimitFacts) -> Condition:
     return ok("open files", "no limit" if facts.soft == sys.maxsize else f"up to {facts.soft} per process")
 
 
-def check_python(facts: LibraryFacts) -> Condition:
+def check_python(facts: probed.LibraryFacts) -> Condition:
     """Whether Python is supported and can load the libraries of jobs."""
     version = ".".join(map(str, facts.python))
     text = f"Python {version}, RingRift {facts.ringrift}"
@@ -130,7 +120,7 @@ def check_python(facts: LibraryFacts) -> Condition:
     return ok("python", f"{text}, rules {facts.rules_digest[:16]}")
 
 
-def check_torch(facts: LibraryFacts) -> Condition:
+def check_torch(facts: probed.LibraryFacts) -> Condition:
     """Whether torch, which trains the nets, is installed and new enough."""
     if facts.trouble:
         return report_probe_failure("torch", facts)
@@ -142,7 +132,7 @@ def check_torch(facts: LibraryFacts) -> Condition:
     return ok("torch", f"torch {facts.torch}{', with CUDA' if facts.cuda else ''}")
 
 
-def check_numba_kernels(facts: LibraryFacts) -> Condition:
+def check_numba_kernels(facts: probed.LibraryFacts) -> Condition:
     """Whether numba, which compiles the rules, works, and whether they are compiled already."""
     if facts.trouble:
         return report_probe_failure("kernels", facts)
@@ -158,7 +148,7 @@ def check_numba_kernels(facts: LibraryFacts) -> Condition:
     return ok("kernels", f"compiled, numba {facts.numba}")
 
 
-def check_torch_can_use_gpus(gpus: GpuFacts, learner: LibraryFacts) -> Condition:
+def check_torch_can_use_gpus(gpus: probed.GpuFacts, learner: probed.LibraryFacts) -> Condition:
     """Whether torch can use the GPUs of the machine."""
     if gpus.cause:
         return warn("gpu", gpus.cause)
@@ -172,7 +162,7 @@ def check_torch_can_use_gpus(gpus: GpuFacts, learner: LibraryFacts) -> Condition
     return _check_torch_build(", ".join(gpus.devices), learner)
 
 
-def _check_torch_build(devices: str, learner: LibraryFacts) -> Condition:
+def _check_torch_build(devices: str, learner: probed.LibraryFacts) -> Condition:
     """Whether the installed build of torch fits the GPUs and their driver."""
     if learner.trouble:
         return report_probe_failure("gpu", learner)
@@ -188,7 +178,7 @@ def _check_torch_build(devices: str, learner: LibraryFacts) -> Condition:
     return warn("gpu", text, f"check the driver and CUDA_VISIBLE_DEVICES, or {REINSTALL}")
 
 
-def report_cluster_gpu_use(facts: RunningNodeFacts | None) -> list[Condition]:
+def report_cluster_gpu_use(facts: probed.RunningNodeFacts | None) -> list[Condition]:
     """The use of the GPUs that the running node knows, a line per node, and problems with it."""
     if facts is None:
         return []

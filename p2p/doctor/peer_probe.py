@@ -106,10 +106,8 @@ async def fetch_cluster_id(http: HttpClient, address: str, token: str | None) ->
     """Fetch the id of a node's cluster, or of the one that it has adopted; "" if it does not say."""
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     try:
-        async with await http.send_streaming(
-            "GET", address, "/cluster/who", limits=LIMITS, headers=headers
-        ) as response:
-            info = NodeInfo.model_validate_json(await response.content.read(RESPONSE_BYTES_MAX))
+        async with await http.send_streaming("GET", address, "/cluster/who", limits=LIMITS, headers=headers) as reply:
+            info = NodeInfo.model_validate_json(await reply.content.read(RESPONSE_BYTES_MAX))
     except TimeoutError:
         raise
     except (aiohttp.ClientError, OSError, ValidationError):

@@ -71,9 +71,8 @@ class FileExchangeContext:
         others = (it.node for it in members.values() if it.node not in silent)
         nodes = frozenset(others) | {node.name}
         # Nodes that gossip a digest of their files run an older release, and copy as in a small cluster.
-        on_ring = (
-            (it for it in nodes if not node.membership.peer_files_digest(it)) if is_large_cluster(node.state) else ()
-        )
+        is_large = is_large_cluster(node.state)
+        on_ring = (it for it in nodes if not node.membership.peer_files_digest(it)) if is_large else ()
         known = [members[it] for it in nodes if it in members]
         return LiveNodes(
             node.name,
@@ -102,11 +101,8 @@ class FileExchangeContext:
             return
         strategy: SyncStrategyName = "ephemeral" if self.choose_sync_strategy(game, sha256) == "ephemeral" else "hybrid"
         state, others = self.node.state, self.live_peers()
-        likely = [
-            holder or node_that_trained_net(state, game, sha256),
-            current_leader(state),
-            *self.peers.holders(sha256),
-        ]
+        producer = holder or node_that_trained_net(state, game, sha256)
+        likely = [producer, current_leader(state), *self.peers.holders(sha256)]
         is_rented = state.is_rented(likely[0] or self.node.name)
         if is_rented and (rented := choose_rented_net_sources(state, game, likely, others)):
             try:

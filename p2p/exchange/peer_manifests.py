@@ -243,9 +243,8 @@ class PeerManifestCache:
             except ValidationError:
                 logger.warning("the manifest of %s is invalid", node)
             else:
-                self._manifests[node] = await asyncio.to_thread(
-                    found.truncate, limit := self._file_limit_for_node(node)
-                )
+                limit = self._file_limit_for_node(node)
+                self._manifests[node] = await asyncio.to_thread(found.truncate, limit)
                 if self._manifests[node].is_truncated and not known.is_truncated:
                     logger.warning("%s lists more than %d files: the oldest are ignored", node, limit)
 

@@ -1,4 +1,1 @@
-"""Assembles a node's file services from p2p/exchange and p2p/training, and moves the inputs and logs of its jobs.
-
-Open first: file_exchange.py.
-"""
+"""Assembles a node's file services, and moves the inputs and logs of its jobs. Open first: file_exchange.py."""

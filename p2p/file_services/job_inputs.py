@@ -1,9 +1,9 @@
 """JobInputFetcher: fetches the nets and shards that a job needs and this node lacks, before the job starts.
 
 A job cannot start without its nets. A training that started elsewhere continues from its last copied state
-(peer_checkpoint_restorer.py) and gets the shards of its window; if one of them is lost it starts over. A new training gets the
-shards that it will choose (`ShardSelector`); one that no node can send is skipped with a line in the log, and the
-training takes another. With too few games it does not start (`managers/jobs/lost_games_detection.py`).
+(peer_checkpoint_restorer.py) and gets the shards of its window; if one of them is lost it starts over. A new training
+gets the shards that it will choose (`ShardSelector`); one that no node can send is skipped with a line in the log, and
+the training takes another. With too few games it does not start (`managers/jobs/lost_games_detection.py`).
 """
 
 import asyncio

@@ -267,7 +267,5 @@ class LocalCluster:
         )
 
     def _create_kernel_compiler(self, log: Path) -> LoggedChildProcess:
-        env, kill_now = self._spec.environment, self._kill_now
-        return LoggedChildProcess(
-            KERNELS_MODULE, [], log=log, environment=env, grace_s=KERNELS_GRACE_S, kill_now=kill_now
-        )
+        env, kill = self._spec.environment, self._kill_now
+        return LoggedChildProcess(KERNELS_MODULE, [], log=log, environment=env, grace_s=KERNELS_GRACE_S, kill_now=kill)

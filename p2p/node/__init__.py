@@ -1,4 +1,1 @@
-"""Builds a node from the managers, the consensus, the file exchange and the HTTP server, and runs it.
-
-Open first: orchestrator.py.
-"""
+"""Builds and runs a node: managers, consensus, file exchange and HTTP server. Open first: orchestrator.py."""

@@ -33,7 +33,8 @@ from p2p.consensus.nonvoter.polling_replica import NoVoterReachedError
 from p2p.membership.addresses import advertised
 from p2p.membership.addresses.dial_back_proofs import DialBackRequest, DialBackService, merge_dial_back_results
 from p2p.membership.addresses.own_address_monitor import unreachable_condition
-from p2p.membership.join import found_or_join_decision, stored_membership
+from p2p.membership.join import found_or_join_decision as decision
+from p2p.membership.join import stored_membership
 from p2p.membership.join.bootstrap_runner import JoinDependencies, JoinService
 from p2p.membership.join.pre_join_client import KeyProofClient, PreJoinClient
 from p2p.membership.liveness.own_removal_detector import UNKNOWN, describe_removed_guest
@@ -47,8 +48,7 @@ PEERS_QUERIED_MAX = 8  # peers that are queried for the addresses at which they 
 PAUSES_S = (0.0, 0.5, 1.0)  # before each round of queries; the first success ends it
 ID_BYTES = 16  # of the random id of a new cluster
 JoinCluster = Callable[
-    [NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str],
-    Awaitable[found_or_join_decision.BootstrapResult],
+    [NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[decision.BootstrapResult]
 ]
 ENGINE_FACTORIES: dict[ConsensusMode, Callable[[ClusterLink], ClusterEngine]] = {
     ConsensusMode.ALONE: ClusterLink.create_single_node_engine,
@@ -87,11 +87,7 @@ async def connect_to_cluster(
             pending_join = join if await asyncio.to_thread(must_join, basics, kind, cluster_id) else None
             if pending_join is not None:
                 entry = await _join_and_save_membership(basics, pending_join, last_failure)
-                kind = (
-                    ConsensusMode.ALONE
-                    if entry.kind is found_or_join_decision.FoundOrJoin.FOUNDER
-                    else ConsensusMode.FOLLOWER
-                )
+                kind = ConsensusMode.ALONE if entry.kind is decision.FoundOrJoin.FOUNDER else ConsensusMode.FOLLOWER
                 cluster_id, contacts = entry.cluster_id, entry.contacts
             if basics.settings.node.non_voter and kind is not ConsensusMode.FOLLOWER:
                 raise ConfigError(
@@ -124,17 +120,16 @@ def must_join(basics: NodeStartupContext, kind: ConsensusMode, cluster_id: str) 
 
 async def _join_and_save_membership(
     basics: NodeStartupContext, join: JoinCluster, last_failure: str
-) -> found_or_join_decision.BootstrapResult:
+) -> decision.BootstrapResult:
     settings, store = basics.settings, basics.store
     resources = ResourceMonitor(settings, basics.folder.root, create_gpu_probe())
 
     async def record(session: int) -> Join:
-        return await asyncio.to_thread(
-            build_join_command, settings, resources, await build_own_member_record(basics, session)
-        )
+        member = await build_own_member_record(basics, session)
+        return await asyncio.to_thread(build_join_command, settings, resources, member)
 
     entry = await join(settings.node, store, basics.key, record, last_failure)
-    if entry.kind is not found_or_join_decision.FoundOrJoin.FOUNDER:
+    if entry.kind is not decision.FoundOrJoin.FOUNDER:
         await store.save_state({stored_membership.CLUSTER_ID_FACT: entry.cluster_id, NON_VOTER_FACT: True})
     return entry
 
@@ -157,9 +152,7 @@ async def build_own_member_record(
     )
 
 
-async def join_or_found_cluster(
-    arrival: JoinContext, note: Callable[[str], None]
-) -> found_or_join_decision.BootstrapResult:
+async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None]) -> decision.BootstrapResult:
     """Wait until the node has joined or founded a cluster; `note` is called with what it waits for.
 
     A node without peers, and without contacts from an earlier run, founds a single-node cluster at once. Raises what
@@ -171,7 +164,7 @@ async def join_or_found_cluster(
     metrics = RequestMetrics(auth.refusals.counts)
     async with PreJoinClient(access.credentials, arrival.tls) as peers:
         callbacks = await _build_join_callbacks(arrival, peers, note)
-        protocol = found_or_join_decision.ClusterBootstrap(inputs, await stored_membership.load_adopted_id(facts))
+        protocol = decision.ClusterBootstrap(inputs, await stored_membership.load_adopted_id(facts))
         service = JoinService(protocol, peers, callbacks, arrival.last_failure)
         if not (inputs.peers or inputs.contacts):
             return await service.run()
@@ -185,18 +178,16 @@ async def join_or_found_cluster(
         dependencies = ServerDependencies(handlers, access, auth, metrics)
         async with serve_on_listeners(dependencies, node, note, must_listen=arrival.must_listen):
             entry = await service.run()
-    note(
-        f"{'founded' if entry.kind is found_or_join_decision.FoundOrJoin.FOUNDER else 'joined'} the cluster {entry.cluster_id}"
-    )
+    note(f"{'founded' if entry.kind is decision.FoundOrJoin.FOUNDER else 'joined'} the cluster {entry.cluster_id}")
     return entry
 
 
-async def _build_bootstrap_input(context: JoinContext) -> found_or_join_decision.BootstrapInput:
+async def _build_bootstrap_input(context: JoinContext) -> decision.BootstrapInput:
     node, contacts = context.node, await stored_membership.load_contacts(context.facts)
     own = advertised.own_address_aliases(node)
-    return found_or_join_decision.BootstrapInput(
+    return decision.BootstrapInput(
         node=node.node_id,
-        process_id=secrets.token_hex(found_or_join_decision.PROCESS_ID_BYTES),
+        process_id=secrets.token_hex(decision.PROCESS_ID_BYTES),
         peers=tuple(advertised.exclude_own_addresses(node.peers, own)),
         expect=0 if node.non_voter else node.bootstrap_expect,
         new_id=secrets.token_hex(ID_BYTES),
@@ -211,10 +202,10 @@ async def _build_join_callbacks(
 ) -> JoinDependencies:
     node, facts, key = context.node, context.facts, context.key
 
-    async def save_adoption(adoption: found_or_join_decision.AdoptedClusterId) -> None:
+    async def save_adoption(adoption: decision.AdoptedClusterId) -> None:
         await stored_membership.save_adopted_id(facts, adoption)
 
-    async def save_admission(found: tuple[found_or_join_decision.NodeContact, ...], session: int) -> None:
+    async def save_admission(found: tuple[decision.NodeContact, ...], session: int) -> None:
         await stored_membership.save_contacts(facts, found, session)
 
     async def check_reachability(own: Iterable[str], responsive: Sequence[str]) -> bool:

@@ -15,6 +15,7 @@ from managers.runtime.service import Beat, Service
 from managers.serving.move_worker_pool import MoveWorkerPool
 from managers.serving.play_subprocess_client import create_play_client
 from managers.state.replicated_state_machine import StateMachine
+from p2p.api.admin import pipeline_triggers
 from p2p.api.admin.chunked_net_uploads import UploadsApi
 from p2p.api.admin.cluster_settings import SettingsApi, settings_old_leader_errors
 from p2p.api.admin.experiments import ExperimentsApi
@@ -23,12 +24,6 @@ from p2p.api.admin.halt_and_daemons import halt_and_daemon_handlers
 from p2p.api.admin.members_and_tokens import access_token_handlers, member_admin_handlers, with_local_self_pause
 from p2p.api.admin.net_add_label_download import NetsApi
 from p2p.api.admin.notify_test_and_sync import notify_test_sync_handlers
-from p2p.api.admin.pipeline_triggers import (
-    file_sync_handlers,
-    manual_job_handlers,
-    shard_export_handlers,
-    start_training_handlers,
-)
 from p2p.api.admin.promote_and_rollback import distribute_champion_handlers, promote_rollback_handlers
 from p2p.api.admin.schema_upgrade import schema_upgrade_handlers, schema_version_handlers, upgrade_old_leader_errors
 from p2p.api.auth_middleware import AuthDependencies
@@ -36,16 +31,11 @@ from p2p.api.dashboard_static_files import dashboard_file_handlers
 from p2p.api.leader_forwarder import LeaderForwarder, add_leader_forwarding
 from p2p.api.liveness_and_readiness import livez_readyz_handlers
 from p2p.api.node_facade import NodeFacade
+from p2p.api.peer import shard_copy_and_audit
 from p2p.api.peer.connection_relay import relay_handlers
 from p2p.api.peer.distributed_training import checkpoint_copy_handlers, ddp_rendezvous_handlers, diloco_helper_handlers
 from p2p.api.peer.heartbeat_and_gossip import gossip_handlers, heartbeat_handlers
 from p2p.api.peer.join_and_reachability import join_handlers, reachability_handlers
-from p2p.api.peer.shard_copy_and_audit import (
-    chain_parent_handlers,
-    game_handover_handlers,
-    guest_audit_handlers,
-    shard_copy_handlers,
-)
 from p2p.api.peer.state_watch_and_propose import voter_status_handlers, watch_and_propose_handlers
 from p2p.api.peer_query_forwarder import PeerQueryForwarder
 from p2p.api.public.champion_provider import NodeChampionProvider
@@ -206,9 +196,9 @@ class NodeHttpServer:
             **halt_and_daemon_handlers(facade),
             **promote_rollback_handlers(facade),
             **distribute_champion_handlers(facade),
-            **start_training_handlers(facade),
-            **manual_job_handlers(facade),
-            **shard_export_handlers(facade, node.exchange.inputs),
+            **pipeline_triggers.start_training_handlers(facade),
+            **pipeline_triggers.manual_job_handlers(facade),
+            **pipeline_triggers.shard_export_handlers(facade, node.exchange.inputs),
             **settings_api.handlers,
             **ExperimentsApi(facade, settings_api).handlers,
             **notify_test_sync_handlers(self.incidents.notifier),
@@ -222,7 +212,7 @@ class NodeHttpServer:
             **schema_upgrade_handlers(
                 node.upgrade, self._forwarder.wrap_handler, node.settings_sync.push_local_settings
             ),
-            **file_sync_handlers(node.exchange),
+            **pipeline_triggers.file_sync_handlers(node.exchange),
             **build_rental_handlers(node.renting, queries),
             **login_session_handlers(auth, secrets.token_bytes),
             **openapi_handlers(),
@@ -246,10 +236,10 @@ class NodeHttpServer:
             **gossip_handlers(node.gossip, node.event_broadcast),
             **relay_handlers(link.relays.relay),
             **exchange.handlers,
-            **chain_parent_handlers(exchange.plans),
-            **game_handover_handlers(exchange.unfinished),
-            **guest_audit_handlers(exchange),
-            **shard_copy_handlers(exchange.shards),
+            **shard_copy_and_audit.chain_parent_handlers(exchange.plans),
+            **shard_copy_and_audit.game_handover_handlers(exchange.unfinished),
+            **shard_copy_and_audit.guest_audit_handlers(exchange),
+            **shard_copy_and_audit.shard_copy_handlers(exchange.shards),
             **checkpoint_copy_handlers(exchange.runs),
             **diloco_helper_handlers(exchange.helper),
             **ddp_rendezvous_handlers(exchange.shared_runs),

@@ -1,7 +1,7 @@
 """Puts a node together. Read it top down: each part is built from those above it.
 
-1. NodeStartupContext (data_folder_startup.py): the data folder, locked for this process, with the node's key and stored facts.
-2. ClusterLink (consensus_and_peer_calls.py): the replicated state, and calls to other nodes. A node without a state joins first.
+1. NodeStartupContext (data_folder_startup.py): the locked data folder, with the node's key and stored facts.
+2. ClusterLink (consensus_and_peer_calls.py): the replicated state, and peer calls. A node without a state joins first.
 3. Node: all parts that work in the cluster, and their services.
 
 node_http_server.py serves a Node over HTTP and keeps its status; running.py runs both until a signal or a limit.
@@ -41,17 +41,12 @@ from p2p.membership.addresses.advertised import exclude_own_addresses, own_addre
 from p2p.membership.addresses.cloned_node_check import last_run_addresses, require_no_running_clone
 from p2p.membership.addresses.own_address_monitor import POLL_S, POLL_TIMEOUT_S, OwnAddressMonitor
 from p2p.membership.drain_pause_remove import MemberAdmin
+from p2p.membership.join import stored_membership
 from p2p.membership.join.admission import JoinAdmission
 from p2p.membership.join.found_or_join_decision import NodeContact, list_voter_contacts
 from p2p.membership.join.guest_tokens import collect_contact_keys
 from p2p.membership.join.other_cluster_warning import ForeignPeerMonitor
 from p2p.membership.join.pre_join_client import KeyProofClient
-from p2p.membership.join.stored_membership import (
-    CLUSTER_ID_FACT,
-    add_own_addresses,
-    load_or_create_cluster_id,
-    save_contacts,
-)
 from p2p.membership.liveness.event_signing import EventSigner
 from p2p.membership.liveness.heartbeat_sender import Clocks, HeartbeatSender
 from p2p.membership.liveness.own_removal_detector import require_not_removed
@@ -62,7 +57,7 @@ from p2p.membership.voters.own_demotion_detector import DemotionDetector
 from p2p.membership.voters.state_divergence_check import DivergenceChecker
 from p2p.membership.voters.state_risk_warnings import find_state_risks
 from p2p.membership.voters.voter_status_monitor import VoterMonitor
-from p2p.node import data_folder_startup
+from p2p.node import data_folder_startup as startup
 from p2p.node.consensus_and_peer_calls import ClusterLink, wall_clock
 from p2p.node.joining import ID_BYTES, JoinCluster, build_own_member_record, connect_to_cluster
 from p2p.node.monitoring.heartbeat_and_gossip_payload import SelfReporter
@@ -121,29 +116,24 @@ async def run_node_without_http(
 @asynccontextmanager
 async def open_data_folder(
     settings: Settings, duty: frozenset[str], tls: ssl.SSLContext | None
-) -> AsyncIterator[tuple[data_folder_startup.NodeStartupContext, data_folder_startup.ConsensusMode, str]]:
+) -> AsyncIterator[tuple[startup.NodeStartupContext, startup.ConsensusMode, str]]:
     """Lock the data folder until the block ends; also yields how the node last took part, and in which cluster."""
     folder = NodeFolder(settings.node.data_dir.absolute())
     await asyncio.to_thread(make_writable_folder, folder.root)
-    async with (
-        data_folder_startup.lock_data_folder(folder),
-        StateManager(folder.node_state, SteadyClock()) as state_manager,
-    ):
+    async with startup.lock_data_folder(folder), StateManager(folder.node_state, SteadyClock()) as state_manager:
         known = await state_manager.load_state()
         require_not_removed(known, folder.root)
-        kind = await asyncio.to_thread(data_folder_startup.detect_consensus_mode, folder, known)
-        if kind is not data_folder_startup.ConsensusMode.ALONE and duty != EVERYTHING:
-            raise StorageError(f"{folder.root}: {data_folder_startup.NEEDS_RUNNING_NODE}")
-        settings = data_folder_startup.apply_stored_node_id(settings, known.get(NAME_FACT))
+        kind = await asyncio.to_thread(startup.detect_consensus_mode, folder, known)
+        if kind is not startup.ConsensusMode.ALONE and duty != EVERYTHING:
+            raise StorageError(f"{folder.root}: {startup.NEEDS_RUNNING_NODE}")
+        settings = startup.apply_stored_node_id(settings, known.get(NAME_FACT))
         key, is_guest = await asyncio.to_thread(load_or_create_key, folder.root), bool(known.get(GUEST_FACT))
         prover = KeyProofClient(tls, find_pin=KeyPin)
         await require_no_running_clone(last_run_addresses(known), key.text, prover, folder.root)
         pins = await asyncio.to_thread(load_pins, folder.root)
         schema = stored if isinstance(stored := known.get(SCHEMA_FACT), int) else 1
-        basics = data_folder_startup.NodeStartupContext(
-            settings, folder, state_manager, key, tls, is_guest, pins, schema
-        )
-        yield basics, kind, str(known.get(CLUSTER_ID_FACT) or "")
+        basics = startup.NodeStartupContext(settings, folder, state_manager, key, tls, is_guest, pins, schema)
+        yield basics, kind, str(known.get(stored_membership.CLUSTER_ID_FACT) or "")
 
 
 @asynccontextmanager
@@ -174,7 +164,7 @@ async def run_node_components(
             founder = Proposer(consensus, f"{name}/{own.session}/FOUND", clock)
             new_id = link.cluster_id or secrets.token_hex(ID_BYTES)
             schema = settings.node.initial_schema or SCHEMA_NEWEST
-            await load_or_create_cluster_id(consensus, basics.store, founder, folder, new_id, schema)
+            await stored_membership.load_or_create_cluster_id(consensus, basics.store, founder, folder, new_id, schema)
         await basics.store.save_state({NAME_FACT: name})
         node = Node(link, live, NodeSession(own, clock, router), launcher, duty, paths)
         node.local.machine.pause.load(await basics.store.load_state())
@@ -220,7 +210,7 @@ class Node:
 
         # members: how they join, where they are reached, how they pause and leave
         self.admission = JoinAdmission(local, self.voters, wall_clock, time.monotonic)
-        save = partial(add_own_addresses, basics.store)
+        save = partial(stored_membership.add_own_addresses, basics.store)
         self.addresses = OwnAddressMonitor(settings.node, basics.key.text, calls, local, save, link.relays)
         self.lifecycle = MemberLifecycle(link, pipeline, exchange, self._heartbeat, self.addresses)
         self.member_admin = MemberAdmin(local, self.voters, exchange, calls)
@@ -314,10 +304,9 @@ class Node:
             found = tuple(it for it in list_voter_contacts(self.local.state) if it.node != self.local.name)
             if found and found != self._saved_contacts:
                 if self.link.basics.pins is not None:
-                    await asyncio.to_thread(
-                        save_pins, self.local.folder.root, collect_contact_keys(self.local.state, found)
-                    )
-                await save_contacts(self.link.basics.store, found)
+                    keys = collect_contact_keys(self.local.state, found)
+                    await asyncio.to_thread(save_pins, self.local.folder.root, keys)
+                await stored_membership.save_contacts(self.link.basics.store, found)
                 self._saved_contacts = found
             if (schema := self.local.state.schema_version) != self._stored_schema:
                 await self.link.basics.store.save_state({SCHEMA_FACT: schema})

@@ -133,7 +133,6 @@ class MemberLifecycle:
         raise RingriftError(self._exit_reason)
 
     def _running_job_names(self) -> tuple[str, ...]:
-        """The jobs that have a process on this machine."""
         jobs = self._local.jobs.running.items()
         running = (name for name, it in jobs if not it.ended and (it.child is not None or not it.stop_reason))
         return (*running, *self._pipeline.own_selfplay.processes)
@@ -158,9 +157,8 @@ class MemberLifecycle:
     async def _run(self, beat: Beat) -> None:
         facts = await self._store.load_state()
         stored_at = time.monotonic()
-        silence = SilenceAccumulator(
-            self._local.live_settings, stored_at, _parse_silence_durations(facts.get(SILENCES))
-        )
+        durations = _parse_silence_durations(facts.get(SILENCES))
+        silence = SilenceAccumulator(self._local.live_settings, stored_at, durations)
         former = cloned_node_check.last_run_addresses(facts)
         await self._store.save_state({cloned_node_check.ADDRESSES_FACT: [*self._local.own_record.addresses]})
 

@@ -106,9 +106,8 @@ async def _run_until_stopped(
     access = await asyncio.to_thread(load_listener_security, settings.node, copy_environment())
     access.reloader.listeners.append(lambda: add_log_secrets(access.credentials.secret_texts()))
     stop.reload = access.reloader.request_reload
-    paths = PathMtuMonitor(
-        exclude_own_addresses(settings.node.peers, own_address_aliases(settings.node)), access.client_tls
-    )
+    peers = exclude_own_addresses(settings.node.peers, own_address_aliases(settings.node))
+    paths = PathMtuMonitor(peers, access.client_tls)
 
     async def arrive(
         node: NodeSettings, facts: NodeFactStore, key: NodeKey, record: Record, last_failure: str
@@ -134,8 +133,8 @@ async def _run_until_stopped(
 async def run_embedded_node(settings: Settings, *, duty: frozenset[str] = EVERYTHING) -> AsyncIterator[Pipeline]:
     """Run a node beside other code of this process until the block ends; it opens no port but its Unix socket.
 
-    With a new folder it is a single-node cluster. `duty`: see `run_node_without_http`. Raises the RingriftError with which the
-    node or the block fails.
+    With a new folder it is a single-node cluster. `duty`: see `run_node_without_http`. Raises the RingriftError with
+    which the node or the block fails.
     """
     access = await asyncio.to_thread(load_listener_security, settings.node, copy_environment())
     async with (

@@ -157,9 +157,7 @@ class Notifier:
             return None if is_own else self._sender.notify_after_s(condition)
 
         log = receiver.log
-        due = [
-            message for message in self._sender.announcements() if merge_notification_logs(log, message.entries) != log
-        ]
+        due = [it for it in self._sender.announcements() if merge_notification_logs(log, it.entries) != log]
         due += plan_notifications(self._clock(), self._tracker, log, delay_s)
         if not due and receiver.undelivered:
             return [Notification("trouble", f"Delayed, and possibly out of date: {receiver.undelivered}", {})]

@@ -83,7 +83,7 @@ class SshRolloutTarget:
         await self._run_release_script("start", self.name, coordinator, limit_s=START_S)
 
     async def roll_back(self) -> None:
-        """Run what ran before `start`."""
+        """Run what ran before `start_release`."""
         await self._run_release_script("back", limit_s=START_S)
 
     async def _run_release_script(self, *args: str, limit_s: int = 60) -> str:

@@ -123,19 +123,14 @@ class MoveServer:
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[str]:
         """Serve until the block ends, and yield the URL; StorageError if the port or the workers cannot be used."""
-        async with (
-            self.access.reloader.poll_in_background(),
-            Supervisor([self._workers.service], np.random.default_rng()),
-        ):
+        new_rng = np.random.default_rng
+        async with self.access.reloader.poll_in_background(), Supervisor([self._workers.service], new_rng()):
             while not self._workers.pids:
                 if self._workers.failures >= self._workers.count:
                     raise StorageError("the workers failed to start; see the errors above")
                 await asyncio.sleep(POLL_S)
             await self._load_champions()
-            async with (
-                Supervisor(self._background_services(), np.random.default_rng()),
-                self._accept_connections() as url,
-            ):
+            async with Supervisor(self._background_services(), new_rng()), self._accept_connections() as url:
                 self._has_started = True
                 yield url
 
@@ -213,11 +208,8 @@ class MoveServer:
     def _list_problems(self) -> list[str]:
         """The conditions as text. A failure to follow is listed at once, before its duty is overdue."""
         following = "" if self._updater is None else self._updater.problem
-        conditions = (
-            condition.summary
-            for condition in self._conditions.active
-            if condition.severity is not Severity.INFO and not (following and condition.subject == FOLLOWING.name)
-        )
+        serious = (it for it in self._conditions.active if it.severity is not Severity.INFO)
+        conditions = (it.summary for it in serious if not (following and it.subject == FOLLOWING.name))
         return [problem for problem in (following, *conditions) if problem]
 
     # ---- keeping up to date ----
@@ -306,7 +298,6 @@ def _build_champion_sources(options: ServeOptions, access: ServeCredentials) -> 
 def _build_notifiers(
     options: ServeOptions, environment: Mapping[str, str], conditions: ConditionRegistry, clock: Callable[[], float]
 ) -> list[Service]:
-    """The service that posts conditions to webhooks, if any are set."""
     if (text := read_secret(NOTIFY_VARIABLE, environment)) is None:
         return []
     try:

@@ -53,9 +53,8 @@ class ServeOptions:
                     "https://example.org"
                 )
         if self.follow and not self.node_urls and (len(self.follow) > 1 or not self._has_folder_or_cache()):
-            raise ConfigError(
-                f"--follow {format_for_message(self.follow[0])}: use one existing folder, or URLs such as http://gpu-1:8770"
-            )
+            source = format_for_message(self.follow[0])
+            raise ConfigError(f"--follow {source}: use one existing folder, or URLs such as http://gpu-1:8770")
 
     @property
     def node_urls(self) -> list[URL]:

@@ -1,4 +1,1 @@
-"""Training across nodes: DiLoCo rounds, DDP groups, and the copies from which a run resumes on another node.
-
-Open first: multi_node_run_coordinator.py.
-"""
+"""Training across nodes: DiLoCo rounds, DDP groups and copies of runs. Open first: multi_node_run_coordinator.py."""

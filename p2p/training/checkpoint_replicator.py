@@ -1,8 +1,8 @@
 """RUN_COPIES: has another node keep a copy of each training that runs here, so that a lost machine costs few steps.
 
 After a saved state, the second node that rendezvous hashing chooses for the job downloads the run as one file. Each run
-is copied within a traffic budget (learning/rental_traffic_budgets.py), that of an audited guest to its successor on their
-ring. A node that is about to start a training requests such a copy from the others (peer_checkpoint_restorer.py).
+is copied within a traffic budget (learning/rental_traffic_budgets.py), that of an audited guest to its successor on
+their ring. Before a training starts, its node requests such a copy from the others (peer_checkpoint_restorer.py).
 """
 
 import asyncio

@@ -36,9 +36,8 @@ class MultiNodeRunCoordinator:
         """Handle a report of a job."""
         if report.get("event") == "pace" and self._group is not None:
             try:
-                pace = SoloTrainingTime.model_validate(
-                    {name: report.get(name) for name in SoloTrainingTime.model_fields}
-                )
+                fields = {name: report.get(name) for name in SoloTrainingTime.model_fields}
+                pace = SoloTrainingTime.model_validate(fields)
                 endpoint = GroupEndpoint.model_validate(report) if "port" in report else None
             except ValidationError:
                 logger.warning("%s reported an invalid pace and is continuing without helpers", job.id)
@@ -90,11 +89,10 @@ class MultiNodeRunCoordinator:
 
     async def _request_helpers_and_run(self, team: HelperTeam, pace: SoloTrainingTime) -> None:
         job = team.job
-        while self._node.state.schema_version < ReportSoloTrainingTime.SINCE:  # noqa: ASYNC110 - /advice reports this wait
+        while self._node.state.schema_version < ReportSoloTrainingTime.SINCE:  # noqa: ASYNC110 - shown in /advice
             await asyncio.sleep(CHECK_S)
-        result = await self._node.proposer(CLIENT).propose(
-            ReportSoloTrainingTime(job=job.id, fence=job.fence, pace=pace)
-        )
+        command = ReportSoloTrainingTime(job=job.id, fence=job.fence, pace=pace)
+        result = await self._node.proposer(CLIENT).propose(command)
         if result.accepted:
             await team.run()
         else:

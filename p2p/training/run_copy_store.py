@@ -13,13 +13,8 @@ from p2p.exchange.file_manifest_messages import RunCopyRef
 from p2p.exchange.transfer.download_installer import RUN_COPY, destination_path
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import TEMP_PREFIX, make_folder, move_atomic
+from ringrift_core.training.run_files import migration_archive as archive
 from ringrift_core.training.run_files.folder_layout_and_lock import read_saved_step
-from ringrift_core.training.run_files.migration_archive import (
-    RunArchiveHeader,
-    estimate_archive_bytes_max,
-    pack_run,
-    read_archive_header,
-)
 
 UNKNOWN_S = 86_400.0  # how long a copy stays whose job the state does not know: it may be an old one, as after a start
 
@@ -53,8 +48,8 @@ class RunCopyStore:
         run = self._folder.run(job.id)
         with self._lock:
             held, step = self.find_copy(job.id), read_saved_step(run)
-            if step > (0 if held is None else held.step) and estimate_archive_bytes_max(run) <= SIZE_MAX:
-                self._pack_copy(run, RunArchiveHeader(job=job.id, game=job.game, step=step))
+            if step > (0 if held is None else held.step) and archive.estimate_archive_bytes_max(run) <= SIZE_MAX:
+                self._pack_copy(run, archive.RunArchiveHeader(job=job.id, game=job.game, step=step))
                 return self.find_copy(job.id)
             return held
 
@@ -78,12 +73,12 @@ class RunCopyStore:
                 if header.job in state.jobs.finished or (header.job not in state.jobs.active and is_old):
                     path.unlink(missing_ok=True)
 
-    def _pack_copy(self, run: Path, header: RunArchiveHeader) -> None:
+    def _pack_copy(self, run: Path, header: archive.RunArchiveHeader) -> None:
         """Make a copy of a run, in the place of older ones."""
         make_folder(self._folder.run_copies)
         staged = self._folder.run_copies / f"{TEMP_PREFIX}{header.job}"
         try:
-            pack_run(run, staged, header)
+            archive.pack_run(run, staged, header)
             with staged.open("rb") as file:
                 sha256 = hashlib.file_digest(file, "sha256").hexdigest()
             move_atomic(staged, self.path(sha256))
@@ -93,9 +88,9 @@ class RunCopyStore:
             staged.unlink(missing_ok=True)
         self.delete_other_copies(header.job, sha256)
 
-    def _list_copies(self) -> Iterator[tuple[Path, RunArchiveHeader]]:
+    def _list_copies(self) -> Iterator[tuple[Path, archive.RunArchiveHeader]]:
         for path in self._folder.run_copies.glob(f"*{RUN_COPY}"):
             try:
-                yield path, read_archive_header(path)
+                yield path, archive.read_archive_header(path)
             except StorageError:  # the disk has damaged it
                 continue

@@ -16,21 +16,10 @@ import numba
 from ringrift_core.compute_fallback_reports import reporting_fallbacks
 from ringrift_core.config.environment import disable_openmp_spinning, is_background_training
 from ringrift_core.errors import RingriftError
+from ringrift_core.jobs import spec as specs
 from ringrift_core.jobs.runtime.stop_signals_and_reports import OUT_OF_MEMORY_EVENT, JobControl, exit_with_parent
 from ringrift_core.jobs.runtime.training_gpu_priority import GpuYieldThrottle
 from ringrift_core.jobs.selfplay import run_selfplay
-from ringrift_core.jobs.spec import (
-    AnySpec,
-    CanarySpec,
-    DdpGroupSpec,
-    ExperimentTrialSpec,
-    GauntletPartSpec,
-    GauntletSpec,
-    GauntletVerificationSpec,
-    SelfplaySpec,
-    TrainingSpec,
-    read_spec,
-)
 from ringrift_core.jobs.torchrun import choose_process_count, is_torchrun_worker, run_local_ranks
 from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
 from ringrift_core.system.cpu_priority import lower_priority
@@ -53,9 +42,9 @@ def main() -> int:
     numba.set_num_threads(1)
     args = parse_arguments()
     try:
-        spec = read_spec(args.spec)
+        spec = specs.read_spec(args.spec)
         processes = choose_process_count(spec, args.processes)
-        if isinstance(spec, TrainingSpec) and spec.group is not None and not is_torchrun_worker():
+        if isinstance(spec, specs.TrainingSpec) and spec.group is not None and not is_torchrun_worker():
             return supervise_ddp_ranks(args.spec, spec, spec.group, processes, control)
         if processes > 1:
             return run_local_ranks(args.spec, processes, control)
@@ -83,7 +72,7 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def supervise_ddp_ranks(
-    path: Path, spec: TrainingSpec, group: DdpGroupSpec, processes: int, control: JobControl
+    path: Path, spec: specs.TrainingSpec, group: specs.DdpGroupSpec, processes: int, control: JobControl
 ) -> int:
     """Supervise this machine's ranks of a run that may span machines; returns the exit code."""
     if group.helper is not None:
@@ -95,28 +84,28 @@ def supervise_ddp_ranks(
     return DdpHostSupervisor(path, spec, group, processes, control).run()
 
 
-def run_job(spec: AnySpec, control: JobControl) -> None:
+def run_job(spec: specs.AnySpec, control: JobControl) -> None:
     """Run the job of a spec, once the kernels that it needs are compiled."""
     ensure_kernels_compiled(required_kernels(spec), control)
-    if isinstance(spec, SelfplaySpec):
+    if isinstance(spec, specs.SelfplaySpec):
         run_selfplay(spec, control.emit, control)
-    elif isinstance(spec, GauntletSpec):
+    elif isinstance(spec, specs.GauntletSpec):
         from ringrift_core.jobs.gauntlet import run_gauntlet  # noqa: PLC0415 - statistics take a second to import
 
         run_gauntlet(spec, control.emit, GpuYieldThrottle(control))
-    elif isinstance(spec, GauntletPartSpec):
+    elif isinstance(spec, specs.GauntletPartSpec):
         from ringrift_core.jobs.gauntlet_helper_chunks import run_gauntlet_part  # noqa: PLC0415
 
         run_gauntlet_part(spec, control.emit, GpuYieldThrottle(control))
-    elif isinstance(spec, GauntletVerificationSpec):
+    elif isinstance(spec, specs.GauntletVerificationSpec):
         from ringrift_core.jobs.guest_gauntlet_verification import verify_guest_gauntlet  # noqa: PLC0415
 
         verify_guest_gauntlet(spec, control.emit, control)
-    elif isinstance(spec, CanarySpec):
+    elif isinstance(spec, specs.CanarySpec):
         from ringrift_core.jobs.production_canary_matches import run_canary_matches  # noqa: PLC0415
 
         run_canary_matches(spec, control.emit, GpuYieldThrottle(control))
-    elif isinstance(spec, ExperimentTrialSpec):
+    elif isinstance(spec, specs.ExperimentTrialSpec):
         from ringrift_core.jobs.experiment_trial import run_trial  # noqa: PLC0415
 
         run_trial(spec, control.emit, control)
@@ -156,9 +145,9 @@ def ensure_kernels_compiled(kernels: KernelSet, control: JobControl) -> None:
     control.emit({"event": "compiling", "compiled": count, "kernels": count})
 
 
-def required_kernels(spec: AnySpec) -> KernelSet:
+def required_kernels(spec: specs.AnySpec) -> KernelSet:
     """The kernels that a job needs: selfplay without nets needs only `KernelSet.FIRST`."""
-    models = [spec.model, *(it.model for it in spec.opponents)] if isinstance(spec, SelfplaySpec) else []
+    models = [spec.model, *(it.model for it in spec.opponents)] if isinstance(spec, specs.SelfplaySpec) else []
     return KernelSet.FIRST if models and NET_FREE_MODELS.issuperset(models) else KernelSet.ALL
 
 

@@ -16,7 +16,7 @@ import torch
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.process_group import broadcast_tensor
 from ringrift_core.storage import make_folder, read_bounded
-from ringrift_core.training import diloco_round_files
+from ringrift_core.training import diloco_round_files as round_files
 from ringrift_core.training.diloco_delta_merging import (
     DeltaMerger,
     DeltaValidator,
@@ -39,11 +39,11 @@ class DilocoCoordinator:
     def __init__(self, folder: Path, trainer: Trainer, rank: Rank, report: Callable[..., None]) -> None:
         """`report` takes the name of an event and its values."""
         self._folder = folder / trainer.net.arch.name  # a contest trains two sizes
-        self._closed_file = self._folder / diloco_round_files.CLOSED_FILE
+        self._closed_file = self._folder / round_files.CLOSED_FILE
         self._trainer, self._rank, self._report = trainer, rank, report
         self._merger = DeltaMerger()
         self._validators = defaultdict[str, DeltaValidator](DeltaValidator)  # by helper
-        self._open_round: diloco_round_files.RoundHeader | None = None
+        self._open_round: round_files.RoundHeader | None = None
         self._start = torch.zeros(0)  # the weights from which the open round began
         self._steps_made, self._timed_from = 0, 0.0
 
@@ -71,8 +71,8 @@ class DilocoCoordinator:
         weights, steps, helpers = self._trainer.flat_weights(), 0, 0
         if self._rank.is_main:
             claimed = self._closed_file.replace(self._folder / CLAIMED_FILE)  # the node may write the next at any time
-            closed = diloco_round_files.RoundDeliveries.model_validate_json(
-                read_bounded(claimed, diloco_round_files.CLOSED_BYTES_MAX)
+            closed = round_files.RoundDeliveries.model_validate_json(
+                read_bounded(claimed, round_files.CLOSED_BYTES_MAX)
             )
             helpers = closed.helpers
             if self._open_round is not None:
@@ -88,7 +88,7 @@ class DilocoCoordinator:
             self._start_round(weights, helpers + 1)
 
     def _read_valid_deltas(
-        self, closed: diloco_round_files.RoundDeliveries, expected: diloco_round_files.RoundHeader, own: WeightDelta
+        self, closed: round_files.RoundDeliveries, expected: round_files.RoundHeader, own: WeightDelta
     ) -> Iterator[WeightDelta]:
         """The deltas that can be used; reports each helper."""
         for helper, path in closed.changes.items():
@@ -104,19 +104,17 @@ class DilocoCoordinator:
 
     def _start_round(self, weights: torch.Tensor, machines: int) -> None:
         step = self._trainer.step_number
-        round_steps = max(ROUND_STEPS_MIN, self._trainer.settings.steps / diloco_round_files.DILOCO_ROUNDS / machines)
+        round_steps = max(ROUND_STEPS_MIN, self._trainer.settings.steps / round_files.DILOCO_ROUNDS / machines)
         steps = ceil(min(self._steps_left / machines, round_steps))
-        seconds, rate = (
-            HELPER_SLOWDOWN_MAX * steps * self._mean_step_s,
-            self._trainer.learning_rate_at(step + steps // 2),
-        )
-        self._open_round = diloco_round_files.RoundHeader(step=step, steps=steps, seconds=seconds, learning_rate=rate)
+        seconds = HELPER_SLOWDOWN_MAX * steps * self._mean_step_s
+        rate = self._trainer.learning_rate_at(step + steps // 2)
+        self._open_round = round_files.RoundHeader(step=step, steps=steps, seconds=seconds, learning_rate=rate)
         self._start = weights
-        write_weights(self._folder / diloco_round_files.START_FILE, self._open_round, weights)
+        write_weights(self._folder / round_files.START_FILE, self._open_round, weights)
         self._report("round", machines=machines)
 
 
-def _read_helper_delta(path: Path, expected: diloco_round_files.RoundHeader, own: WeightDelta) -> WeightDelta:
+def _read_helper_delta(path: Path, expected: round_files.RoundHeader, own: WeightDelta) -> WeightDelta:
     """Read a helper's delta; StorageError unless it belongs to this round and net."""
     header, weights = read_weights(path, len(own.weights))
     if header.step != expected.step or header.steps > expected.steps:

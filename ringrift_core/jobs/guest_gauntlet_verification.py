@@ -53,9 +53,8 @@ def verify_guest_gauntlet(spec: GauntletVerificationSpec, emit: EmitReport, stop
         matches = verify_gauntlet(requested, request.out, spec.result)
         checkers = DecisionCheckerCache(key, nets, request.sims, request.search, make_raise_if_stopped(stopped))
         book = OpeningBook.of(key, requested.settings.book)
-        checked = audit_decisions(
-            book, matches, spec.blocks, checkers.for_match, np.random.default_rng(), spec.search_s
-        )
+        rng = np.random.default_rng()
+        checked = audit_decisions(book, matches, spec.blocks, checkers.for_match, rng, spec.search_s)
     except JobStopped:
         emit({"event": "stopped"})
         return

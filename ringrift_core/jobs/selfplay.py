@@ -4,8 +4,8 @@ In an empty folder the first shard comes after a second. A stopped job leaves it
 killed job loses them and those of the last 30 seconds, never part of a shard. With `deterministic` only the number of
 games decides when a shard is written, so the same spec gives the same shards on the same kind of CPU.
 
-A job of a node continues its games with the next net of the configuration (runtime/selfplay_net_reloader.py). With a `spool`
-the shards of all jobs of a machine are packed into larger ones (selfplay/pack_spooled_shards.py).
+A node's job continues its games with the next net of the configuration (runtime/selfplay_net_reloader.py). With a
+`spool` the shards of all jobs of a machine are packed into larger ones (selfplay/pack_spooled_shards.py).
 """
 
 import itertools
@@ -78,9 +78,8 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
             if monotonic() - reported >= REPORT_EVERY_S:
                 reported = monotonic()
                 if tuner is not None:
-                    selfplay.playing_max = tuner.recompute_limit(
-                        pause.unpaused_time_s(), selfplay.search.counters.evaluated
-                    )
+                    counters = selfplay.search.counters
+                    selfplay.playing_max = tuner.recompute_limit(pause.unpaused_time_s(), counters.evaluated)
                 state = {"paused": pause.is_paused, "slots": selfplay.playing_max}
                 emit(build_totals_report("progress", selfplay, writer) | state)
                 writer.pack_spool_if_due()

@@ -25,12 +25,7 @@ import psutil
 
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.ddp.trusted_interface_binding import (
-    LOOPBACK,
-    NetworkInterface,
-    require_interface,
-    serve_tcp_store,
-)
+from ringrift_core.jobs.ddp import trusted_interface_binding as binding
 from ringrift_core.jobs.runtime.stop_signals_and_reports import EmitReport, JobControl, exit_with_parent
 from ringrift_core.jobs.spec import AnySpec, TrainingSpec
 
@@ -104,7 +99,7 @@ def run_local_ranks(spec: Path, processes: int, stop: JobControl, emit: EmitRepo
 
     TrainingError with the reason that the first of them gave when it could not continue.
     """
-    with TorchrunProcess(spec, processes, require_interface(LOOPBACK)) as launch:
+    with TorchrunProcess(spec, processes, binding.require_interface(binding.LOOPBACK)) as launch:
         for report in launch.poll_reports():
             if report:
                 (emit or stop.emit)(report)
@@ -117,7 +112,7 @@ class TorchrunProcess:
     """One start of torchrun on this machine; leaving `with` kills whatever remains of it."""
 
     def __init__(
-        self, spec: Path, processes: int, interface: NetworkInterface, rendezvous: Rendezvous = ONE_MACHINE
+        self, spec: Path, processes: int, interface: binding.NetworkInterface, rendezvous: Rendezvous = ONE_MACHINE
     ) -> None:
         """Node 0 serves the store on a free port of `interface`."""
         if rendezvous.node_rank == 0:
@@ -285,7 +280,7 @@ def main() -> None:
     parser.add_argument("--listen-fd", type=int)
     own, arguments = parser.parse_known_args()
     # While this store exists, torchrun shares its socket instead of binding all addresses.
-    _store = None if own.listen_fd is None else serve_tcp_store(own.listen_fd)
+    _store = None if own.listen_fd is None else binding.serve_tcp_store(own.listen_fd)
     launch(arguments)
 
 

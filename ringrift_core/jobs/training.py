@@ -58,7 +58,7 @@ from ringrift_core.training.replay_window.window_builder import (
     build_replay_window,
     read_window,
 )
-from ringrift_core.training.run_files import folder_layout_and_lock
+from ringrift_core.training.run_files import folder_layout_and_lock as layout
 from ringrift_core.training.run_files.metrics_writer import MetricsWriter
 from ringrift_core.training.run_files.train_state import TrainState, read_train_state, write_train_state
 from ringrift_core.training.sample_reuse_step_limit import plan_training_steps, spent_sample_budget
@@ -81,7 +81,7 @@ def train_on_rank(
 ) -> None:
     """Do this rank's part of a run; if a window is `given`, a new run learns from it instead of the newest games."""
     run = TrainingSession(spec, rank, emit, given)
-    with folder_layout_and_lock.lock_run_folder(spec.out) if rank.is_main else nullcontext():
+    with layout.lock_run_folder(spec.out) if rank.is_main else nullcontext():
         run.prepare()
         run.train_to_end(stopped)
 
@@ -120,8 +120,8 @@ class TrainingSession:
             loss_weight=rank.loss_weight(spec.batch),
         )
         if rank.local is not None:
-            broadcast_file(spec.out / folder_layout_and_lock.STATE_FILE, rank)
-        if exists(spec.out / folder_layout_and_lock.STATE_FILE):
+            broadcast_file(spec.out / layout.STATE_FILE, rank)
+        if exists(spec.out / layout.STATE_FILE):
             self._load_state()
 
     def check_resumable(self) -> None:
@@ -132,7 +132,7 @@ class TrainingSession:
         self.trainer = Trainer(self._net, TrainerSettings(steps=self._steps), self._device)
         self._load_state()
         if self.trainer.step_number > self._steps or not self.trainer.has_finite_weights():
-            raise StorageError(f"{self._spec.out / folder_layout_and_lock.STATE_FILE}: not a resumable training state")
+            raise StorageError(f"{self._spec.out / layout.STATE_FILE}: not a resumable training state")
 
     def _tune_precision_threads(self) -> TunedSettings:
         """The fastest precision and number of threads here; one rank per machine measures while the others wait."""
@@ -140,13 +140,10 @@ class TrainingSession:
         if not rank.is_main:
             self._barrier()
         sample = make_benchmark_source(self._make_sample_stream(self._window), self._builder)
-        steps = TrainingStepBenchmark(
-            self._net, self._device, spec.batch // rank.world_size, sample, pause_other_gpu_jobs
-        )
+        rank_batch = spec.batch // rank.world_size
+        steps = TrainingStepBenchmark(self._net, self._device, rank_batch, sample, pause_other_gpu_jobs)
         threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
-        tuned = tune_training_settings(
-            steps, TuningOptions(spec.precision, threads), spec.out / folder_layout_and_lock.TUNED_FILE
-        )
+        tuned = tune_training_settings(steps, TuningOptions(spec.precision, threads), spec.out / layout.TUNED_FILE)
         if rank.is_main:
             self._barrier()
         return tuned
@@ -154,8 +151,8 @@ class TrainingSession:
     def train_to_end(self, stopped: Callable[[], bool]) -> None:
         """Make the remaining steps, then write the candidate."""
         out = self._spec.out
-        if self.trainer.step_number >= self._steps and (out / folder_layout_and_lock.CANDIDATE_FILE).exists():
-            candidate = load_checkpoint(out / folder_layout_and_lock.CANDIDATE_FILE, self._key)
+        if self.trainer.step_number >= self._steps and (out / layout.CANDIDATE_FILE).exists():
+            candidate = load_checkpoint(out / layout.CANDIDATE_FILE, self._key)
             self._register_candidate(candidate.head, candidate.net.arch.name, candidate.sha256)
             return
         metrics = MetricsWriter(out, self.trainer.step_number) if self._rank.is_main else None
@@ -229,14 +226,13 @@ class TrainingSession:
         if validation:
             metrics.write(self._steps, "validation", validation)
         net, metadata = self.trainer.average, self._candidate_metadata(validation)
-        sha256 = save_checkpoint(self._spec.out / folder_layout_and_lock.CANDIDATE_FILE, net, metadata)
+        sha256 = save_checkpoint(self._spec.out / layout.CANDIDATE_FILE, net, metadata)
         self._register_candidate(metadata, net.arch.name, sha256)
 
     def _register_candidate(self, metadata: CheckpointMetadata, arch: str, sha256: str) -> None:
-        """Register the finished candidate if the spec names a registry, then report it."""
         if not self._rank.is_main:
             return
-        path = self._spec.out / folder_layout_and_lock.CANDIDATE_FILE
+        path = self._spec.out / layout.CANDIDATE_FILE
         if self._spec.registry is not None:
             ModelRegistry(self._spec.registry).register(path, datetime.now(UTC))
         self.report(
@@ -278,7 +274,7 @@ class TrainingSession:
     def _raise_if_diverged(self, losses: dict[str, float]) -> None:
         if all(map(isfinite, losses.values())) and self.trainer.has_finite_weights():
             return
-        has_state = (self._spec.out / folder_layout_and_lock.STATE_FILE).exists()
+        has_state = (self._spec.out / layout.STATE_FILE).exists()
         saved = "the last good state is saved" if has_state else "no state was saved"
         advice = "start again with a lower learning rate, and check the training data (`ringrift shards check`)"
         if self._spec.parent is not None:
@@ -292,8 +288,8 @@ class TrainingSession:
 
     def _load_or_create_window(self, given: ReplayWindow | None) -> ReplayWindow:
         """The window in the run's folder, or a new one, which is written only if it has enough samples."""
-        path = self._spec.out / folder_layout_and_lock.WINDOW_FILE
-        if self._rank.is_main and not exists(self._spec.out / folder_layout_and_lock.RUN_FILE):
+        path = self._spec.out / layout.WINDOW_FILE
+        if self._rank.is_main and not exists(self._spec.out / layout.RUN_FILE):
             hours, selector = self._spec.max_age_hours, ShardSelector.from_run(self._spec)
             age_max = timedelta(hours=hours) if hours > 0 else None
             past, cores, now = parent_data_totals(self._parent), self._spec.threads, datetime.now(UTC)
@@ -339,9 +335,7 @@ class TrainingSession:
 
     def _write_or_check_run_json(self) -> str:
         """Write `run.json`, or compare it with this run; returns its digest. StorageError when it is another run."""
-        settings = self._spec.model_dump(
-            mode="json", exclude={*folder_layout_and_lock.CHANGEABLE_FIELDS, "net_version"}
-        )
+        settings = self._spec.model_dump(mode="json", exclude={*layout.CHANGEABLE_FIELDS, "net_version"})
         if self._net.arch.version > 1:  # earlier releases can continue a run without this field
             settings["net_version"] = self._net.arch.version
         fields = {
@@ -350,16 +344,14 @@ class TrainingSession:
             "parent": None if self._parent is None else self._parent.sha256,
             "window": self._window.sha256,
         }
-        path = self._spec.out / folder_layout_and_lock.RUN_FILE
+        path = self._spec.out / layout.RUN_FILE
         content = (json.dumps(fields, indent=1) + "\n").encode()
         if self._rank.is_main and not path.exists():
             write_atomic(path, content)
             fsync_folder(path.parent)
         self._barrier()
-        stored = read_bounded(path, folder_layout_and_lock.RUN_BYTES_MAX)
-        if folder_layout_and_lock.parse_immutable_settings(stored) != folder_layout_and_lock.parse_immutable_settings(
-            content
-        ):
+        stored = read_bounded(path, layout.RUN_BYTES_MAX)
+        if layout.parse_immutable_settings(stored) != layout.parse_immutable_settings(content):
             raise StorageError(
                 f"{path}: the run in this folder has different settings, a different parent or a different data "
                 "window; continue with the command that started it, or choose another folder"
@@ -371,12 +363,12 @@ class TrainingSession:
     def _save_state(self) -> None:
         if self._rank.is_main:
             state = TrainState(self._identity, self._stream.cursor, self.trainer.state_dict())
-            write_train_state(self._spec.out / folder_layout_and_lock.STATE_FILE, state)
-            folder_layout_and_lock.write_saved_step(self._spec.out, self.trainer.step_number)
+            write_train_state(self._spec.out / layout.STATE_FILE, state)
+            layout.write_saved_step(self._spec.out, self.trainer.step_number)
             self.report("saved")
 
     def _load_state(self) -> None:
-        path = self._spec.out / folder_layout_and_lock.STATE_FILE
+        path = self._spec.out / layout.STATE_FILE
         state = read_train_state(path)
         if self._rank.is_main and state.run != self._identity:
             raise StorageError(f"{path} belongs to another run; choose another folder")
@@ -393,7 +385,7 @@ class TrainingSession:
     def _build_initial_net(self) -> Net:
         """The parent's net, in the spec's size and version, or a new one; the same on all ranks and after a stop."""
         size, parent = self._spec.size, self._parent
-        version = self._spec.net_version or folder_layout_and_lock.run_or_newest_net_version(self._spec.out)
+        version = self._spec.net_version or layout.run_or_newest_net_version(self._spec.out)
         with torch.random.fork_rng(devices=[]):
             torch.manual_seed(self._spec.seed)
             if parent is None:

@@ -53,6 +53,7 @@ def layer_shapes(game: str, size: str, version: int = NET_VERSION) -> tuple[Line
     directions, axes = (geo.HEX_DIRS, geo.HEX_AXES) if shape.hexagonal else (geo.SQUARE_DIRS, geo.SQUARE_AXES)
     planes = at.PLACE_MAX + 2 * len(axes) + 1 + at.REGION_COLOURS
     pools = len(range(1, arch.blocks, POOL_EVERY))
+    hidden = arch.value_hidden_width
     return (
         LinearLayerShape(PLANES[version] + GLOBALS, channels),
         *[LinearLayerShape(TAPS * channels, channels, cells)] * (2 * arch.blocks),
@@ -60,15 +61,9 @@ def layer_shapes(game: str, size: str, version: int = NET_VERSION) -> tuple[Line
         LinearLayerShape(channels, planes + 2 * RAY_WIDTH, cells),
         LinearLayerShape(2 * channels, at.SPECIALS),
         LinearLayerShape(0, len(directions) * DISTANCES),  # the biases of rays
-        LinearLayerShape(2 * channels + GLOBALS, arch.value_hidden_width),
-        LinearLayerShape(arch.value_hidden_width, key.players),
-        LinearLayerShape(
-            arch.value_hidden_width, 2 * key.players, times=0
-        ),  # this head and the next ones are for training only
+        LinearLayerShape(2 * channels + GLOBALS, hidden),
+        LinearLayerShape(hidden, key.players),
+        LinearLayerShape(hidden, 2 * key.players, times=0),  # this head and the next ones are for training only
         LinearLayerShape(channels, key.players + 1, times=0),
-        *(
-            [LinearLayerShape(arch.value_hidden_width, key.players * len(FINISH_ROUNDS), times=0)]
-            if version > 1
-            else []
-        ),
+        *([LinearLayerShape(hidden, key.players * len(FINISH_ROUNDS), times=0)] if version > 1 else []),
     )

@@ -1,6 +1,6 @@
 """Transfers the weights of a trained net to a larger size, a newer version or another game configuration.
 
-`adapt_net_to_game`: all weights carry over, since none depends on the size of a board. A seat that the net has never seen
+`adapt_net_to_game`: all weights carry over, since none depends on the board size. A seat that the net has never seen
 begins as a copy of the last one that it knows: to a net for two players, every other player is the opponent.
 
 `upgrade_net_version` and `grow_net` give a net with the same results until it is trained. A grown net's new parts start
@@ -123,9 +123,8 @@ def grow_net(net: Net, arch: str) -> Net:
             _copy_into_wider_layer(known[name], weight, old.channels, larger.arch.channels)
     if larger.arch.value_hidden_width > old.value_hidden_width:
         for weight in larger.hidden.parameters():  # the head subtracts the mean of its units, which must stay the same
-            weight[old.value_hidden_width :] += weight[: old.value_hidden_width].mean(0) - weight[
-                old.value_hidden_width :
-            ].mean(0)
+            width = old.value_hidden_width
+            weight[width:] += weight[:width].mean(0) - weight[width:].mean(0)
     return larger
 
 

@@ -1,9 +1,9 @@
 """`python -m ringrift_core.training.loader FILE RING_IN RING_OUT`: prepares batches for the training process.
 
-The arguments are descriptors, inherited from that process (loading/multiprocess_batch_feed.py). FILE holds the LoaderSpec at first,
-and batches from then on. Several loaders take blocks in turn. The symmetries of a batch depend on the number of its
-step, and so on the number of batches in all blocks before it. Each loader therefore passes the first step after its
-block to the next loader through the ring of pipes, as soon as the samples of the block are drawn.
+The arguments are descriptors inherited from that process (loading/multiprocess_batch_feed.py). FILE holds the
+LoaderSpec at first, and batches from then on. Several loaders take blocks in turn. The symmetries of a batch depend on
+the number of its step, and so on the number of batches in all blocks before it. Each loader therefore passes the first
+step after its block to the next loader through the ring of pipes, once the block's samples are drawn.
 
 A loader writes the slot of each batch to standard output, and reads a byte from standard input for each batch that was
 taken. It exits when the training process does.

@@ -1,4 +1,1 @@
-"""Allocates this node's GPUs to its jobs by their memory and load, and reports how the jobs use them.
-
-Open first: allocator.py.
-"""
+"""Allocates this node's GPUs to its jobs by memory and load, and reports their use. Open first: allocator.py."""

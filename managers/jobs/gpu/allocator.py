@@ -1,8 +1,8 @@
 """GpuAllocator: grants this node's GPUs to its jobs, and checks that their nets really compute there.
 
-A process gets a GPU when it starts: among those that admit it (memory_admission_ledger.py), preferably one without a training run,
-then the one with the fewest processes. A run with large batches gets several. Training and matches ignore the slots
-that selfplay has, and selfplay is preempted if they lack memory (selfplay_process_scaler.py).
+A process gets a GPU when it starts: among those that admit it (memory_admission_ledger.py), preferably one without a
+training run, then the one with the fewest processes. A run with large batches gets several. Training and matches ignore
+the slots that selfplay has, and selfplay is preempted if they lack memory (selfplay_process_scaler.py).
 """
 
 import asyncio

@@ -1,4 +1,1 @@
-"""Runs jobs as child processes on this machine: starts them, reads their output, and finds those left by a crash.
-
-Open first: launcher.py.
-"""
+"""Starts jobs as child processes, reads their output, and finds those left by a crash. Open first: launcher.py."""

@@ -2,8 +2,8 @@
 
 Rules of this file: the event loop starts no process, waits for none and touches no disk. One writer thread starts
 processes and writes files. It lives as long as the launcher, because the kernel terminates jobs along with the thread
-that started them (ringrift_core/jobs/runtime/stop_signals_and_reports.py). One thread per job waits for it to exit. One thread
-samples memory and CPU time.
+that started them (ringrift_core/jobs/runtime/stop_signals_and_reports.py). One thread per job waits for it to exit, and
+one more samples memory and CPU time.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
 
-from managers.jobs.local import orphan_process_killer
+from managers.jobs.local import orphan_process_killer as orphans
 from managers.jobs.local.child_process_handle import LocalJobProcess
 from managers.jobs.local.exit_cause import hang_message, memory_limit_message
 from managers.jobs.local.job_env_variables import build_job_environment
@@ -151,7 +151,7 @@ class LocalLauncher:
             return []
         except OSError as error:
             raise StorageError(f"{self._jobs_folder}: cannot be read ({error.strerror})") from error
-        return orphan_process_killer.kill_orphaned_jobs(folders, self._settings.stop_s)
+        return orphans.kill_orphaned_jobs(folders, self._settings.stop_s)
 
     async def _spawn_in_io_thread(self, spawn: Callable[[], ProcessGroup]) -> ProcessGroup:
         """Start a process in the writer thread; it is killed again when the caller is cancelled meanwhile."""
@@ -174,29 +174,25 @@ class LocalLauncher:
         mark = secrets.token_hex(16)
         environment = build_job_environment(self._environment, request, mark)
         make_folder(request.folder)
-        for leftover in orphan_process_killer.kill_orphaned_jobs([request.folder], self._settings.stop_s):
+        for leftover in orphans.kill_orphaned_jobs([request.folder], self._settings.stop_s):
             if not leftover.ended:
                 raise LaunchError(
                     f"job {request.name}: processes {leftover.pids} of an earlier attempt cannot be stopped"
                 )
-        spec = request.folder / orphan_process_killer.SPEC_FILE
+        spec = request.folder / orphans.SPEC_FILE
         name, fence = request.name, request.fence
-        record = orphan_process_killer.JobPidRecord(
-            name=name, fence=fence, mark=mark, spec=str(spec), boot_id=read_boot_id()
-        )
+        record = orphans.JobPidRecord(name=name, fence=fence, mark=mark, spec=str(spec), boot_id=read_boot_id())
         write_atomic(spec, request.spec)
-        orphan_process_killer.write_pid_record(request.folder, record)
+        orphans.write_pid_record(request.folder, record)
         prune_old_logs(self._log_folder, self._settings.logs_max)
         job_log.write(f"[fence {request.fence}]\n".encode())
         try:
             group = ProcessGroup([*self._command, str(spec)], environment)
         except LaunchError:
-            orphan_process_killer.remove_pid_record(request.folder)
+            orphans.remove_pid_record(request.folder)
             raise
         with suppress(StorageError):  # the disk is full: the process can still be found by its mark
-            orphan_process_killer.write_pid_record(
-                request.folder, orphan_process_killer.add_pid_to_record(record, group.pid)
-            )
+            orphans.write_pid_record(request.folder, orphans.add_pid_to_record(record, group.pid))
         return group
 
     def _register_child(self, request: LaunchRequest, group: ProcessGroup, job_log: RotatingJobLog) -> LocalJobProcess:
@@ -222,7 +218,7 @@ class LocalLauncher:
         return child
 
     async def _monitor_child(self, child: LocalJobProcess) -> None:
-        remove_record = partial(orphan_process_killer.remove_pid_record, child.request.folder)
+        remove_record = partial(orphans.remove_pid_record, child.request.folder)
         try:
             await child.monitor_until_exit(partial(self._run_in_io_thread, remove_record))
         finally:

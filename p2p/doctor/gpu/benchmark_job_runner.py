@@ -1,4 +1,4 @@
-"""BenchmarkJobRunner: runs selfplay and training with a node's GPU grants and selfplay pool, and gives selfplay new nets."""
+"""BenchmarkJobRunner: runs selfplay and training with a node's GPU grants and selfplay pool, and switches nets."""
 
 import asyncio
 import time
@@ -107,7 +107,6 @@ class BenchmarkJobRunner:
         await self._stop(it for it in self._monitors if it.kind == "selfplay")
 
     async def _stop(self, monitors: Iterable[JobMonitor]) -> None:
-        """End jobs and forget them."""
         stopping = list(monitors)
         self._monitors = [it for it in self._monitors if it not in stopping]
         await asyncio.gather(*(it.child.stop(0.0) for it in stopping))

@@ -278,9 +278,7 @@ class GpuBenchmark:
         meter = WorkloadMeter(jobs, self._load, self._batch_size, self._decisions_per_game, plan.start_s, plan.limit_s)
         self._announce("3 of 5: measuring selfplay")
         await jobs.start_selfplay(self._selfplay_task(sha256), self._cores)
-        await jobs.wait_until_jobs_satisfy(
-            "selfplay", lambda monitor: monitor.is_computing, time.monotonic() + plan.start_s
-        )
+        await jobs.wait_until_jobs_satisfy("selfplay", lambda it: it.is_computing, time.monotonic() + plan.start_s)
         await asyncio.sleep(plan.settle_s)
         await jobs.stop_idle_selfplay()
         selfplay = await meter.measure_job_throughput("selfplay", plan.measure_s)
@@ -291,9 +289,8 @@ class GpuBenchmark:
         await jobs.start_training(self._training_task(sha256), plan.size, self._training_cores)
         await jobs.wait_until_jobs_satisfy("training", lambda monitor: monitor.is_computing, deadline)
         growth.append(await meter.measure_memory_growth(nets, plan.net_changes))
-        together = await asyncio.gather(
-            *(meter.measure_job_throughput(it, plan.measure_s) for it in ("selfplay", "training"))
-        )
+        measurements = (meter.measure_job_throughput(it, plan.measure_s) for it in ("selfplay", "training"))
+        together = await asyncio.gather(*measurements)
         self._announce("5 of 5: measuring training alone")
         await jobs.stop_selfplay()
         training = await meter.measure_job_throughput("training", plan.measure_s)

@@ -61,18 +61,14 @@ class WorkloadMeter:
 
         Larger batches take memory too, so the count starts over while a job is still adding games.
         """
-        deadline = time.monotonic() + self.limit_s
+        jobs, deadline = self.jobs, time.monotonic() + self.limit_s
         since, done, skipped = time.monotonic(), 0, 0
-        free_bytes = {gpu.uuid: [gpu.memory_free_bytes] for gpu in self.jobs.gpus()}
-        while (
-            done < changes
-            and self.jobs.jobs_on_gpu("selfplay")
-            and await self.jobs.switch_selfplay_nets(nets, deadline)
-        ):
+        free_bytes = {gpu.uuid: [gpu.memory_free_bytes] for gpu in jobs.gpus()}
+        while done < changes and jobs.jobs_on_gpu("selfplay") and await jobs.switch_selfplay_nets(nets, deadline):
             done += 1
-            if any(monitor.has_batch_grown(since) for monitor in self.jobs.jobs_on_gpu("selfplay")):
+            if any(monitor.has_batch_grown(since) for monitor in jobs.jobs_on_gpu("selfplay")):
                 since, done, skipped = time.monotonic(), 0, skipped + done
-            for gpu in self.jobs.gpus():
+            for gpu in jobs.gpus():
                 free_bytes[gpu.uuid].append(gpu.memory_free_bytes)
         self.net_changes += done
         return {uuid: memory_growth_per_net_swap(readings, skipped) for uuid, readings in free_bytes.items()}

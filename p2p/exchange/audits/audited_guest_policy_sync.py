@@ -84,9 +84,8 @@ class AuditPolicySync:
 
     def is_audit_suspended(self, node: str) -> bool:
         """Whether a guest would be audited by this node's settings, but is not: it may have counted games itself."""
-        return is_guest_audited_later(
-            self._node.state, node, self._trust_policy.trained_by
-        ) and not self.is_audited_guest(node)
+        would_be_audited = is_guest_audited_later(self._node.state, node, self._trust_policy.trained_by)
+        return would_be_audited and not self.is_audited_guest(node)
 
     def may_report_game_count(self, node: str) -> bool:
         """Whether a guest may report its own count of games."""
@@ -125,8 +124,8 @@ class AuditPolicySync:
     async def _find_outdated_members(self) -> None:
         """Find out which of the nodes that may train run an earlier release, if a guest is among them."""
         absent, now = {self._node.name, *self._node.silent_nodes}, self._node.clock()
-        trainers = [it for it in self._node.state.members.values()
-                    if it.node not in absent and not self._trust_policy.refusal_reason(it.origin, "training")]  # fmt: skip
+        present = (it for it in self._node.state.members.values() if it.node not in absent)
+        trainers = [it for it in present if not self._trust_policy.refusal_reason(it.origin, "training")]
         sessions = [(it.node, it.session) for it in trainers] if any(it.is_guest for it in trainers) else []
         self._probe_at = {key: self._probe_at.get(key, now) for key in sessions}
         self._outdated.intersection_update(sessions)

@@ -96,10 +96,8 @@ class Auditor:
         arrays = await self._download_blob(guest, ref.sha256, SHARD_BYTES_MAX)
         try:
             await asyncio.to_thread(_store_shard, path, arrays, content)
-            left_s = deadline - monotonic()
-            query = ShardCheckRequest(
-                shard=path, replay=True, player=player, share=1.0, games_max=games, limit_s=left_s
-            )
+            left = deadline - monotonic()
+            query = ShardCheckRequest(shard=path, replay=True, player=player, share=1.0, games_max=games, limit_s=left)
             response = await reader.query(query)
         finally:
             await asyncio.to_thread(remove_shard, path)

@@ -70,10 +70,8 @@ class GuestReplicator:
             waiting = self._find_uncopied(refs, peer, alive)
         else:
             waiting = [] if self._is_archive_full else [ref for ref in refs if ref.sha256 not in self._archived]
-        learner = self._node.state.learner
-        return waiting or [
-            ref for ref in refs if ref.at > learner(ref.game).data.get(alive.me, SelfplayCount()).newest_at
-        ]
+        learner, no_games = self._node.state.learner, SelfplayCount()
+        return waiting or [ref for ref in refs if ref.at > learner(ref.game).data.get(alive.me, no_games).newest_at]
 
     async def replicate(self) -> None:
         """Make the offers that are due."""

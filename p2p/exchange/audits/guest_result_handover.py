@@ -1,4 +1,4 @@
-"""GuestResultHandover: what HANDOVER copies from audited guests, and what such a guest must hand over before it leaves."""
+"""GuestResultHandover: what HANDOVER copies from audited guests, and what they must hand over before they leave."""
 
 from itertools import takewhile
 

@@ -1,9 +1,9 @@
 """VerifyingShardFetcher: fetches shards for this node, and verifies those that only guests hold before storing them.
 
-This is for guests that are not audited (audited_guest_policy_sync.py). Such a guest's shard is stored, listed, trained on and counted only
-after a node that is not a guest has replayed its games: the one that takes the first replica (shard_replica_placement.py); the others
-copy it from there. A shard must match a job, and a merged one must consist of parts that were checked. A guest whose
-shard fails the check is blocked for a while, and the log names it.
+The shard of a guest that is not audited (audited_guest_policy_sync.py) is stored, listed, trained on and counted only
+after a node that is not a guest has replayed its games: the one that takes the first replica
+(shard_replica_placement.py); the others copy it from there. A shard must match a job, and a merged one must consist of
+parts that were checked. A guest whose shard fails the check is logged and blocked for a while.
 
 Some games also get an audit search by the net that their player names. A guest that plays otherwise, or whose games do
 not replay, is withdrawn: its games are no longer used (guest_game_blocklist.py), and the leader gives it no jobs
@@ -171,10 +171,8 @@ class VerifyingShardFetcher:
             if fault := CheatingTest().find_violation(found):
                 await self._withdraw_guest(guest, ref, fault)
             self._compared[guest] = CheatingTest().reset_if_proved_honest(found)
-            newest_at = min(ref.at, self._node.clock())
-            made = SelfplayCount(
-                games=result.games, rows=result.rows, evaluations=result.evaluations, newest_at=newest_at
-            )
+            newest = min(ref.at, self._node.clock())
+            made = SelfplayCount(games=result.games, rows=result.rows, evaluations=result.evaluations, newest_at=newest)
         self._rejections.pop(guest, None)
         known = self._node.state.learner(ref.game).data.get(guest, SelfplayCount())
         await asyncio.to_thread(self._files.table.guests.count_guest_shard, ref, guest, made, known)

@@ -2,11 +2,12 @@
 
 The leader also fetches the current nets, the next champions, and the matches of their gauntlets, so it knows that these
 files exist. A net that no node can send for LOST_S is lost, and the leader continues without it; a download that makes
-progress, or waits for its turn, does not count. Rented machines skip large champions (learning/rental_traffic_budgets.py).
-Voters also fetch the nets that users have named, so that these outlive any one machine.
+progress, or waits for its turn, does not count. Rented machines skip large champions
+(learning/rental_traffic_budgets.py). Voters also fetch the nets that users have named, so that these outlive any one
+machine.
 
 A node that lacks a champion fetches it as its sync strategy says (`FileExchangeContext.fetch_net`); every strategy also
-works without a leader. The daemon MODEL_DISTRIBUTION (managers/promotion/champion_file_installer.py) installs the files, and
+works without a leader. MODEL_DISTRIBUTION (managers/promotion/champion_file_installer.py) installs the files, and
 AUTO_PROMOTION reads the gauntlets; both wait for what is not here.
 """
 
@@ -262,18 +263,16 @@ def user_named_nets(state: ClusterState) -> Iterator[MissingFile]:
     for game, learner in state.learners.items():
         for net in learner.nets.values():
             if net.name:
-                yield MissingFile(
-                    "net", game, net.sha256, node_that_trained_net(state, game, net.sha256), is_archival=True
-                )
+                trainer = node_that_trained_net(state, game, net.sha256)
+                yield MissingFile("net", game, net.sha256, trainer, is_archival=True)
 
 
 def files_leader_needs(state: ClusterState, folder: NodeFolder) -> Iterator[MissingFile]:
     """Yield the files that the leader should have besides; reads the gauntlets that are here."""
     for learner in state.learners.values():
         if learner.current is not None:
-            yield MissingFile(
-                "net", learner.game, learner.current, node_that_trained_net(state, learner.game, learner.current)
-            )
+            trainer = node_that_trained_net(state, learner.game, learner.current)
+            yield MissingFile("net", learner.game, learner.current, trainer)
         net = newest_passed_net(learner)
         if net is None or net.gauntlet is None:
             continue

@@ -52,9 +52,8 @@ class DrainHandover:
         leaving = (alive.draining | alive.spot) - {alive.me}
         if not leaving or alive.me not in alive.non_draining:
             return []
-        mine = {ref.sha256 for ref in (await self._files.catalogue.current_snapshot()).refs} | unneeded_nets(
-            self._node.state
-        )
+        snapshot = await self._files.catalogue.current_snapshot()
+        mine = {ref.sha256 for ref in snapshot.refs} | unneeded_nets(self._node.state)
         wanted = list[tuple[FileRef, list[str]]]()
         for kind in (it for it in KINDS if it != "shard"):
             holders = self._files.peers.holders_by_digest(kind, among=alive.polled_neighbours)
@@ -63,9 +62,8 @@ class DrainHandover:
                 for sha256, found in holders.items()
                 if leaving.issuperset(holder_names(found)) and any(self._may_node_supply_file(*it) for it in found)
             }
-            wanted += (
-                (ref, holder_names(holders[ref.sha256])) for ref in missing_assigned_shards(at_risk, mine, alive)
-            )
+            missing = missing_assigned_shards(at_risk, mine, alive)
+            wanted += ((ref, holder_names(holders[ref.sha256])) for ref in missing)
         return wanted
 
     async def list_unreplicated(self, node: str) -> tuple[FileRef, ...] | None:

@@ -1,7 +1,7 @@
 """PART_SYNC: fetches the parts of this node's gauntlets that other nodes have played.
 
-Each gauntlet has an offer (evaluation/gate/delegated_chunks_file.py): the parts that other nodes are playing, and the files of
-those that are finished and here. A part that cannot be fetched is not offered, so this node plays it itself.
+Each gauntlet has an offer (evaluation/gate/delegated_chunks_file.py): the parts that other nodes are playing, and the
+finished files that are here. A part that cannot be fetched is not offered, so this node plays it.
 """
 
 import asyncio
@@ -18,12 +18,7 @@ from p2p.exchange.file_exchange_context import FileExchangeContext
 from p2p.exchange.transfer.download_installer import destination_path
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.gate.delegated_chunks_file import (
-    PARTS_MAX,
-    DelegatedChunk,
-    DelegatedChunkList,
-    write_delegated_chunks,
-)
+from ringrift_core.evaluation.gate import delegated_chunks_file as delegated
 from ringrift_core.game.config_key import CONFIG_KEYS
 
 PASS_S = 1.0
@@ -40,7 +35,7 @@ class GauntletPartFetcher:
 
     def __init__(self, files: FileExchangeContext) -> None:
         self._files, self._node = files, files.node
-        self._offers: dict[str, DelegatedChunkList] = {}  # as last written, by gauntlet
+        self._offers: dict[str, delegated.DelegatedChunkList] = {}  # as last written, by gauntlet
         self._tries: dict[str, int] = {}  # failed fetches, by digest
         self._passes = 0
         self.service = periodic_service("PART_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S)
@@ -78,15 +73,14 @@ class GauntletPartFetcher:
         return len(stale)
 
     async def _write_part_list(self, job: Job, parts: tuple[Job, ...]) -> None:
-        """Write the file that lists a gauntlet's parts at other nodes, if the list has changed."""
         offer = await asyncio.to_thread(
-            lambda: DelegatedChunkList(parts=tuple(self._list_delegated_parts(parts))[-PARTS_MAX:])
+            lambda: delegated.DelegatedChunkList(parts=tuple(self._list_delegated_parts(parts))[-delegated.PARTS_MAX :])
         )
         path = self._node.folder.offered_parts(job.id)
         if offer == self._offers.get(job.id) or not await asyncio.to_thread(path.parent.exists):
             return
         try:
-            await asyncio.to_thread(write_delegated_chunks, path, offer)
+            await asyncio.to_thread(delegated.write_delegated_chunks, path, offer)
         except StorageError as error:
             logger.warning(
                 "PART_SYNC: %s cannot share its games with other nodes and is playing them all itself: %s",
@@ -96,14 +90,14 @@ class GauntletPartFetcher:
             return
         self._offers[job.id] = offer
 
-    def _list_delegated_parts(self, parts: tuple[Job, ...]) -> Iterator[DelegatedChunk]:
+    def _list_delegated_parts(self, parts: tuple[Job, ...]) -> Iterator[delegated.DelegatedChunk]:
         for part in parts:
             assert isinstance(part.task, GauntletPartTask), "they are parts"
             path = self._part_path(part)
             is_here = path is not None and path.exists()
             if is_here or part.status in ASSIGNED or self._can_fetch(part):
                 task, file = part.task, str(path) if is_here else None
-                yield DelegatedChunk(row=task.row, first=task.first, last=task.last, file=file)
+                yield delegated.DelegatedChunk(row=task.row, first=task.first, last=task.last, file=file)
 
     def _part_path(self, part: Job) -> Path | None:
         digest = _part_digest(part)

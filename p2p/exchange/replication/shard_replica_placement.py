@@ -1,8 +1,9 @@
 """Where replicas of shards go (rendezvous hashing, or a ring in large clusters), and which are missing. Pure.
 
-A shard is stored on `target_replica_count` nodes: its producer, and the first nodes of an order that every node computes from
-the names of the producer and of the live nodes. So no coordination is needed, and the death of a node moves only what
-it held. What a node produces on one day goes to the same node, which thus holds a merged shard with its parts.
+A shard is stored on `target_replica_count` nodes: its producer, and the first nodes of an order that every node
+computes from the names of the producer and the live nodes. So no coordination is needed, and the death of a node moves
+only what it held. What a node produces on one day goes to the same node, which thus holds a merged shard with its
+parts.
 
 Where there are nodes that are not spot instances, one of them is chosen. Copies on a draining node do not count,
 because its machine may soon be switched off. Copies that guests report count only where there are too few other

@@ -1,9 +1,9 @@
 """SHARD_SYNC: copies new shards to a second node within seconds, so that no data is lost with one node.
 
 Every few seconds a node polls the manifests of its neighbours and fetches the shards that it should hold
-(shard_replica_placement.py), newest first. The same responses show which of its own shards are announced: stored on enough nodes. A
-shard that was announced once stays so. Shards that only guests hold are verified first (audits/verifying_fetcher.py).
-Audited guests take no part in this (audits/), so they announce their shards at once.
+(shard_replica_placement.py), newest first. The same responses show which of its own shards are announced: stored on
+enough nodes. An announced shard stays so. Shards that only guests hold are verified first
+(audits/verifying_fetcher.py). Audited guests take no part in this (audits/), so they announce their shards at once.
 """
 
 import asyncio
@@ -162,9 +162,8 @@ class ShardReplicator:
             yield PlannedDownload(kind="shard", game=ref.game, name=ref.sha256, size_bytes=ref.size_bytes, nodes=nodes)
 
     def _find_shard_holders(self, alive: LiveNodes) -> Holders:
-        holders = self._source.without_withdrawn(
-            self._files.peers.holders_by_digest("shard", among=alive.polled_neighbours)
-        )
+        listed = self._files.peers.holders_by_digest("shard", among=alive.polled_neighbours)
+        holders = self._source.without_withdrawn(listed)
         counted_elsewhere = set(filter(self._files.policy.is_audit_suspended, alive.guests))
         if alive.ring is not None:
             counted_elsewhere |= alive.guests & alive.ring.predecessors({alive.me})
@@ -206,9 +205,8 @@ class ShardReplicator:
 
     def _mark_durable_shards(self, mine: Iterable[FileRef], holders: Holders, alive: LiveNodes) -> None:
         pending = (ref for ref in mine if ref.own and ref.stem not in self._table.announced)
-        self._table.mark_replicated(
-            it.stem for it in pending if alive.is_durable([alive.me, *holder_names(holders.get(it.sha256, ()))])
-        )
+        durable = (it for it in pending if alive.is_durable([alive.me, *holder_names(holders.get(it.sha256, ()))]))
+        self._table.mark_replicated(it.stem for it in durable)
 
     async def _fetch_all(self, refs: Iterable[FileRef], holders: Holders) -> int:
         slots, fetched = asyncio.Semaphore(FETCHED_AT_ONCE), list[FileRef]()

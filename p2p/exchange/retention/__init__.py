@@ -1,4 +1,1 @@
-"""Keeps a node's disk from filling up: deletes old shards and nets, and merges small shards into large ones.
-
-Open first: shard_retention.py.
-"""
+"""Frees disk space: deletes old shards and nets, and merges small shards. Open first: shard_retention.py."""

@@ -61,9 +61,8 @@ def _pinned_nets_on_rented(state: ClusterState, node: str) -> Iterator[str | Non
     for job in state.jobs.on(node):
         yield from (*required_nets(job.task), state.learner(job.game).player)
     for game, learner in state.learners.items():
-        yield from (
-            net for net in _current_and_pending_nets(learner) if net and node_that_trained_net(state, game, net) == node
-        )
+        nets = _current_and_pending_nets(learner)
+        yield from (net for net in nets if net and node_that_trained_net(state, game, net) == node)
 
 
 def _current_and_pending_nets(learner: Learner) -> Iterator[str | None]:

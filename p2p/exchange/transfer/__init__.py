@@ -1,4 +1,1 @@
-"""Moves one file between nodes: serves blobs, downloads and verifies chunks, relays nets, and limits bandwidth.
-
-Open first: fetcher.py.
-"""
+"""Serves, downloads, verifies and relays single files, within bandwidth limits. Open first: fetcher.py."""

@@ -9,8 +9,8 @@ must be readable. Fetches of the same digest run one at a time; an interrupted o
 
 A slot is held only while holders send: checking a file and waiting in a chain may depend on other transfers.
 
-Many nodes need a new net at the same time, so a net comes from others that fetch it too (relay_chain_topology.py). What is
-missing after that, a broadcast net and any other file come from the holders.
+Many nodes need a new net at the same time, so a net comes from others that fetch it too (relay_chain_topology.py). What
+is missing after that, a broadcast net and any other file come from the holders.
 """
 
 import asyncio
@@ -138,12 +138,10 @@ class FileFetcher:
             file = PartialFile(folder, sha256, content)
             async with self.incoming.track_download(file, lingers=kind == "net") as incoming:
                 if kind == "net" and self._plans is not None and wanted.strategy != "broadcast":
-                    ephemeral = wanted.strategy == "ephemeral"
+                    limits, ephemeral = self._limits, wanted.strategy == "ephemeral"
                     plans, chunks = self._plans, len(content.chunks)
                     parent = partial(plans.request_parent, sha256, group, chunks, is_ephemeral=ephemeral)
-                    chain = RelayChainDownload(
-                        self._calls, incoming, self._limits, parent, slots, is_ephemeral=ephemeral
-                    )
+                    chain = RelayChainDownload(self._calls, incoming, limits, parent, slots, is_ephemeral=ephemeral)
                     await chain.run()
                 download = ParallelDownload(self._calls, incoming, self._limits, self._build_throttle(kind, throttle))
                 if not (complete := incoming.received_fraction == 1):

@@ -1,4 +1,4 @@
-"""RelayChainDownload: fetches a file from a node that may still be fetching it itself, as the plan says (relay_chain_topology.py).
+"""RelayChainDownload: fetches a file from a node that may still be fetching it (relay_chain_topology.py).
 
 That node sends each chunk as soon as it has it. If it fails, the plan names another one, which continues with the next
 chunk.
@@ -8,7 +8,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 
-from p2p.exchange.transfer import parallel_download
+from p2p.exchange.transfer import parallel_download as download
 from p2p.exchange.transfer.bandwidth import TransferSlots
 from p2p.exchange.transfer.blob_server import NOT_HERE_YET
 from p2p.exchange.transfer.partial_downloads import ActiveDownload
@@ -30,7 +30,7 @@ class RelayChainDownload:
         self,
         calls: SignedClient,
         incoming: ActiveDownload,
-        limits: parallel_download.DownloadTimeouts,
+        limits: download.DownloadTimeouts,
         request_parent: RequestParent,
         slots: TransferSlots,
         *,
@@ -58,7 +58,7 @@ class RelayChainDownload:
                 break
             try:
                 await self._fetch_from_parent(parent, run)
-            except (CallError, InvalidFrameError, parallel_download.BadChunkError, TimeoutError) as error:
+            except (CallError, InvalidFrameError, download.BadChunkError, TimeoutError) as error:
                 if not (isinstance(error, CallRefusedError) and error.code == NOT_HERE_YET):
                     reason = str(error) or "it has not responded"
                     logger.info("blob %s: switching from %s to another node: %s", self._sha256[:16], parent, reason)
@@ -86,13 +86,13 @@ class RelayChainDownload:
                 timeout_s=self._limits.range_timeout_s(stop - first),
                 silence_s=self._silence_s,
                 wait_s=self._wait_s,
-                encoding=parallel_download.BYTE_PLANES,
+                encoding=download.BYTE_PLANES,
             ) as parts,
         ):
             deadline.reschedule(None)
             with self._slots.hold_back_less_urgent("net"):
-                async for _ in parallel_download.verify_and_store_chunks(
-                    parent, parts, run.start, self._incoming, parallel_download.no_throttle
+                async for _ in download.verify_and_store_chunks(
+                    parent, parts, run.start, self._incoming, download.no_throttle
                 ):
                     self._chunk_at = self._now()
 

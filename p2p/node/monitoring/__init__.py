@@ -1,4 +1,1 @@
-"""What a running node records and reports about its health: log, incidents, notifications, loop lag and path MTU.
-
-Open first: incident_monitor.py.
-"""
+"""A node's health records: log, incidents, notifications, loop lag and path MTU. Open first: incident_monitor.py."""

@@ -99,7 +99,6 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
 
 
 def _is_routine_for_rentals(condition: Condition, state: ClusterState) -> bool:
-    """Whether a condition is a normal part of working with rented machines."""
     if condition.type is ConditionType.STATE_NOT_REPLICATED:
         return len(state.members) > 1 and len(rank_senders(state)) == 1
     if condition.severity is Severity.CRITICAL or not state.is_known_guest(condition.node):

@@ -90,9 +90,8 @@ class IncidentMonitor:
         if self._saved.is_running:
             samples = await self._store.samples()
             down_s = max(0.0, self._local.clock() - samples[-1].at) if samples else None
-            self._history.publish_and_retain(
-                NodeRestartedAfterCrash, {"node_id": self._local.name, "down_seconds": down_s}
-            )
+            payload = {"node_id": self._local.name, "down_seconds": down_s}
+            self._history.publish_and_retain(NodeRestartedAfterCrash, payload)
         try:
             yield
         finally:

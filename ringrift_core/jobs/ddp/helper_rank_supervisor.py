@@ -7,13 +7,7 @@ from pydantic import ValidationError
 
 from ringrift_core.config.address_parsing import is_in_network
 from ringrift_core.errors import StorageError, TrainingError
-from ringrift_core.jobs.ddp.group_messages import (
-    ENDPOINT_FILE,
-    PEER_LOST,
-    GroupEndpoint,
-    GroupGeneration,
-    HelperHeartbeat,
-)
+from ringrift_core.jobs.ddp import group_messages as messages
 from ringrift_core.jobs.ddp.heartbeat_membership import LOST_S, HelperHeartbeatThread
 from ringrift_core.jobs.ddp.step_rate_reporter import SPEED_EVENT
 from ringrift_core.jobs.ddp.trusted_interface_binding import require_interface
@@ -44,7 +38,7 @@ class DdpHelperSupervisor:
         spec, group, control = self._spec, self._group, self._control
         if (code := run_local_ranks(self._path, self._processes, control, self._forward_device_report)) or control():
             return code
-        status = HelperHeartbeat(
+        status = messages.HelperHeartbeat(
             job=group.helper or "",
             size=spec.size or "",
             processes=self._processes,
@@ -81,7 +75,7 @@ class DdpHelperSupervisor:
             if host.key in generation.helpers:
                 self._run_generation_ranks(host, generation)
 
-    def _run_generation_ranks(self, host: HelperHeartbeatThread, generation: GroupGeneration) -> None:
+    def _run_generation_ranks(self, host: HelperHeartbeatThread, generation: messages.GroupGeneration) -> None:
         """Run the ranks of one generation; TrainingError if this machine makes it fail."""
         machines, node_rank = 1 + len(generation.helpers), 1 + generation.helpers.index(host.key)
         rendezvous = Rendezvous(self._endpoint.address, generation.port, machines, node_rank)
@@ -98,15 +92,15 @@ class DdpHelperSupervisor:
                     launch.request_stop()
         if launch.was_killed:
             raise TrainingError("a training process was killed by SIGKILL; the system does this when memory runs out")
-        if launch.failure_reason and not launch.failure_reason.startswith(PEER_LOST):
+        if launch.failure_reason and not launch.failure_reason.startswith(messages.PEER_LOST):
             raise TrainingError(launch.failure_reason)
 
 
-def read_host_endpoint(group: DdpGroupSpec) -> GroupEndpoint:
+def read_host_endpoint(group: DdpGroupSpec) -> messages.GroupEndpoint:
     """The host's endpoint, as the node has stored it; TrainingError if it is outside the trusted network."""
-    path = group.folder / ENDPOINT_FILE
+    path = group.folder / messages.ENDPOINT_FILE
     try:
-        endpoint = GroupEndpoint.model_validate_json(read_bounded(path, SPEC_BYTES_MAX))
+        endpoint = messages.GroupEndpoint.model_validate_json(read_bounded(path, SPEC_BYTES_MAX))
     except ValidationError:
         raise StorageError(f"{path}: not the endpoint of a training group") from None
     if not is_in_network(endpoint.address, group.network):

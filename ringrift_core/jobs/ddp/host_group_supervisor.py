@@ -147,9 +147,8 @@ class DdpHostSupervisor:
         if self._spec.rival is None:
             return self._spec, self._control.emit
         is_larger = self._size == self._spec.rival.size
-        return contestant_training_spec(self._spec, is_larger=is_larger), ContestReportRelay(
-            self._control.emit, int(is_larger)
-        )
+        spec = contestant_training_spec(self._spec, is_larger=is_larger)
+        return spec, ContestReportRelay(self._control.emit, int(is_larger))
 
     def _forward_report(self, report: Report, emit: EmitReport) -> None:
         """Pass on a report of the ranks, so that the node sees one uninterrupted run."""

@@ -1,4 +1,1 @@
-"""Measures and caches the precision, batch size and compilation with which a net runs fastest on this machine.
-
-Open first: inference_settings.py.
-"""
+"""Measures and caches a net's fastest precision, batch size and compilation. Open first: inference_settings.py."""

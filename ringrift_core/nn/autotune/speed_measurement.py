@@ -45,8 +45,9 @@ def describe_hardware(device: torch.device) -> str:
     if device.type != CPU:
         return f"torch {torch.__version__} on {cuda_devices.gpu_model(device)}"
     features = " ".join(sorted(name for name, present in get_host_cpu_features().items() if present))
+    capability = torch.backends.cpu.get_cpu_capability()
     return (
-        f"own kernels for {target_cpu_signature()[1]}, torch {torch.__version__} with {torch.backends.cpu.get_cpu_capability()}, "
+        f"own kernels for {target_cpu_signature()[1]}, torch {torch.__version__} with {capability}, "
         f"oneDNN up to {onednn_isa_max() or 'any'} on {get_host_cpu_name()}: {features}"
     )
 

@@ -1,4 +1,1 @@
-"""Runs a net on a device: with our own CPU kernels, or on a GPU with or without torch.compile.
-
-Open first: gpu_net.py.
-"""
+"""Runs a net on a CPU with our own kernels, or on a GPU with or without torch.compile. Open first: gpu_net.py."""

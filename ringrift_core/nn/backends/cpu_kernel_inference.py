@@ -12,9 +12,10 @@ from torch import Tensor
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
-from ringrift_core.nn.backends import kernel_weight_packing
-from ringrift_core.nn.kernels import forward, weight_and_scratch_arrays
+from ringrift_core.nn.backends import kernel_weight_packing as packing
+from ringrift_core.nn.kernels import forward
 from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS
+from ringrift_core.nn.kernels.weight_and_scratch_arrays import BIAS, CELL, LANDING, NONE, PLANE, PolicyHeadArrays
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs, PolicyHead
 
 FP32_BATCH_MIN = LANES // 4  # positions; in fp32 they take as long as LANES
@@ -27,15 +28,15 @@ class CpuNet:
         """With `int8` the convolutions compute with rounded numbers (kernels/int8_trunk.py)."""
         self.batch_min = 1 if int8 else FP32_BATCH_MIN  # positions of a call; PyTorch is faster for fewer
         self._net = net  # for the few numbers that a position has besides its cells
-        board, matrices = Board.of(net.key.board_type), kernel_weight_packing.PackedMatrices()
-        blocks, biases = kernel_weight_packing.pack_residual_blocks(net, matrices)
+        board, matrices = Board.of(net.key.board_type), packing.PackedMatrices()
+        blocks, biases = packing.pack_residual_blocks(net, matrices)
         self._policy = pack_policy_head(net, board, matrices)
-        weights, table = torch.cat(matrices.parts), kernel_weight_packing.cell_embedding_table(net)
-        pairs = kernel_weight_packing.list_neighbour_taps(board)
-        neighbours = kernel_weight_packing.pack_neighbour_taps(pairs, net)
-        self._trunk = kernel_weight_packing.pack_trunk(net, table, weights, blocks, biases, neighbours)
-        self._quantized = kernel_weight_packing.pack_int8_trunk(net, pairs, used=int8)
-        self._scratch = kernel_weight_packing.allocate_scratch(net, len(self._policy.planes_bias))
+        weights, table = torch.cat(matrices.parts), packing.cell_embedding_table(net)
+        pairs = packing.list_neighbour_taps(board)
+        neighbours = packing.pack_neighbour_taps(pairs, net)
+        self._trunk = packing.pack_trunk(net, table, weights, blocks, biases, neighbours)
+        self._quantized = packing.pack_int8_trunk(net, pairs, used=int8)
+        self._scratch = packing.allocate_scratch(net, len(self._policy.planes_bias))
 
     def __call__(self, inputs: NetInputs) -> NetOutputs:
         """Evaluate positions, without score and ownership."""
@@ -44,10 +45,10 @@ class CpuNet:
         offsets = np.zeros(count + 1, np.int64)
         np.cumsum(inputs.counts.numpy(), out=offsets[1:])
         logits = np.zeros(len(inputs.ids), np.float32)
-        pooled = np.zeros((count, 2 * kernel_weight_packing.padded_channels(net)), np.float32)
+        pooled = np.zeros((count, 2 * packing.padded_channels(net)), np.float32)
         arrays = (
             inputs.cells.flatten(1).numpy(),
-            kernel_weight_packing.pad_channels(net, net.stem.globals(vector), 1).numpy(),
+            packing.pad_channels(net, net.stem.globals(vector), 1).numpy(),
             offsets,
             *(it.numpy() for it in (inputs.ids, inputs.member_of, inputs.member_cell)),
             logits,
@@ -55,13 +56,11 @@ class CpuNet:
         )
         kernel_args = map(jit.as_kernel_arg, arrays)
         forward.run_forward_pass(self._trunk, self._quantized, self._policy, self._scratch, *kernel_args)
-        win = net.win(net.summary(kernel_weight_packing.trim_channels(net, torch.from_numpy(pooled)), vector))
+        win = net.win(net.summary(packing.trim_channels(net, torch.from_numpy(pooled)), vector))
         return NetOutputs(torch.from_numpy(logits), win, None, None)
 
 
-def pack_policy_head(
-    net: Net, board: Board, matrices: kernel_weight_packing.PackedMatrices
-) -> weight_and_scratch_arrays.PolicyHeadArrays:
+def pack_policy_head(net: Net, board: Board, matrices: packing.PackedMatrices) -> PolicyHeadArrays:
     """The arrays of a policy head; its matrices go to `matrices`."""
     policy = net.policy
     arrays = {
@@ -70,38 +69,27 @@ def pack_policy_head(
         "reach": policy.reach.numpy(),
         "ids": build_logit_index(policy, board),
     }
-    return weight_and_scratch_arrays.PolicyHeadArrays(
-        planes=matrices.add(kernel_weight_packing.pad_channels(net, policy.out.weight, 1)),
-        special=matrices.add(kernel_weight_packing.pad_channels(net, policy.special.weight, 1)),
+    return PolicyHeadArrays(
+        planes=matrices.add(packing.pad_channels(net, policy.out.weight, 1)),
+        special=matrices.add(packing.pad_channels(net, policy.special.weight, 1)),
         **{name: jit.as_kernel_arg(array) for name, array in arrays.items()},
     )
 
 
-def broadcast_bias_to_lanes(bias: Tensor) -> kernel_weight_packing.Array:
+def broadcast_bias_to_lanes(bias: Tensor) -> packing.Array:
     """A bias as [output][lane], with as many outputs as the matrix has in `PackedMatrices`."""
-    array: kernel_weight_packing.Array = F.pad(bias, (0, -len(bias) % OUTPUTS)).repeat_interleave(LANES).numpy()
+    array: packing.Array = F.pad(bias, (0, -len(bias) % OUTPUTS)).repeat_interleave(LANES).numpy()
     return array
 
 
-def build_logit_index(policy: PolicyHead, board: Board) -> kernel_weight_packing.Array:
+def build_logit_index(policy: PolicyHead, board: Board) -> packing.Array:
     """The `ids` of `PolicyHeadArrays`: where the kernel finds the logit of each action."""
     first = board.actions.first
-    index = np.full((board.actions.size, 4), weight_and_scratch_arrays.NONE, np.int32)
-    index[:, weight_and_scratch_arrays.CELL], index[:, weight_and_scratch_arrays.PLANE] = np.divmod(
-        policy.place_of.numpy(), policy.planes
-    )
+    index = np.full((board.actions.size, 4), NONE, np.int32)
+    index[:, CELL], index[:, PLANE] = np.divmod(policy.place_of.numpy(), policy.planes)
     special = index[first[ActionKind.SPECIAL] :]
-    special[:, weight_and_scratch_arrays.CELL], special[:, weight_and_scratch_arrays.PLANE] = (
-        board.cell_count,
-        np.arange(len(special)),
-    )
+    special[:, CELL], special[:, PLANE] = board.cell_count, np.arange(len(special))
     rays = index[first[ActionKind.RAY] : first[ActionKind.LINE_ALL]]
-    rays[:, weight_and_scratch_arrays.CELL], rays[:, weight_and_scratch_arrays.PLANE] = (
-        policy.ray_from.numpy(),
-        policy.planes,
-    )
-    rays[:, weight_and_scratch_arrays.LANDING], rays[:, weight_and_scratch_arrays.BIAS] = (
-        policy.ray_to.numpy(),
-        policy.ray_bias.numpy(),
-    )
+    rays[:, CELL], rays[:, PLANE] = policy.ray_from.numpy(), policy.planes
+    rays[:, LANDING], rays[:, BIAS] = policy.ray_to.numpy(), policy.ray_bias.numpy()
     return index

@@ -13,23 +13,10 @@ import torch
 from torch import Tensor, nn
 
 from ringrift_core.game.board import Board
-from ringrift_core.nn.backends.kernel_weight_packing import (
-    Array,
-    NeighbourTaps,
-    PackedMatrices,
-    aligned_zeros,
-    allocate_scratch,
-    cell_embedding_table,
-    list_neighbour_taps,
-    pack_neighbour_taps,
-    pack_residual_blocks,
-    pack_trunk,
-    pad_channels,
-    padded_channels,
-    trim_channels,
-)
-from ringrift_core.nn.kernels import trunk_backprop, weight_and_scratch_arrays
+from ringrift_core.nn.backends import kernel_weight_packing as packing
+from ringrift_core.nn.kernels import trunk_backprop
 from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS
+from ringrift_core.nn.kernels.weight_and_scratch_arrays import FIRST, NONE, POOL, SECOND, TAPS
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 
 SliceWorker = Callable[[slice, slice], None]  # takes some groups of a batch, and their positions
@@ -45,13 +32,15 @@ class CpuTrainingNet(nn.Module):
 
     def forward(self, inputs: NetInputs, *, auxiliary: bool = False) -> NetOutputs:
         """Evaluate positions, as the net does."""
-        net, matrices = self.net, PackedMatrices()
+        net, matrices = self.net, packing.PackedMatrices()
         vector = net.stem.encode_globals(inputs.globals)
-        _, biases = pack_residual_blocks(net, matrices)
-        weights = cell_embedding_table(net), torch.cat(matrices.parts), biases
-        shift = pad_channels(net, net.stem.globals(vector), 1)
+        _, biases = packing.pack_residual_blocks(net, matrices)
+        weights = packing.cell_embedding_table(net), torch.cat(matrices.parts), biases
+        shift = packing.pad_channels(net, net.stem.globals(vector), 1)
         cells, pooled = TrunkAutogradFunction.apply(self._layout, inputs.cells.flatten(1), shift, *weights)  # type: ignore[no-untyped-call]
-        return net.heads(trim_channels(net, cells), trim_channels(net, pooled), vector, inputs, auxiliary=auxiliary)
+        return net.heads(
+            packing.trim_channels(net, cells), packing.trim_channels(net, pooled), vector, inputs, auxiliary=auxiliary
+        )
 
 
 class TrunkLayout:
@@ -60,30 +49,26 @@ class TrunkLayout:
     def __init__(self, net: Net) -> None:
         self.net = net
         with torch.no_grad():
-            self.blocks, _ = pack_residual_blocks(net, PackedMatrices())
-        seen = list_neighbour_taps(Board.of(net.key.board_type))
-        seeing: NeighbourTaps = [[] for _ in seen]
+            self.blocks, _ = packing.pack_residual_blocks(net, packing.PackedMatrices())
+        seen = packing.list_neighbour_taps(Board.of(net.key.board_type))
+        seeing: packing.NeighbourTaps = [[] for _ in seen]
         for cell, pairs in enumerate(seen):
             for other, tap in pairs:
                 seeing[other].append((cell, tap))
-        self.neighbours = pack_neighbour_taps(seen, net)  # the cells that each cell reads
-        self.reverse_neighbours = pack_neighbour_taps(seeing, net)  # the cells that read it
-        self.spare: list[Array] = []  # the large array of the last step: new memory takes time
+        self.neighbours = packing.pack_neighbour_taps(seen, net)  # the cells that each cell reads
+        self.reverse_neighbours = packing.pack_neighbour_taps(seeing, net)  # the cells that read it
+        self.spare: list[packing.Array] = []  # the large array of the last step: new memory takes time
 
     @property
     def matrix_slices(self) -> list[tuple[slice, int, int]]:
         """Slice, inputs and taps of each matrix of the blocks; all have as many outputs as the net has channels."""
-        channels = padded_channels(self.net)
-        kinds = (
-            (weight_and_scratch_arrays.FIRST, channels, weight_and_scratch_arrays.TAPS),
-            (weight_and_scratch_arrays.SECOND, channels, weight_and_scratch_arrays.TAPS),
-            (weight_and_scratch_arrays.POOL, 2 * channels, 1),
-        )
+        channels = packing.padded_channels(self.net)
+        kinds = ((FIRST, channels, TAPS), (SECOND, channels, TAPS), (POOL, 2 * channels, 1))
         return [
             (slice(start, start + inputs * channels * taps), inputs, taps)
             for column, inputs, taps in kinds
             for start in self.blocks[:, column].tolist()
-            if start != weight_and_scratch_arrays.NONE
+            if start != NONE
         ]
 
     def transpose_weights(self, weights: Tensor) -> Tensor:
@@ -91,7 +76,7 @@ class TrunkLayout:
         transposed = torch.empty_like(weights)
         for span, inputs, taps in self.matrix_slices:
             matrix = weights[span].view(-1, taps, inputs, OUTPUTS).permute(2, 0, 3, 1).reshape(inputs, -1, taps)
-            packed = PackedMatrices()
+            packed = packing.PackedMatrices()
             packed.add(matrix)
             transposed[span] = packed.parts[0]
         return transposed
@@ -101,24 +86,24 @@ class TrunkLayout:
         reordered = torch.empty_like(gradients)
         for span, inputs, taps in self.matrix_slices:
             tiles = gradients[span].view(taps, inputs // OUTPUTS, -1, OUTPUTS, LANES).permute(2, 4, 1, 3, 0)
-            packed = PackedMatrices()
+            packed = packing.PackedMatrices()
             packed.add(tiles.reshape(-1, inputs, taps))
             reordered[span] = packed.parts[0]
         return reordered
 
-    def activation_buffer(self, groups: int) -> Array:
+    def activation_buffer(self, groups: int) -> packing.Array:
         """An array for what a gradient needs of the forward pass."""
-        shape = (groups, 2 * len(self.blocks) + 1, self.net.grid.cells, padded_channels(self.net) * LANES)
+        shape = (groups, 2 * len(self.blocks) + 1, self.net.grid.cells, packing.padded_channels(self.net) * LANES)
         spare = self.spare.pop() if self.spare else np.empty(0)
-        return spare if spare.shape == shape else aligned_zeros(*shape)
+        return spare if spare.shape == shape else packing.aligned_zeros(*shape)
 
     def gradient_scratch(self) -> trunk_backprop.GradScratch:
         """Scratch memory of a gradient."""
-        cells, channels = self.net.grid.cells, padded_channels(self.net)
+        cells, channels = self.net.grid.cells, packing.padded_channels(self.net)
         rows = dict.fromkeys(("x", "active", "hidden", "inputs", "outputs"), cells)
         rows |= {"pooled": 2, "of_pooled": 2, "shift": 1}
-        arrays: dict[str, Any] = {name: aligned_zeros(count, channels * LANES) for name, count in rows.items()}
-        arrays |= {name: aligned_zeros(channels * LANES) for name in ("ties", "nothing", "turned")}
+        arrays: dict[str, Any] = {name: packing.aligned_zeros(count, channels * LANES) for name, count in rows.items()}
+        arrays |= {name: packing.aligned_zeros(channels * LANES) for name in ("ties", "nothing", "turned")}
         return trunk_backprop.GradScratch(**arrays)
 
 
@@ -131,15 +116,15 @@ class TrunkAutogradFunction(torch.autograd.Function):
     ) -> tuple[Tensor, Tensor]:  # fmt: skip
         """The output [k, cells, channels] and its pooled features [k, 2 * channels]."""
         table, matrices, biases = weights
-        trunk: Any = pack_trunk(layout.net, table, matrices, layout.blocks, biases, layout.neighbours)
+        trunk: Any = packing.pack_trunk(layout.net, table, matrices, layout.blocks, biases, layout.neighbours)
         saved = layout.activation_buffer(-(-len(cells) // LANES))
-        seen, channels = cells.numpy(), padded_channels(layout.net)
+        seen, channels = cells.numpy(), packing.padded_channels(layout.net)
         moved = shift.detach().numpy()
         out, pooled = (np.empty((len(cells), rows * channels), np.float32) for rows in (layout.net.grid.cells, 2))
 
         def work(groups: slice, rows: slice) -> None:
             arrays: Any = (seen[rows], moved[rows], saved[groups], out[rows], pooled[rows])
-            trunk_backprop.trunk_forward(trunk, allocate_scratch(layout.net), *arrays)
+            trunk_backprop.trunk_forward(trunk, packing.allocate_scratch(layout.net), *arrays)
 
         split_batch_over_threads(work, len(saved))
         context.layout, context.activations = layout, saved
@@ -152,13 +137,13 @@ class TrunkAutogradFunction(torch.autograd.Function):
         layout, saved = context.layout, context.activations
         cells, table, matrices, biases = context.saved_tensors
         transposed = layout.transpose_weights(matrices.detach())
-        trunk: Any = pack_trunk(layout.net, table, transposed, layout.blocks, biases, layout.reverse_neighbours)
+        trunk: Any = packing.pack_trunk(layout.net, table, transposed, layout.blocks, biases, layout.reverse_neighbours)
         given: list[Any] = [it.contiguous().flatten(1).numpy() for it in (cells, out, pooled)]
-        shift: Any = np.zeros((len(cells), padded_channels(layout.net)), np.float32)
-        partials: list[tuple[Array, ...]] = []
+        shift: Any = np.zeros((len(cells), packing.padded_channels(layout.net)), np.float32)
+        partials: list[tuple[packing.Array, ...]] = []
 
         def work(groups: slice, rows: slice) -> None:
-            own: Any = tuple(aligned_zeros(*it.shape) for it in (table, matrices, trunk.biases))
+            own: Any = tuple(packing.aligned_zeros(*it.shape) for it in (table, matrices, trunk.biases))
             partials.append(own)
             seen, of_out, of_pooled = (it[rows] for it in given)
             scratch = layout.gradient_scratch()

@@ -31,7 +31,7 @@ class GpuNet:
     """A copy of a net on a GPU; each batch takes one copy to the GPU and one wait."""
 
     def __init__(self, net: Net, device: torch.device, dtype: torch.dtype, *, compiled: bool = False) -> None:
-        """`compiled`: let torch.compile fuse operations; the first call can then take minutes (torch_compiled_trunk.py)."""
+        """`compiled`: torch.compile fuses operations; the first call can take minutes (torch_compiled_trunk.py)."""
         self.computed_on = ""  # UUID of the GPU that held the first result
         self._device, self._pinned = device, device.type == "cuda"
         self._module: Any = torch.get_device_module(device)

@@ -10,9 +10,9 @@ from torch import Tensor, nn
 
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
-from ringrift_core.nn.kernels import weight_and_scratch_arrays
 from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS
 from ringrift_core.nn.kernels.int8_convolution_tile import BYTE_MAX, CELLS, CHANNELS, QUAD
+from ringrift_core.nn.kernels.weight_and_scratch_arrays import NONE, TAPS, Int8Trunk, Scratch, TrunkWeightArrays
 from ringrift_core.nn.net import Net, ResidualBlock
 
 Array = npt.NDArray[Any]
@@ -71,9 +71,7 @@ def pack_residual_blocks(net: Net, matrices: PackedMatrices) -> tuple[Array, Ten
         pool, bias = block.pool, block.first.bias
         assert bias is not None and block.second.bias is not None  # noqa: PT018 - for the type checker
         first, second = (matrices.add(pad_channels(net, conv.weight, 0, 1)) for conv in (block.first, block.second))
-        pool_offset = (
-            weight_and_scratch_arrays.NONE if pool is None else matrices.add(pad_channels(net, pool.weight, 0, 1))
-        )
+        pool_offset = NONE if pool is None else matrices.add(pad_channels(net, pool.weight, 0, 1))
         offsets.append([first, second, pool_offset])
         biases += [bias if pool is None else bias + pool.bias, block.second.bias]
     return np.array(offsets, np.int64), pad_channels(net, torch.stack(biases), 1)
@@ -86,7 +84,7 @@ def cell_embedding_table(net: Net) -> Tensor:
 
 def pack_trunk(
     net: Net, table: Tensor, matrices: Tensor, blocks: Array, biases: Tensor, seen: tuple[Array, Array]
-) -> weight_and_scratch_arrays.TrunkWeightArrays:
+) -> TrunkWeightArrays:
     """The trunk with these weights; `seen` as from `pack_neighbour_taps`."""
     stem = net.stem
     arrays = {
@@ -98,12 +96,10 @@ def pack_trunk(
         "seen": seen[0],
         "first": seen[1],
     }
-    return weight_and_scratch_arrays.TrunkWeightArrays(
-        **{name: jit.as_kernel_arg(array) for name, array in arrays.items()}
-    )
+    return TrunkWeightArrays(**{name: jit.as_kernel_arg(array) for name, array in arrays.items()})
 
 
-def allocate_scratch(net: Net, planes: int = 0) -> weight_and_scratch_arrays.Scratch:
+def allocate_scratch(net: Net, planes: int = 0) -> Scratch:
     """Scratch memory of a forward pass, with that many numbers for the planes of a cell."""
     cells, size = net.grid.cells, padded_channels(net) * LANES
     shapes: dict[str, tuple[int, ...]] = {
@@ -115,12 +111,10 @@ def allocate_scratch(net: Net, planes: int = 0) -> weight_and_scratch_arrays.Scr
         "turned": (size,),
         "planes": (cells + 1, planes),
     }
-    return weight_and_scratch_arrays.Scratch(
-        **{name: jit.as_kernel_arg(aligned_zeros(*shape)) for name, shape in shapes.items()}
-    )
+    return Scratch(**{name: jit.as_kernel_arg(aligned_zeros(*shape)) for name, shape in shapes.items()})
 
 
-def pack_int8_trunk(net: Net, pairs: NeighbourTaps, *, used: bool) -> weight_and_scratch_arrays.Int8Trunk:
+def pack_int8_trunk(net: Net, pairs: NeighbourTaps, *, used: bool) -> Int8Trunk:
     """The blocks of a net in int8, given the neighbours of its cells; without matrices unless they are `used`."""
     channels, cells, taps = padded_channels(net), len(pairs), sorted({tap for it in pairs for _, tap in it})
     blocks = net.blocks if used else net.blocks[:1]  # unused arrays need only the right types
@@ -145,9 +139,7 @@ def pack_int8_trunk(net: Net, pairs: NeighbourTaps, *, used: bool) -> weight_and
         "shift": torch.zeros(channels),
         "scale": torch.zeros(channels),
     }
-    return weight_and_scratch_arrays.Int8Trunk(
-        **{name: jit.as_kernel_arg(it.contiguous().numpy()) for name, it in tensors.items()}
-    )
+    return Int8Trunk(**{name: jit.as_kernel_arg(it.contiguous().numpy()) for name, it in tensors.items()})
 
 
 def quantize_weights(weights: Tensor) -> tuple[Tensor, Tensor, Tensor]:
@@ -168,7 +160,7 @@ def quantize_weights(weights: Tensor) -> tuple[Tensor, Tensor, Tensor]:
 def list_neighbour_taps(board: Board) -> NeighbourTaps:
     """What a convolution reads for each cell: the cells around it and itself."""
     number = {tuple(cell): at for at, cell in enumerate(board.cells)}
-    taps = [(tap, tap // 3 - 1, tap % 3 - 1) for tap in range(weight_and_scratch_arrays.TAPS)]
+    taps = [(tap, tap // 3 - 1, tap % 3 - 1) for tap in range(TAPS)]
     if board.shape.hexagonal:
         taps = [(tap, x, y) for tap, x, y in taps if x != y or x == 0]  # (-1, -1) and (1, 1) are not neighbours
     around = ([(number.get((at_x + x, at_y + y)), tap) for tap, x, y in taps] for at_x, at_y in board.cells)

@@ -1,4 +1,1 @@
-"""Nets as files: reads, writes and validates checkpoints, and exports them as ONNX or safetensors.
-
-Open first: checkpoint.py.
-"""
+"""Reads, writes and validates checkpoints, and exports them as ONNX or safetensors. Open first: checkpoint.py."""

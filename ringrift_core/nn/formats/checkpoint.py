@@ -21,15 +21,11 @@ from typing import Any
 import numpy as np
 import torch
 
+from ringrift_core import incompatible_data_detection as detection
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.incompatible_data_detection import (
-    CHECKPOINT,
-    format_rejection_message,
-    is_original_checkpoint,
-    reject_original_data,
-)
-from ringrift_core.nn.formats import checkpoint_metadata, file_type_detection
+from ringrift_core.nn.formats import checkpoint_metadata
+from ringrift_core.nn.formats import file_type_detection as file_types
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.parameter_and_flop_counts import WEIGHT_BYTES, count_parameters
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
@@ -98,16 +94,16 @@ def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
     try:
         return parse_checkpoint(path, read_bounded(path, CHECKPOINT_BYTES_MAX), key)
     except StorageError:
-        reject_original_data([path])
+        detection.reject_original_data([path])
         raise
 
 
 def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -> Checkpoint:
     """The checkpoint in the content of a file; errors as `load_checkpoint`, and they name `path`."""
-    if is_original_checkpoint(content):
-        raise StorageError(format_rejection_message(path, CHECKPOINT))
+    if detection.is_original_checkpoint(content):
+        raise StorageError(detection.format_rejection_message(path, detection.CHECKPOINT))
     with _reraise_as_memory_error(path):
-        header = file_type_detection.parse_safetensors_header(content)
+        header = file_types.parse_safetensors_header(content)
         formats = checkpoint_metadata.FORMATS.values()
         stored = _parse_safetensors(path, content, *header) if header else parse_torch_file(path, content, *formats)
         description = checkpoint_metadata.parse_description(path, stored, key)
@@ -155,21 +151,18 @@ def _reraise_as_memory_error(path: Path) -> Iterator[None]:
 
 
 def _check_zip_archive(path: Path, content: bytes, name: str) -> None:
-    kind, damage = file_type_detection.describe_wrong_file_type(content), None
+    kind, damage = file_types.describe_wrong_file_type(content), None
     if kind is None:
         try:
             with zipfile.ZipFile(io.BytesIO(content)) as container:
-                kind = file_type_detection.describe_wrong_zip_type(container.namelist())
+                kind = file_types.describe_wrong_zip_type(container.namelist())
                 is_compressed = any(part.compress_type != zipfile.ZIP_STORED for part in container.infolist())
                 damage = "it is compressed" if is_compressed else container.testzip()
         except (zipfile.BadZipFile, zlib.error, NotImplementedError, *CORRUPTION_ERRORS) as error:
             damage = str(error) or type(error).__name__
-            if (
-                content.startswith(file_type_detection.ZIP_MAGIC)
-                and checkpoint_metadata.read_zip_comment(content) is None
-            ):
+            if content.startswith(file_types.ZIP_MAGIC) and checkpoint_metadata.read_zip_comment(content) is None:
                 damage = "it is truncated; copy or download it again"
-    if kind in file_type_detection.DAMAGE_SIGNATURES.values():
+    if kind in file_types.DAMAGE_SIGNATURES.values():
         damage = f"it is {kind}"
     elif kind is not None:
         raise StorageError(f"{path}: not a file in the format {name}: it is {kind}")
@@ -196,7 +189,7 @@ def _parse_safetensors(path: Path, content: bytes, header: dict[str, Any], offse
     """The fields of a checkpoint from a safetensors file, whose library nodes do not install."""
     metadata: Any = header.pop("__metadata__", None)
     mark = metadata.get("ringrift_format") if isinstance(metadata, dict) else None
-    if not (version := checkpoint_metadata.find_format_version(file_type_detection.EXPORT_FORMATS, mark)):
+    if not (version := checkpoint_metadata.find_format_version(file_types.EXPORT_FORMATS, mark)):
         raise StorageError(f"{path}: this safetensors file lacks the metadata that `ringrift net export` writes")
     data, weights = np.frombuffer(content, np.uint8, offset=offset).copy(), {}
     try:
@@ -234,7 +227,7 @@ def _check_weight_types(path: Path, stored: dict[str, Any]) -> None:
 
 def _load_weights(path: Path, net: Net, saved: dict[str, torch.Tensor]) -> None:
     """Copy weights into a net; StorageError names those that do not fit."""
-    prefixes = file_type_detection.WRAPPER_PREFIXES
+    prefixes = file_types.WRAPPER_PREFIXES
     weights = {".".join(part for part in name.split(".") if part not in prefixes): saved[name] for name in saved}
     expected = net.state_dict()
     faults = {

@@ -85,9 +85,8 @@ def parse_description(path: Path, fields: Mapping[str, Any], key: ConfigKey | No
     version = find_format_version(FORMATS, fields["format"]) or max(FORMATS)
     _check_compatible(path, fields, key, version)
     metadata = CheckpointMetadata(**{name: fields[name] for name in METADATA_FIELDS})
-    return CheckpointDescription(
-        ConfigKey.parse(fields["config_key"]), normalize_size(fields["arch"]), metadata, version
-    )
+    stored_key = ConfigKey.parse(fields["config_key"])
+    return CheckpointDescription(stored_key, normalize_size(fields["arch"]), metadata, version)
 
 
 def find_format_version(formats: Mapping[int, str], mark: object) -> int | None:

@@ -93,9 +93,8 @@ def _add_global_features(graph: OnnxGraphBuilder, stem: Stem) -> str:
 def _add_stem(graph: OnnxGraphBuilder, stem: Stem, vector: str) -> str:
     """As `Stem.forward`: [k, cells, channels]."""
     rows = graph.add_node("Add", graph.add_node("Min", "cells", stem.last.int()[:, None]), stem.start[:, None])
-    summed = graph.add_node(
-        "ReduceSum", graph.add_node("Gather", stem.planes @ stem.cells.weight.t(), rows), [1], keepdims=0
-    )
+    embedded = graph.add_node("Gather", stem.planes @ stem.cells.weight.t(), rows)
+    summed = graph.add_node("ReduceSum", embedded, [1], keepdims=0)
     return graph.add_node("Add", summed, graph.add_node("Unsqueeze", graph.linear(vector, stem.globals), [1]))
 
 
@@ -121,9 +120,8 @@ def _add_residual_block(graph: OnnxGraphBuilder, x: str, block: ResidualBlock, g
     if block.pool is not None:
         shift = graph.add_node("Unsqueeze", graph.linear(_add_pooling(graph, active, grid), block.pool), [2, 3])
         hidden = graph.add_node("Add", hidden, shift)
-    return zero_off_board(
-        graph.add_node("Add", convolve(zero_off_board(graph.add_node("Relu", hidden)), block.second), x)
-    )
+    residual = convolve(zero_off_board(graph.add_node("Relu", hidden)), block.second)
+    return zero_off_board(graph.add_node("Add", residual, x))
 
 
 def _add_pooling(graph: OnnxGraphBuilder, x: str, grid: BoardGrid) -> str:
@@ -137,9 +135,8 @@ def _add_value_features(graph: OnnxGraphBuilder, pooled: str, vector: str, net: 
     hidden = graph.linear(graph.add_node("Concat", pooled, vector, axis=1), net.hidden)
     if net.arch.version == 1:
         return graph.add_node("Relu", hidden)
-    return graph.add_node(
-        "LeakyRelu", graph.add_node("Sub", hidden, graph.add_node("ReduceMean", hidden, axes=[1])), alpha=LEAKY_SLOPE
-    )
+    centred = graph.add_node("Sub", hidden, graph.add_node("ReduceMean", hidden, axes=[1]))
+    return graph.add_node("LeakyRelu", centred, alpha=LEAKY_SLOPE)
 
 
 def _add_policy_head(graph: OnnxGraphBuilder, cells: str, pooled: str, head: PolicyHead, board: Board) -> None:
@@ -148,9 +145,8 @@ def _add_policy_head(graph: OnnxGraphBuilder, cells: str, pooled: str, head: Pol
     planes = graph.add_node("Flatten", graph.linear(cells, head.out, slice(head.planes)))
     source = graph.linear(cells, head.out, slice(head.planes, landing_row))
     landing = graph.add_node("Transpose", graph.linear(cells, head.out, slice(landing_row, None)), perm=[0, 2, 1])
-    pairs = graph.add_node(
-        "Flatten", graph.add_node("MatMul", graph.add_node("Mul", source, torch.tensor(RAY_WIDTH**-0.5)), landing)
-    )
+    scaled = graph.add_node("Mul", source, torch.tensor(RAY_WIDTH**-0.5))
+    pairs = graph.add_node("Flatten", graph.add_node("MatMul", scaled, landing))
     rays = graph.add_node("Gather", pairs, head.ray_from * head.cells + head.ray_to, axis=1)
     graph.add_node(
         "Concat",

@@ -1,4 +1,1 @@
-"""Turns the replay window into batches of tensors, in the training process or in loader processes beside it.
-
-Open first: multiprocess_batch_feed.py.
-"""
+"""Turns the replay window into batches, in the trainer or in loaders. Open first: multiprocess_batch_feed.py."""

@@ -1,4 +1,4 @@
-"""AugmentedBatchEncoder: turns samples into the arrays of a batch, each sample mapped by a random symmetry of the board.
+"""AugmentedBatchEncoder: turns samples into the arrays of a batch, mapping each by a random symmetry of the board.
 
 Every symmetry preserves the legal decisions. On hex8, eight of the twelve can change which border markers a claim
 takes, but the variety gains more than that error costs. Version 1 keeps to the exact four, so that the runs of earlier

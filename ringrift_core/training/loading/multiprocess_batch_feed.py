@@ -42,7 +42,6 @@ class LoaderPool:
         self._running = ExitStack()
 
     def __enter__(self) -> Self:
-        """Start the processes."""
         ring = [os.pipe() for _ in range(self._count)]
         try:
             send_int(ring[0][1], self._step)

@@ -120,7 +120,6 @@ class SampleStream:
     _segments: list[ShardGameRange] = field(init=False)
 
     def __post_init__(self) -> None:
-        """Cut the window into segments."""
         key = ConfigKey.parse(self.window.config_key)
         self._segments = [segment for shard in self.window.shards for segment in split_into_segments(shard)]
         block_size = max(BLOCK_CELLS // Board.of(key.board_type).cell_count, BLOCK_BATCHES * self.batch)
@@ -145,9 +144,8 @@ class SampleStream:
     def load_block(self, at: StreamCursor) -> "ShuffledBlock":
         """Replay the block of a cursor and draw its samples; StorageError when a shard is not what the window names."""
         samples = self._load_training_samples(self._block_segments(at.epoch, at.block))
-        return ShuffledBlock(
-            samples, draw_weighted_indices(samples, self._make_rng(at.epoch, at.block + 1)), self.batch
-        )
+        rng = self._make_rng(at.epoch, at.block + 1)
+        return ShuffledBlock(samples, draw_weighted_indices(samples, rng), self.batch)
 
     def next_block_cursor(self, at: StreamCursor) -> StreamCursor:
         """The beginning of the next block."""

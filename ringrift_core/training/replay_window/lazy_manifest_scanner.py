@@ -77,11 +77,8 @@ class ShardScanner:
     def iter_by_priority(self, selector: ShardSelector) -> Iterator[ScannedShard]:
         """Yield what `ShardSelector.order_by_priority` would for all shards, and read manifests as they are needed."""
         for drawn in (True, False):
-            ready = [
-                (newest_first_key(it), it)
-                for stem, it in self._scanned.items()
-                if selector.is_shard_sampled(stem) is drawn
-            ]
+            scanned = (it for stem, it in self._scanned.items() if selector.is_shard_sampled(stem) is drawn)
+            ready = [(newest_first_key(it), it) for it in scanned]
             heapify(ready)
             stems = [stem for stem in self._unread if selector.is_shard_sampled(stem) is drawn]
             unread = sorted((self._manifest_mtime(stem), stem) for stem in stems)
