@@ -2,7 +2,7 @@
 
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import cache
 from pathlib import Path
 
@@ -48,6 +48,13 @@ PLAYERS = (
     OpponentRow(who="beginner", name="beginner", version=None, elo=775.0, searches=False),
     OpponentRow(who="random", name="random", version=None, elo=None, searches=False),
 )
+SESSION_ACTIONS: dict[str, Callable[[PlaySessions, str], BaseModel]] = {
+    "undo": PlaySessions.undo_last_choice,
+    "takeback": PlaySessions.undo_last_turn,
+    "resign": PlaySessions.resign,
+    "hint": PlaySessions.hint,
+    "save": PlaySessions.save_finished_game,
+}
 
 
 class RandomSearcher:
@@ -135,8 +142,8 @@ class FakeGameRoutes:
                 return self._begin(body)
             case "POST", [table, "ply"]:
                 return tables.play(table, body["text"])
-            case "POST", [table, ("undo" | "takeback" | "resign" | "hint" | "save") as order]:
-                return getattr(tables, order)(table)
+            case "POST", [table, action] if action in SESSION_ACTIONS:
+                return SESSION_ACTIONS[action](tables, table)
             case "DELETE", [table]:
                 return PlayEndResponse(ended=tables.discard_session(table))
         raise RingriftError(f"there is no {method} {rest}")

@@ -64,7 +64,7 @@ class FakeDashboardApi:
 
 @asynccontextmanager
 async def fake_server(folder: Path, port: int = 0, *, keep: bool = True) -> AsyncIterator[FakeDashboardApi]:
-    """The server, until the block ends; the folder gets the games that are saved. `keep`: as `dashboard_file_handlers`."""
+    """The server, until the block ends; saved games go to the folder. `keep`: as `dashboard_file_handlers`."""
     prepared = FakeDashboardApi(folder)
     app = web.Application(middlewares=[error_middleware])
     for name, handler in dashboard_file_handlers(keep=keep).items():

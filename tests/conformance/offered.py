@@ -37,11 +37,11 @@ PAGE = Path(p2p.__file__).parents[1] / "docs" / "reference" / "python.md"
 MIGRATION_GUIDE = PAGE.parents[1] / "guide" / "migration.md"  # lists the names of p2p.client
 GENERATED = "<!-- generated"  # before 0.4.0, that list follows this marker in PAGE
 INTERNAL = (  # modules with names that the reference uses for other things
-    "managers.promotion.results_and_gauntlet_plans", "managers.deciders.learning.shadow_tournament", "managers.state.records.jobs",
-    "p2p.cli", "p2p.consensus.raft.log_codec", "p2p.consensus.process.pipe_messages", "p2p.consensus.process.raft_process_loop",
-    "p2p.consensus.raft.pysyncobj_patch", "p2p.consensus.nonvoter.poll_response_codec", "p2p.consensus.raft.messages",
-    "p2p.exchange", "p2p.local_cluster", "ringrift_core.commands", "ringrift_core.game.rules",
-    "ringrift_core.jobs.experiment_trial",
+    "managers.promotion.results_and_gauntlet_plans", "managers.deciders.learning.shadow_tournament",
+    "managers.state.records.jobs", "p2p.cli", "p2p.consensus.raft.log_codec", "p2p.consensus.process.pipe_messages",
+    "p2p.consensus.process.raft_process_loop", "p2p.consensus.raft.pysyncobj_patch",
+    "p2p.consensus.nonvoter.poll_response_codec", "p2p.consensus.raft.messages", "p2p.exchange", "p2p.local_cluster",
+    "ringrift_core.commands", "ringrift_core.game.rules", "ringrift_core.jobs.experiment_trial",
 )  # fmt: skip
 
 

@@ -194,7 +194,7 @@ def test_a_truncated_archive_is_a_mismatch(tmp_path: Path):
     assert "damaged after line" in first
 
 
-FLIP = "        else:\n            remove_marker(s, cell)\n            put_marker(s, cell, seat)\n"
+FLIP = "        else:\n            stack_ops.remove_marker(s, cell)\n            stack_ops.put_marker(s, cell, seat)\n"
 PLANTED = {  # name -> file of the rules, right text, wrong text
     "passed markers are not flipped": ("movement.py", FLIP, ""),
     "moves may be shorter than the stack is high": (
@@ -212,17 +212,17 @@ PLANTED = {  # name -> file of the rules, right text, wrong text
     "the last-player count needs two rounds": ("array_layout.py", "\nLPS_ROUNDS = 3", "\nLPS_ROUNDS = 2"),
     "border markers stay": ("territory.py", "    for i in range(size, end):\n", "    for i in range(end, end):\n"),
     "the colour test is gone": ("territory.py", "if here >= present or", "if"),
-    "a line costs nothing": ("turn.py", "if costs_ring and", "if False and"),
+    "a line costs nothing": ("phase_transitions.py", "if costs_ring and", "if False and"),
     "only one ring pays for a region": (
-        "phases.py",
+        "list_and_apply_actions.py",
         "eliminate_cap(g, s, cell)  # R145",
         "eliminate_top(g, s, cell)  # R145",
     ),
-    "the top ring is extracted": ("stacks.py", "    if over_lowest == at.NONE:\n", "    if True:\n"),
+    "the top ring is extracted": ("stack_operations.py", "    if over_lowest == at.NONE:\n", "    if True:\n"),
     "a stalemate ignores hands": (
-        "outcome.py",
-        "unique_leader(s, at.ELIMINATED, True)",
-        "unique_leader(s, at.ELIMINATED, False)",
+        "victory_and_ranking.py",
+        "sole_top_seat(s, at.ELIMINATED, True)",
+        "sole_top_seat(s, at.ELIMINATED, False)",
     ),
 }
 

@@ -576,7 +576,11 @@ BUGS: dict[str, tuple[Callable[..., Any], str, str]] = {
     "an assignment keeps the old fence": (jobs.assign, "fence=fence, ", ""),
     "an ended job stays in the queue": (jobs._finish_job, "del active[job.id]", "pass"),
     "the gate promotes who is blocked": (learners.promote, "reign.sha256 in learner.blocked", "False"),
-    "a helper outlives its run": (reducer._cancel_orphaned_child_jobs, "find_orphans(change.state.jobs)", "()"),
+    "a helper outlives its run": (
+        reducer._cancel_orphaned_child_jobs,
+        "find_orphaned_child_jobs(change.state.jobs)",
+        "()",
+    ),
     "a reign goes on counting": (learners._start_reign, '"judged": 0,', ""),
     "a refusal half way leaves traces": (
         reducer.apply,

@@ -36,10 +36,10 @@ def test_compiled_kernels_stay_within_bounds(compiled):
 def test_a_guarded_kernel_notices_a_bad_index():
     code = (
         "from tests.property.programs.random_games import guard_kernels; guard_kernels()\n"
-        "from ringrift_core.game import Board; from ringrift_core.game.rules import jit, stacks\n"
+        "from ringrift_core.game import Board; from ringrift_core.game.rules import jit, stack_operations\n"
         "from ringrift_core.game.state_vector import GameVariant, initial_state\n"
         "state = initial_state(Board.of('hex8'), GameVariant(2, 4, True))\n"
-        "stacks.put_marker(jit.as_kernel_arg(state), -80, 1)"
+        "stack_operations.put_marker(jit.as_kernel_arg(state), -80, 1)"
     )
     done = subprocess.run(
         [sys.executable, "-c", code],

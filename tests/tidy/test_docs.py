@@ -1,6 +1,8 @@
 """Documentation: links lead somewhere, the architecture page is complete, generated pages are up to date."""
 
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -15,6 +17,16 @@ from tests.tidy.python_reference import python_reference
 
 PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "tests").rglob("*.md")])
 FOREIGN = re.compile(r"/work/|/root/|\.\./shared|files\.pythonhosted|registry\.npmjs|deb\.debian\.org")
+EXAMPLE_VARIABLES = ("registry.", "launcher.", "child.")  # objects in the tables of the Python reference
+RESOLVE_NAMES = """
+import pkgutil, sys, warnings
+warnings.filterwarnings("error", ".* is now ", DeprecationWarning)
+for name in sys.argv[1:]:
+    try:
+        pkgutil.resolve_name(name)
+    except (ImportError, AttributeError, DeprecationWarning):
+        print(name)
+"""
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
@@ -56,6 +68,29 @@ def test_the_http_reference_is_generated_from_the_table_of_routes():
 def test_the_documents_names_are_generated_from_their_table():
     page = PYTHON_PAGE.read_text()
     assert page == python_reference(page), "run: python -m tests.tidy.python_reference"
+
+
+def dotted_names(page: str) -> set[str]:
+    """The dotted names in code spans, in full. A section that says "in `PACKAGE`" gives names relative to it."""
+    names = set()
+    for section in page.split("\n## "):
+        package = re.search(r"[Ii]n `(ringrift_core[\w.]*)`", section)
+        code = re.sub(r'"[^"]*"|\S+\.json', "", " ".join(re.findall(r"`([^`\n]+)`", section)))
+        for name in re.findall(r"(?<![\w./])[a-z]\w*(?:\.\w+)+", code):
+            if name.partition(".")[0] in PACKAGES:
+                names.add(name)
+            elif package and not name.startswith(EXAMPLE_VARIABLES):
+                names.add(f"{package[1]}.{name}")
+    return names
+
+
+def test_the_python_reference_uses_todays_names():
+    """In a new process, because a moved module warns only at its first import."""
+    names = dotted_names((ROOT / "docs" / "reference" / "python.md").read_text("utf-8"))
+    assert {"ringrift_core.nn.net.Net", "ringrift_core.selfplay.game_loop.Selfplay", "p2p.api.routes.ROUTES"} <= names
+    outdated = ["managers.event_journal.EventJournal", "p2p.api.routes.route_of", "p2p.api.routes.no_such_name"]
+    command = [sys.executable, "-c", RESOLVE_NAMES, *sorted(names), *outdated]
+    assert subprocess.run(command, capture_output=True, text=True, check=True).stdout.split() == outdated
 
 
 def test_nothing_names_a_machine_or_a_registry():

@@ -55,13 +55,13 @@ def test_a_source_has_one_cache_and_an_edited_rule_another(tmp_path: Path):
     """Two versions of the source, one cache, the same file times: each runs its own rules, compiled."""
     for package in ("config", "ringrift_core"):
         shutil.copytree(ROOT / package, tmp_path / "a" / package, ignore=shutil.ignore_patterns("__pycache__"))
-    rule = tmp_path / "a" / "ringrift_core" / "game" / "rules" / "outcome.py"
+    rule = tmp_path / "a" / "ringrift_core" / "game" / "rules" / "victory_and_ranking.py"
     code = (
-        "from ringrift_core.game.rules import entry_points; import numpy as np\n"
+        "from ringrift_core.game.rules import single_game_kernels as kernels; import numpy as np\n"
         "from ringrift_core.game import Board; from ringrift_core.game.state_vector import GameVariant, initial_state\n"
         "state = initial_state(Board.of('hex8'), GameVariant(2, 4, False))\n"
         "state[31] = 5; ranks = np.zeros(9, np.int16)\n"
-        "entry_points.ranking(state, ranks); print(ranks[:2].tolist(), entry_points.ranking.stats.cache_hits.total())"
+        "kernels.ranking(state, ranks); print(ranks[:2].tolist(), kernels.ranking.stats.cache_hits.total())"
     )
 
     def run(cache: str, copy: str = "a") -> str:

@@ -11,7 +11,7 @@ SERVER = """
 from aiohttp import web
 from p2p.api.dashboard_static_files import dashboard_file_handlers
 app = web.Application()
-app.router.add_get("/dashboard/{file}", dashboard_handlers()["GET /dashboard/{file}"])
+app.router.add_get("/dashboard/{file}", dashboard_file_handlers()["GET /dashboard/{file}"])
 web.run_app(app, port=8770, print=lambda _: print(flush=True))
 """
 CLIENT = """

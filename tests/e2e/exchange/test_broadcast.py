@@ -160,5 +160,5 @@ def test_a_net_that_waits_in_the_chain_holds_no_slot(tmp_path: Path, monkeypatch
         released.set()
         assert await net == NET
 
-    monkeypatch.setattr("p2p.exchange.transfer.relay_chain_download.ChainDownload.run", wait_for_parent)
+    monkeypatch.setattr("p2p.exchange.transfer.relay_chain_download.RelayChainDownload.run", wait_for_parent)
     spreading(tmp_path, 1, test)

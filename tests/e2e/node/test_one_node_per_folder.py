@@ -25,7 +25,7 @@ from ringrift_core.config.node_section import NodeSettings
 from p2p.node.data_folder_startup import open_stopped_node_state
 
 async def main():
-    async with open_stopped_state(Settings(node=NodeSettings(data_dir=Path(sys.argv[1])))):
+    async with open_stopped_node_state(Settings(node=NodeSettings(data_dir=Path(sys.argv[1])))):
         child = subprocess.Popen(["sleep", "60"], start_new_session=True)
         print(child.pid, flush=True)
         await asyncio.sleep(60)

@@ -61,8 +61,10 @@ exec "$@"
 SHORT_DELAYS = {
     "managers.pipeline.MONITOR_S": 0, "managers.pipeline.IDLE_S": 0, "managers.deciders.decision.PAUSE_S": 0.2,
     "managers.cluster.learning_loop_watchdog.QUIET_SHARE": 0, "managers.report.status_cache.FRESH_S": 0,
-    "managers.report.diagnostics.incident_debouncing.DEBOUNCE_S": 0.01, "managers.report.diagnostics.incident_debouncing.QUIET_START_S": 0,
-    "managers.report.diagnostics.incident_debouncing.STALE_S": 0, "managers.report.diagnostics.notification_planning.THROTTLED_S": 0,
+    "managers.report.diagnostics.incident_debouncing.DEBOUNCE_S": 0.01,
+    "managers.report.diagnostics.incident_debouncing.QUIET_START_S": 0,
+    "managers.report.diagnostics.incident_debouncing.STALE_S": 0,
+    "managers.report.diagnostics.notification_planning.THROTTLED_S": 0,
     "p2p.node.monitoring.cluster_notification_dedup.NOTIFY_AFTER_S": 0, "p2p.notify.notifier.GROUP_WAIT_S": 0,
     "p2p.backup.external_drive_scheduler.RETRY_S": 0, "managers.rental.due_machine_actions.DESTROY_S": -10,
 }  # fmt: skip

@@ -261,7 +261,7 @@ class ClusterSim(Timeline):
 
 
 class SimProposer:
-    """Asks for one command after the other, each until there is an answer, as managers/state/retrying_command_proposer.py does."""
+    """Asks for one command after the other, each until there is an answer, as the real `Proposer` does."""
 
     def __init__(self, sim: ClusterSim, name: str, reachable: Callable[[], bool] = lambda: True) -> None:
         self._sim = sim

@@ -1,4 +1,4 @@
-"""Waiting for a condition that nothing announces, with a deadline: `wait_until_jobs_satisfy` blocks, `until` is awaited."""
+"""Waiting for a condition that nothing announces, with a deadline: `wait_until` blocks, `until` is awaited."""
 
 import asyncio
 import subprocess

@@ -21,7 +21,7 @@ from ringrift_core.training.process_rank import Rank
 
 number = int(sys.argv[1])
 dist.init_process_group("gloo", init_method=f"file://{sys.argv[2]}", rank=number, world_size=2)
-vote = StopAllReduce(Rank(number, 2))
+vote = CollectiveStopVote(Rank(number, 2))
 print(next(step for step in range(1, 100) if vote(number == 1 and step >= 3)))
 dist.destroy_process_group()
 """

@@ -113,7 +113,7 @@ from tests.unit.training.test_trainer import CPU, FullNet, new_net
 number, folder = int(sys.argv[1]), Path(sys.argv[2])
 torch.set_num_threads(1)
 dist.init_process_group("gloo", init_method=f"file://{folder}/store", rank=number, world_size=2)
-samples, builder = all_samples(folder), BatchBuilder(ConfigKey.parse(KEY), CPU)
+samples, builder = all_samples(folder), BatchTensorBuilder(ConfigKey.parse(KEY), CPU)
 trainers = [Trainer(new_net(), TrainerSettings(steps=10), CPU, bf16=True, distributed=True) for _ in range(2)]
 if number == 1:  # the smaller GPU
     trainers[0].net.__class__ = FullNet

@@ -49,7 +49,8 @@ TASKS: tuple[Task, ...] = (
                  gate=GauntletOptions()),
     TrainingTask(game=GAME, size="nano", seed=5, steps=10, rows_made=1000, games_made=100),
     GauntletTask(game=GAME, candidate=A, champion=B, anchors=(C,), candidate_number=3, seed=9,
-                 form=GauntletOptions(games=50, games_max=100, random=0.8, heuristic=0.7, champion=0.6, qualify_games=32)),
+                 form=GauntletOptions(games=50, games_max=100, random=0.8, heuristic=0.7, champion=0.6,
+                                      qualify_games=32)),
     CanaryTask(game=GAME, model=A, opponents=(B, "heuristic"), number=4, games=16, seed=2),
     GauntletPartTask(gauntlet="gauntlet-1", row=2, first=25, last=57, of=GauntletTask(
         game=GAME, candidate=A, champion=B, anchors=(C,), candidate_number=3, seed=9,

@@ -44,9 +44,9 @@ def test_lists_and_counts():
     assert [join_names(["a"]), join_names(["a", "b"]), join_names("abc"), join_names("abcde")] == [
         "a", "a and b", "a, b and c", "a, b, c and 2 more",
     ]  # fmt: skip
-    assert (spell_count_with_noun(1, "machine"), spell_count_with_noun(7, "machine"), spell_count_with_noun(1200, "game")) == (
-        "one machine", "seven machines", "1,200 games",
-    )  # fmt: skip
+    assert spell_count_with_noun(1, "machine") == "one machine"
+    assert spell_count_with_noun(7, "machine") == "seven machines"
+    assert spell_count_with_noun(1200, "game") == "1,200 games"
 
 
 def test_a_sentence_ends_and_keeps_names_as_they_are():

@@ -34,8 +34,8 @@ ALONE = Rank()
 SMALL_BLOCKS = """
 import sys
 from ringrift_core.training import loader
-from ringrift_core.training.loading import sample_stream
-sample_stream.SEGMENT_SAMPLES, sample_stream.BLOCK_CELLS = 80, 61 * 240
+from ringrift_core.training.loading import resumable_batch_stream
+resumable_batch_stream.SEGMENT_SAMPLES, resumable_batch_stream.BLOCK_CELLS = 80, 61 * 240
 sys.exit(loader.main())
 """
 TRAINING = """
@@ -48,7 +48,7 @@ from ringrift_core.training.loading.multiprocess_batch_feed import LoaderPool
 from ringrift_core.training.process_rank import Rank
 from tests.support.builders.training_shards import KEY, build_stream
 
-builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
+builder = BatchTensorBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
 with LoaderPool(build_stream(Path(sys.argv[1])), builder, Rank(), 0, 2) as pool:
     next(pool.batches())
     print(*(it._process.pid for it in pool._loaders), flush=True)

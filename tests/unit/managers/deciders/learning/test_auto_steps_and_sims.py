@@ -133,8 +133,8 @@ def test_a_run_takes_no_longer_than_a_new_net_may_and_then_has_larger_batches(cl
 
 @pytest.mark.parametrize(
     ("training", "size"),
-    [({"steps": 7}, StepsAndBatch(7, 256)), ({"steps": 7, "batch_size": 64}, StepsAndBatch(7, 64)), ({"steps": 0}, StepsAndBatch(0, 256)),
-     ({"batch_size": 64}, StepsAndBatch(1200, 64))],
+    [({"steps": 7}, StepsAndBatch(7, 256)), ({"steps": 7, "batch_size": 64}, StepsAndBatch(7, 64)),
+     ({"steps": 0}, StepsAndBatch(0, 256)), ({"batch_size": 64}, StepsAndBatch(1200, 64))],
 )  # fmt: skip
 def test_what_a_person_has_set_stays(cluster: LearningState, training, size):
     cluster.run(rows=500_000, between_s=600, took_s=300, samples=640_000)

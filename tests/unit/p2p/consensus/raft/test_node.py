@@ -245,7 +245,7 @@ def test_believing_the_commit_index_of_a_dump_is_found(monkeypatch):
         said = pysyncobj_conversion.to_syncobj_message(message)
         return {**said, "commit_index": 9} if isinstance(message, InstallSnapshot) else said
 
-    monkeypatch.setattr(pysyncobj_adapter, "pysyncobj_dicts", SimpleNamespace(
+    monkeypatch.setattr(pysyncobj_adapter, "pysyncobj_conversion", SimpleNamespace(
         to_syncobj_message=believing, from_syncobj_message=pysyncobj_conversion.from_syncobj_message))  # fmt: skip
     with pytest.raises(AssertionError, match="never agreed on"):
         test_no_part_of_a_dump_says_that_entries_here_are_agreed_on()
