@@ -4,8 +4,8 @@ game/ holds the rules engine, commands/ the subcommands that need no cluster, er
 Imports no other package of RingRift. Open first: game/__init__.py.
 """
 
-from ringrift_core.own_packages import install_import_finder
+from ringrift_core.own_packages import install
 from ringrift_core.released_names import install_released_names
 
-install_import_finder()
+install()
 install_released_names("managers", "p2p", "ringrift_core")

@@ -16,6 +16,6 @@ class OwnPackageFinder(MetaPathFinder):
         return PathFinder.find_spec(fullname, [FOLDER]) if fullname == "managers" else None
 
 
-def install_import_finder() -> None:
+def install() -> None:
     """Put the finder before all others."""
     sys.meta_path.insert(0, OwnPackageFinder())
