@@ -292,8 +292,8 @@ def compile_entries(names: Sequence[str]) -> bool:
 
 
 def print_progress(line: str) -> None:
-    """Print a line for the process that has started this one."""
-    print(line, flush=True)  # noqa: T201
+    """Print a line for the parent process; in one write even if output is unbuffered, since workers share a pipe."""
+    print(f"{line}\n", end="", flush=True)  # noqa: T201
 
 
 if __name__ == "__main__":

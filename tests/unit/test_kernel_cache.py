@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
+from types import SimpleNamespace
 from typing import IO
 
 import psutil
@@ -245,3 +246,10 @@ def test_a_job_that_waits_reports_how_far_another_process_has_compiled(monkeypat
     with try_hold_compile_lock():
         ensure_kernels_compiled(KernelSet.FIRST, Control())
     assert reports == [{"event": "compiling", "compiled": it, "kernels": count} for it in range(count + 1)]
+
+
+def test_a_progress_line_is_one_write_because_the_workers_share_a_pipe(monkeypatch):
+    writes = []
+    monkeypatch.setattr(sys, "stdout", SimpleNamespace(write=writes.append, flush=lambda: None))
+    kernel_cache.print_progress("feed was there")
+    assert [text for text in writes if text] == ["feed was there\n"]
