@@ -58,7 +58,7 @@ class PlainCluster(PlainExperiments):
             return answer
         if command.sequence < last:
             return False, self.seq, None
-        before = json.dumps({name: value for name, value in self.__dict__.items() if name != "answers"})
+        before = json.dumps({name: value for name, value in self.__dict__.items() if name != "responses"})
         self.seq += 1
         self.now = max(self.now, command.at)
         try:

@@ -72,7 +72,7 @@ def test_names_of_nodes_are_those_of_the_settings():
 
 def test_a_voter_without_the_substitutes_is_refused(monkeypatch):
     monkeypatch.setattr(syncobj, "createJournal", journal.createJournal)
-    with pytest.raises(InvariantError, match="install"):
+    with pytest.raises(InvariantError, match="patch_pysyncobj"):
         pysyncobj_patch.require_patched()
 
 
