@@ -23,7 +23,7 @@ is_node() {
 
 # ask ROUTE: the answer of the node on this machine; fails when there is none, or when it says that the node is not well
 ask() {
-    "$programs/bin/python" -P -c '
+    "$programs/bin/python" -P -W ignore::DeprecationWarning -c '
 import sys
 from pathlib import Path
 from p2p.net.node_client import fetch
