@@ -70,7 +70,7 @@ def _limits_from_loop_state(state: ClusterState, settings: Settings) -> Iterator
         yield UsefulMachineLimit(
             max(PROBES, own), "your own nodes must verify every rented game (jobs.trained_by is own)"
         )
-    problems = [_why_games_are_unneeded(state, settings, game) for game in settings.active_games]
+    problems = [_games_unneeded_reason(state, settings, game) for game in settings.active_games]
     if problems and all(problems):
         yield UsefulMachineLimit(PROBES, problems[0])
 
@@ -84,7 +84,7 @@ def _search_depth_limits(state: ClusterState, settings: Settings, rented: int) -
         yield UsefulMachineLimit(max(BOOTSTRAP_MAX, rented), reason)
 
 
-def _why_games_are_unneeded(state: ClusterState, settings: Settings, game: str) -> str:
+def _games_unneeded_reason(state: ClusterState, settings: Settings, game: str) -> str:
     """Why a configuration cannot use more games; "" if it can."""
     failures_max = settings.safety.max_consecutive_failures
     for kind in ("training", "selfplay"):

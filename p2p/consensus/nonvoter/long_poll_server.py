@@ -91,14 +91,18 @@ class WatchFeed(Generic[S]):
                 ahead = wanted.since > self._replica.version
                 await self._replica.changed(wanted.since - ahead, wanted.wait_s)
             self._clear_records_on_gap()
-            if wanted.since and self._oldest_kept_version <= wanted.since + 1 and wanted.since <= self._last_version:
+            if (
+                wanted.since
+                and self._oldest_retained_version <= wanted.since + 1
+                and wanted.since <= self._last_version
+            ):
                 return self._encode_records_since(wanted.since)
             return self._encode_chunk(*await self._get_snapshot(), 0)
         finally:
             self.waiters -= 1
 
     @property
-    def _oldest_kept_version(self) -> int:
+    def _oldest_retained_version(self) -> int:
         """The version of the first record that is kept, or of the next one when none is."""
         return self._last_version - len(self._records) + 1
 
@@ -125,7 +129,7 @@ class WatchFeed(Generic[S]):
             return known
         payloads: list[bytes] = []
         size = 0
-        for payload in islice(self._records, since + 1 - self._oldest_kept_version, None):
+        for payload in islice(self._records, since + 1 - self._oldest_retained_version, None):
             size += len(payload)
             if payloads and size > self._settings.response_bytes_max:
                 break
@@ -140,7 +144,7 @@ class WatchFeed(Generic[S]):
         async with self._snapshot_lock:
             if self._snapshots:
                 version = next(reversed(self._snapshots))
-                if self._oldest_kept_version <= version + 1 and version <= self._replica.version:
+                if self._oldest_retained_version <= version + 1 and version <= self._replica.version:
                     return version, self._snapshots[version]
             version, state = self._replica.version, self._replica.state
             content = await asyncio.to_thread(self._serialize, state)

@@ -80,7 +80,7 @@ class OwnAddressMonitor:
             return
         names = tuple(dict.fromkeys((*own.addresses, *candidate_addresses(self._node, ()))))[:NAMED_MAX]
         request = DialBackRequest(public_key=self._public_key, port=self._node.port, addresses=names)
-        members = self._choose_members_to_ask(others)
+        members = self._choose_dial_back_members(others)
         reached = await merge_dial_back_results(self._request_dial_back(member, request) for member in members)
         self._is_confirmed = bool(set(reached or ()) & set(own.addresses))
         if reached is None:  # they are starting, or of a version that cannot try: back off
@@ -112,7 +112,7 @@ class OwnAddressMonitor:
         await self._save_addresses(reached)
         self.moved.set()
 
-    def _choose_members_to_ask(self, others: Sequence[str]) -> list[str]:
+    def _choose_dial_back_members(self, others: Sequence[str]) -> list[str]:
         """Choose the members to ask, different ones each time."""
         count = 1 if self._is_confirmed else min(QUERIED_MAX, len(others))
         first = self._turn + bisect(others, self._node.node_id)  # so that not all nodes ask the same ones
