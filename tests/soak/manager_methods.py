@@ -8,9 +8,10 @@ from p2p import client
 from tests.e2e.operations.test_manager_methods import GAME, calling, manual_cluster
 from tests.support.system.waiting import wait_until
 
+# A net needs a win and a loss to get a rating, so the gauntlet is long enough to reach the heuristic.
 SHORT_JOBS = (
-    "training.bootstrap_steps=4", "training.batch_size=16", "training.precision=fp32", "evaluation.games=2",
-    "evaluation.games_max=2",
+    "training.bootstrap_steps=4", "training.batch_size=16", "training.precision=fp32", "evaluation.games=64",
+    "evaluation.games_max=64",
 )  # fmt: skip
 
 
@@ -22,6 +23,7 @@ def run_cycle(cluster):
     result = coordinator.handle_training_completion(run)
     print(result)
     assert result.win_rates
+    assert result.elo is not None
     assert coordinator.handle_training_completion(run) == result
     assert cluster.request("owner", path="/jobs?kind=gauntlet")["total"] == 1
     return result.sha256

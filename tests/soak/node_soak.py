@@ -237,8 +237,10 @@ async def left(node: NodeProcess, before: ProcessSample) -> list[str]:
 async def soak(node: NodeProcess, clients: int, seconds: float, seed: int) -> dict[str, object]:
     """The report; `faults` is empty where all is well."""
     await asyncio.sleep(5.0)  # services have begun
-    for path in PATHS:
-        await asyncio.to_thread(node.get, path)  # what is made once is made
+    for path in PATHS:  # fills caches; any status will do, since some routes redirect
+        connection = await Connection.open(node.port)
+        await connection.ask(path)
+        connection.abort()
     before = await asyncio.to_thread(sample, node, monotonic())
     run = await soaked(node, clients, seconds, seed)
     rises = judged(run.samples)
