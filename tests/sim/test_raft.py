@@ -16,7 +16,7 @@ from p2p.consensus.raft.pysyncobj_adapter import SyncObjAdapter
 from tests.property import SCALE
 from tests.sim.consensus.faulty_files import FaultyDisk
 from tests.sim.consensus.raft_cluster import RaftSim, SimVoter, grown
-from tests.sim.consensus.raft_scenarios import changing, chaos, cut_everywhere
+from tests.sim.consensus.raft_scenarios import changing, chaos, cut_everywhere, failover
 
 COMPACTION = {"write .tmp-snapshot-", "sync .tmp-snapshot-", "rename snapshot-", "remove snapshot-", "remove log-"}
 APPEND = {"write log-", "sync log-"}
@@ -38,6 +38,11 @@ def test_no_power_cut_at_any_call_of_the_file_layer_loses_a_body():
 def test_voters_that_come_and_go_under_faults_lose_nothing():
     for seed in range(3 * SCALE):
         changing(seed, 7)
+
+
+def test_the_only_write_during_a_failover_gets_through():
+    for seed in range(60 * SCALE):
+        failover(seed)
 
 
 def test_an_isolated_leader_is_replaced_and_stands_down():

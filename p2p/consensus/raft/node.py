@@ -128,6 +128,10 @@ class RaftNode:
                 self._handle_leader_alive(peer, term)
             case messages.AppendResponse():
                 self._handle_append_response(peer, message)
+            case messages.ForwardedCommand():
+                self._handle_forwarded_command(peer, message)
+            case messages.ForwardResponse():
+                self._deliver_to_syncobj(peer, message)
             case _ if not self._store.must_not_vote and self._should_pass_to_syncobj(peer, message):
                 self._deliver_to_syncobj(peer, message)
 
@@ -285,19 +289,23 @@ class RaftNode:
         finally:
             self._adopt_syncobj_deadline()
 
+    def _handle_forwarded_command(self, peer: str, message: messages.ForwardedCommand) -> None:
+        """Queue another voter's command or refuse it; the sender waits for a response while its leader stays."""
+        if peer not in self._core.voters or self._store.must_not_vote:
+            self._send(peer, messages.ForwardResponse(message.number, FAIL_REASON.NOT_LEADER, 0, 0))
+            return
+        self._forwarded += len(message.command)
+        if self._store.size_bytes > JOURNAL_BYTES_MAX or self._forwarded > FORWARDED_BYTES_MAX:
+            self._send(peer, messages.ForwardResponse(message.number, FAIL_REASON.QUEUE_FULL, 0, 0))
+        else:
+            self._deliver_to_syncobj(peer, message)
+
     def _should_pass_to_syncobj(self, peer: str, message: messages.RaftMessage) -> bool:
-        """Return whether to pass a message to PySyncObj, which would count any vote, response or command."""
+        """Return whether to pass a message of an election to PySyncObj, which would count any of them."""
         core = self._core
         match message:
-            case messages.ForwardResponse():
-                return True
             case messages.RequestVote(term, index, last_term):
                 return self._can_vote_for(peer, LogEnd(last_term, index)) and term > self._vote_hold.min_safe_term(0)
-            case messages.ForwardedCommand(number):
-                self._forwarded += len(message.command)
-                if self._store.size_bytes > JOURNAL_BYTES_MAX or self._forwarded > FORWARDED_BYTES_MAX:
-                    self._send(peer, messages.ForwardResponse(number, FAIL_REASON.QUEUE_FULL, 0, 0))
-                    return False
             case messages.VoteGranted(term):
                 if peer not in core.voters or term != core.term:
                     return False

@@ -172,6 +172,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
     def step(self) -> None:
         """Run one tick of PySyncObj."""
         self.doTick(0.0)
+        self._discard_stale_commands()
         self.load_voters_from_log()
 
     def submit_command(self, command: bytes, on_outcome: OnOutcome, *, membership: bool = False) -> None:
@@ -241,6 +242,21 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
             self._SyncObj__updateClusterConfiguration(others)
         for node in others:
             self._SyncObj__lastResponseTime.setdefault(node, pysyncobj_patch.now())
+
+    def _discard_stale_commands(self) -> None:
+        """Fail the commands of an earlier term than the last applied entry's: terms never decrease along a log.
+
+        PySyncObj waits until another entry is applied at their index, which may never happen in an idle group.
+        """
+        waiting = self._SyncObj__commandsWaitingCommit
+        applied = self._SyncObj__getEntries(self.applied_index, 1)  # empty if a faulty leader has truncated the log
+        applied_term = applied[0][2] if applied else 0
+        for index in list(waiting):
+            for term, on_outcome in waiting.pop(index):
+                if term < applied_term:
+                    on_outcome(None, FAIL_REASON.DISCARDED)
+                else:
+                    waiting[index].append((term, on_outcome))
 
     def _check_snapshot_loaded(self) -> None:
         """Raise InvariantError if PySyncObj failed to load the snapshot, an error that it only logs."""

@@ -179,6 +179,11 @@ class SimVoter:
         return self.raft is not None and not (self.raft._vote_hold.is_active or self.raft._store.must_not_vote)
 
     @property
+    def has_pending_proposals(self) -> bool:
+        """Whether a proposal has no outcome yet, or still takes up room in the queue."""
+        return self.raft is not None and bool(self.asked or self.raft._proposals._count)
+
+    @property
     def is_leader(self) -> bool:
         """Whether it takes itself for the leader."""
         return self.raft is not None and self.standing is not None and self.standing.role is RaftRole.LEADER
@@ -212,6 +217,7 @@ class RaftSim:
         self.skipped: Callable[[str, str], bool] = lambda call, name: False  # a planted bug of the file layer
         self.new_faults: Callable[[], DiskFaults] = DiskFaults  # of each life
         self.group = set(self.voters)  # who should vote at the end
+        self.is_quiet = False  # no more background proposals: they would answer those that are stuck
         pysyncobj_patch.patch_pysyncobj(lambda: self.now, self.rng)
 
     def after(self, delay_s: float, action: Callable[[], None]) -> None:
@@ -364,6 +370,7 @@ class RaftSim:
             len(leaders) == 1
             and all(voter.raft is not None and len(voter.state) == len(self.ledger.history) for voter in everyone)
             and all(it.standing is not None and it.standing.leader == leaders[0].name for it in everyone)
+            and not any(voter.has_pending_proposals for voter in everyone)
         )
 
     def restore(self) -> None:
@@ -377,13 +384,12 @@ class RaftSim:
 
     def finish(self, seconds: float = 12.0) -> None:
         """Hold that the cluster comes to rest after all faults, with everything that it has promised."""
+        self.is_quiet = True
         self.restore()
         assert self.run(seconds, self.settled), f"no agreement {seconds} s after the last fault: {self.view()}"
         proposer = self.members()[0]
         proposer.propose()
-        assert self.run(seconds, lambda: not proposer.asked and self.settled()), (
-            f"nothing can be written: {self.view()}"
-        )
+        assert self.run(seconds, self.settled), f"nothing can be written: {self.view()}"
         history = self.ledger.history
         assert self.ledger.acknowledged <= set(history), "an acknowledged body is lost"
         assert len(history) == len(set(history)), "a body was applied twice"
@@ -395,7 +401,7 @@ class RaftSim:
 
     def view(self) -> dict[str, object]:
         """For messages."""
-        return {name: (len(voter.state), voter.standing) for name, voter in self.voters.items()}
+        return {name: (len(voter.state), voter.asked, voter.standing) for name, voter in self.voters.items()}
 
 
 def grown(seed: int, count: int) -> RaftSim:

@@ -131,9 +131,11 @@ FAULTS: tuple[Fault, ...] = (
 
 
 def propose_always(world: RaftSim, every_s: float = 0.08) -> None:
-    """Somebody proposes something, again and again."""
+    """Somebody proposes something, again and again, until the cluster is to be quiet."""
 
     def propose() -> None:
+        if world.is_quiet:
+            return
         voter = world.rng.choice(sorted(world.voters.values(), key=lambda it: it.name))
         for _ in range(world.rng.choice((1, 1, 3))):
             voter.propose()
@@ -153,6 +155,25 @@ def chaos(seed: int, count: int, seconds: float) -> RaftSim:
         fault(world, world.rng.choice(sorted(world.voters.values(), key=lambda it: it.name)))
     world.finish()
     return world
+
+
+def failover(seed: int) -> None:
+    """The leader is killed and restarts while a single client writes. Slow links make one election follow another."""
+    world = grown(seed, 3)
+    world.delay_s = (0.001, 0.3)
+    leader, client = world.voters["n1"], world.voters["n2"]
+    world.kill(leader)
+    world.after(world.rng.uniform(0.3, 2), world.restore)
+
+    def retry() -> None:
+        if not world.ledger.acknowledged:
+            if not client.asked:
+                client.propose()
+            world.after(0.02, retry)
+
+    retry()
+    assert world.run(30, lambda: bool(world.ledger.acknowledged)), f"the write is stuck: {world.view()}"
+    world.finish()
 
 
 def cut_everywhere(seed: int, deaths: int, count: int = 3) -> RaftSim:

@@ -3,10 +3,11 @@
 from types import SimpleNamespace
 
 import pytest
+from pysyncobj.config import FAIL_REASON
 
 from p2p.consensus.raft import pysyncobj_adapter, pysyncobj_conversion
 from p2p.consensus.raft.effects import PayloadsCommitted, RaftRole, SnapshotInstalled, SnapshotRequested
-from p2p.consensus.raft.log_codec import NO_OP, PAYLOAD_BYTES_MAX
+from p2p.consensus.raft.log_codec import NO_OP, PAYLOAD_BYTES_MAX, encode_payloads
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.consensus.raft.messages import (
     AppendEntries,
@@ -345,6 +346,56 @@ def test_a_leader_that_goes_leaves_it_open_what_became_of_a_command(end):
         hand.tick()
     assert [(it.number, it.maybe) for it in hand.refused] == [(1, True)]
     assert hand.refused[0].reason == "the leader stopped responding"
+
+
+def test_a_deposed_leader_refuses_a_proposal_beyond_the_end_of_the_new_log():
+    hand = RaftHarness()
+    term = hand.elect("b")
+    hand.raft.propose(1, b"one")  # at index 5, after the no-op
+    hand.tick()
+    hand.append(term + 1, BASE, (NO_OP, 4, term + 1))
+    assert hand.refused == []  # a voter that has the entry can still be elected
+    hand.append(term + 1, (4, term + 1), commit=4)
+    assert [(it.number, it.maybe) for it in hand.refused] == [(1, False)]
+
+
+def test_a_follower_refuses_a_forwarded_proposal_beyond_the_end_of_the_new_log():
+    hand = RaftHarness()
+    hand.append(1, BASE)
+    hand.raft.propose(1, b"one")
+    hand.tick()
+    (forwarded,) = [it for it in hand.sent() if isinstance(it, ForwardedCommand)]
+    hand.receive("b", ForwardResponse(forwarded.number, 0, 6, 1))
+    hand.append(1, BASE, entry(4, 1), commit=4)
+    assert hand.refused == []
+    hand.receive("c", AppendEntries(2, 5, 4, 1, ((NO_OP, 5, 2),)))
+    assert [(it.number, it.maybe) for it in hand.refused] == [(1, False)]
+
+
+def test_a_voter_survives_a_leader_that_truncates_applied_entries():
+    hand = RaftHarness()
+    hand.append(1, BASE, entry(4, 1), entry(5, 1), commit=5)
+    hand.append(1, BASE, commit=5)
+    hand.append(1, BASE, entry(4, 1), entry(5, 1), entry(6, 1), commit=6)
+    assert hand.applied == [b"4", b"5", b"6"]
+
+
+def test_a_voter_that_is_catching_up_learns_that_its_proposal_was_refused():
+    hand = RaftHarness(blank=True)
+    hand.append(1, (9, 1))
+    hand.raft.propose(1, b"one")
+    hand.tick()
+    (forwarded,) = [it for it in hand.sent() if isinstance(it, ForwardedCommand)]
+    hand.receive("b", ForwardResponse(forwarded.number, FAIL_REASON.QUEUE_FULL, 0, 0))
+    assert [(it.number, it.maybe) for it in hand.refused] == [(1, False)]
+
+
+def test_a_leader_refuses_the_proposal_of_a_node_that_is_not_a_voter():
+    hand = RaftHarness()
+    hand.elect("b")
+    responses = hand.receive("d", ForwardedCommand(7, encode_payloads([b"one"])))
+    assert responses == [ForwardResponse(7, FAIL_REASON.NOT_LEADER, 0, 0)]
+    assert hand.store[-1][0] == NO_OP
 
 
 def test_without_a_leader_a_proposal_is_refused_with_the_reason():
