@@ -69,7 +69,7 @@ def test_territory_wins_only_with_more_than_half_of_the_board(judges: EvaluatorC
     web_game.play("SP")
     (result,) = choose(judges, [web_game.build_request(8)])
     assert result.move.type == "move_stack"
-    assert (result.chances[2] == 1) == is_won
+    assert (result.chances[2] == pytest.approx(1)) == is_won
 
 
 def test_only_the_server_may_swap_and_only_once():
