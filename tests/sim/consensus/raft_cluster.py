@@ -180,7 +180,7 @@ class SimVoter:
 
     @property
     def has_pending_proposals(self) -> bool:
-        """Whether a proposal has no outcome yet, or still takes up room in the queue."""
+        """Whether a proposal has no outcome yet, or still counts against the queue's limit."""
         return self.raft is not None and bool(self.asked or self.raft._proposals._count)
 
     @property
@@ -363,15 +363,18 @@ class RaftSim:
         return [self.voters[name] for name in sorted(self.group)]
 
     def settled(self) -> bool:
-        """Whether one leads, all have everything, and everybody's proposals have an answer."""
+        """Whether one leads and all have everything."""
         everyone = self.members()
         leaders = [voter for voter in everyone if voter.is_leader]
         return (
             len(leaders) == 1
             and all(voter.raft is not None and len(voter.state) == len(self.ledger.history) for voter in everyone)
             and all(it.standing is not None and it.standing.leader == leaders[0].name for it in everyone)
-            and not any(voter.has_pending_proposals for voter in everyone)
         )
+
+    def is_idle(self) -> bool:
+        """Whether the voters are settled and every proposal has an outcome."""
+        return self.settled() and not any(voter.has_pending_proposals for voter in self.members())
 
     def restore(self) -> None:
         """No faults from now on; whoever is down is started."""
@@ -384,12 +387,14 @@ class RaftSim:
 
     def finish(self, seconds: float = 12.0) -> None:
         """Hold that the cluster comes to rest after all faults, with everything that it has promised."""
-        self.is_quiet = True
+        self.is_quiet = self.rng.random() < 0.5  # the other runs recover under writes
         self.restore()
         assert self.run(seconds, self.settled), f"no agreement {seconds} s after the last fault: {self.view()}"
+        self.is_quiet = True
+        assert self.run(seconds, self.is_idle), f"a proposal has no outcome: {self.view()}"
         proposer = self.members()[0]
         proposer.propose()
-        assert self.run(seconds, self.settled), f"nothing can be written: {self.view()}"
+        assert self.run(seconds, self.is_idle), f"nothing can be written: {self.view()}"
         history = self.ledger.history
         assert self.ledger.acknowledged <= set(history), "an acknowledged body is lost"
         assert len(history) == len(set(history)), "a body was applied twice"
