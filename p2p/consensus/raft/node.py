@@ -291,8 +291,8 @@ class RaftNode:
 
     def _handle_forwarded_command(self, peer: str, message: messages.ForwardedCommand) -> None:
         """Queue another voter's command or refuse it; the sender waits for a response while its leader stays."""
-        if peer not in self._core.voters or self._store.must_not_vote:
-            self._send(peer, messages.ForwardResponse(message.number, FAIL_REASON.NOT_LEADER, 0, 0))
+        if peer not in self._core.voters:
+            self._send(peer, messages.ForwardResponse(message.number, FAIL_REASON.REQUEST_DENIED, 0, 0))
             return
         self._forwarded += len(message.command)
         if self._store.size_bytes > JOURNAL_BYTES_MAX or self._forwarded > FORWARDED_BYTES_MAX:

@@ -17,6 +17,7 @@ REASONS: dict[int, tuple[str, bool]] = {  # why a proposal has failed, and wheth
     FAIL_REASON.QUEUE_FULL: ("too many commands are waiting at the leader; try again", False),
     FAIL_REASON.DISCARDED: ("the leader changed before the command was committed; try again", False),
     FAIL_REASON.NOT_LEADER: ("the leader changed; try again", False),
+    FAIL_REASON.REQUEST_DENIED: ("the leader refused the command because this node is not a voter", False),
     FAIL_REASON.LEADER_CHANGED: ("the leader stopped responding", True),
     FAIL_REASON.UNKNOWN_OUTCOME: ("the response came too late", True),
 }

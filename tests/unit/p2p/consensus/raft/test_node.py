@@ -356,7 +356,7 @@ def test_a_deposed_leader_refuses_a_proposal_beyond_the_end_of_the_new_log():
     hand.append(term + 1, BASE, (NO_OP, 4, term + 1))
     assert hand.refused == []  # a voter that has the entry can still be elected
     hand.append(term + 1, (4, term + 1), commit=4)
-    assert [(it.number, it.maybe) for it in hand.refused] == [(1, False)]
+    assert [(failure.number, failure.maybe) for failure in hand.refused] == [(1, False)]
 
 
 def test_a_follower_refuses_a_forwarded_proposal_beyond_the_end_of_the_new_log():
@@ -364,12 +364,12 @@ def test_a_follower_refuses_a_forwarded_proposal_beyond_the_end_of_the_new_log()
     hand.append(1, BASE)
     hand.raft.propose(1, b"one")
     hand.tick()
-    (forwarded,) = [it for it in hand.sent() if isinstance(it, ForwardedCommand)]
+    (forwarded,) = [message for message in hand.sent() if isinstance(message, ForwardedCommand)]
     hand.receive("b", ForwardResponse(forwarded.number, 0, 6, 1))
     hand.append(1, BASE, entry(4, 1), commit=4)
     assert hand.refused == []
     hand.receive("c", AppendEntries(2, 5, 4, 1, ((NO_OP, 5, 2),)))
-    assert [(it.number, it.maybe) for it in hand.refused] == [(1, False)]
+    assert [(failure.number, failure.maybe) for failure in hand.refused] == [(1, False)]
 
 
 def test_a_voter_survives_a_leader_that_truncates_applied_entries():
@@ -385,17 +385,29 @@ def test_a_voter_that_is_catching_up_learns_that_its_proposal_was_refused():
     hand.append(1, (9, 1))
     hand.raft.propose(1, b"one")
     hand.tick()
-    (forwarded,) = [it for it in hand.sent() if isinstance(it, ForwardedCommand)]
+    (forwarded,) = [message for message in hand.sent() if isinstance(message, ForwardedCommand)]
     hand.receive("b", ForwardResponse(forwarded.number, FAIL_REASON.QUEUE_FULL, 0, 0))
-    assert [(it.number, it.maybe) for it in hand.refused] == [(1, False)]
+    assert [(failure.number, failure.maybe) for failure in hand.refused] == [(1, False)]
 
 
 def test_a_leader_refuses_the_proposal_of_a_node_that_is_not_a_voter():
     hand = RaftHarness()
     hand.elect("b")
     responses = hand.receive("d", ForwardedCommand(7, encode_payloads([b"one"])))
-    assert responses == [ForwardResponse(7, FAIL_REASON.NOT_LEADER, 0, 0)]
+    assert responses == [ForwardResponse(7, FAIL_REASON.REQUEST_DENIED, 0, 0)]
     assert hand.store[-1][0] == NO_OP
+
+
+def test_a_removed_voter_learns_why_its_proposal_was_refused():
+    hand = RaftHarness()
+    hand.append(1, BASE)
+    hand.raft.propose(1, b"one")
+    hand.tick()
+    (forwarded,) = [message for message in hand.sent() if isinstance(message, ForwardedCommand)]
+    hand.receive("b", ForwardResponse(forwarded.number, FAIL_REASON.REQUEST_DENIED, 0, 0))
+    (failure,) = hand.refused
+    assert "not a voter" in failure.reason
+    assert not failure.maybe
 
 
 def test_without_a_leader_a_proposal_is_refused_with_the_reason():
