@@ -131,9 +131,9 @@ class NodeSettings(SettingsSection):
     initial_schema: int | None = Field(
         default=None,
         ge=1,
-        le=2,
-        description="state schema of a cluster that this node founds; 1 lets nodes older than 0.4.0 join until the "
-        "upgrade is finalized; null: the newest",
+        le=3,
+        description="state schema of a cluster that this node founds; until the upgrade is finalized, 2 lets nodes of "
+        "0.4.0 join, and 1 also older ones; null: the newest",
     )
     spot: bool = Field(default=False, description="this machine may be reclaimed, so it votes only as a last resort")
     non_voter: bool = Field(

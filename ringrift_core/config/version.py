@@ -8,7 +8,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-VERSION = "0.4.0"
+VERSION = "0.5.0"
 ROOT = Path(__file__).parents[2]  # a checkout, or site-packages
 COMMIT_FILE = "config/commit.txt"  # a placeholder in a checkout; builds and `git archive` fill it in
 COMMIT = re.compile("[0-9a-f]{7,64}")
@@ -18,7 +18,7 @@ GIT_TIMEOUT_S = 10.0
 
 @cache
 def full_version() -> str:
-    """The version with the commit as its local part (PEP 440), such as `0.4.0+g1a2b3c4d` or `0.4.0+unknown`."""
+    """The version with the commit as its local part (PEP 440), such as `0.5.0+g1a2b3c4d` or `0.4.0+unknown`."""
     commit = read_commit(ROOT)
     return f"{VERSION}+g{commit[:COMMIT_CHARS]}" if commit else f"{VERSION}+unknown"
 
