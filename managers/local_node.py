@@ -200,6 +200,10 @@ class LocalNode:
         unfit, own = self.membership.unfit_nodes(self.state, at), self.machine.unfit_message
         return unfit | {self.name: own} if own else unfit
 
+    def node_schemas(self) -> Mapping[str, int]:
+        """The newest schema that each other member supports; the leader knows it of all that send heartbeats."""
+        return self.membership.schemas.by_member(self.state)
+
     @property
     def report(self) -> NodeReport:
         """This node's machine, jobs and installed champions now."""

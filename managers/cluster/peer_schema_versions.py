@@ -44,6 +44,14 @@ class PeerSchemaTracker:
             return None
         return report.schema
 
+    def by_member(self, state: ClusterState) -> dict[str, int]:
+        """What each member supports, for those that have reported it in their current session."""
+        return {
+            node: report.schema
+            for node, member in state.members.items()
+            if (report := self._reports.get(node)) is not None and report.session == member.session
+        }
+
     def can_finalize(self, state: ClusterState, own_node: str, since: float) -> bool:
         """Whether all other members have reported support for a newer schema than the cluster uses."""
         if state.schema_version >= SCHEMA_NEWEST:

@@ -20,6 +20,7 @@ from pydantic import ValidationError
 
 from managers.deciders.scheduling.cores_per_selfplay_job import is_open_ended
 from managers.deciders.scheduling.job_gpu_and_memory_needs import uses_gpu
+from managers.jobs.gauntlet_compatibility import UNREADABLE_RESULT, GauntletCompatibility
 from managers.jobs.gpu import allocator
 from managers.jobs.gpu.selfplay_process_scaler import SelfplayGpuPool
 from managers.jobs.lost_games_detection import GamesLostError
@@ -132,6 +133,7 @@ class JobNodeContext:
     live_settings: LiveSettings
     folder: NodeFolder
     is_guest: bool = False
+    gauntlets: GauntletCompatibility = field(default_factory=GauntletCompatibility)
 
     @property
     def settings(self) -> Settings:
@@ -151,6 +153,8 @@ class JobNodeContext:
         devices = len(gpus.split(",")) if gpus else 0
         threads = self.thread_count(job, cores, devices)
         spec = build_job_spec(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
+        if isinstance(spec, GauntletSpec):
+            spec = await self.gauntlets.adapt_spec(job, spec)
         if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
             spec = spec.model_copy(update={"record": GameRecordingSpec(folder=folder.games, bytes_max=bytes_max)})
         kind, game = job.process_kind, job.game
@@ -535,11 +539,13 @@ class JobManager:
         self, running: ActiveJob, job_exit: JobExit, done: JobMessage | None, proposer: Proposer
     ) -> None:
         job = running.job
+        if not running.stop_reason and await self.host.gauntlets.must_repeat(done):
+            running.stop_reason = UNREADABLE_RESULT
         if running.stop_reason:
             return
         if job_exit.cause is ExitCause.DONE and done is not None:
             try:
-                payload = await build_complete_command(job, done, self._folder)
+                payload = await build_complete_command(job, done, self._folder, proposer.schema_version)
             except (InvariantError, StorageError) as error:
                 await self._propose_failure(proposer, job, str(error))
                 return

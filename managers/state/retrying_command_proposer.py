@@ -47,6 +47,11 @@ class Proposer:
         """The epoch that commands carry now; None: they are valid in any epoch."""
         return None if self._leadership is None else self._leadership.epoch
 
+    @property
+    def schema_version(self) -> int:
+        """The state schema in which commands are encoded now."""
+        return self._consensus.state.schema_version
+
     async def propose(self, payload: CommandPayload) -> CommandResult:
         """Propose a command and return its result; retries for as long as the command cannot be written."""
         async with self._lock:

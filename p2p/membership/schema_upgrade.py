@@ -5,6 +5,7 @@ locked out like any other (docs/design/upgrades.md).
 """
 
 import asyncio
+import math
 import time
 from collections.abc import Iterable
 from contextlib import suppress
@@ -13,6 +14,7 @@ from pydantic import ValidationError
 
 from managers.local_node import LocalNode
 from managers.state.commands import FinalizeUpgrade
+from managers.state.records.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.outdated_node_fence import SCHEMA_TOO_OLD
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
@@ -41,6 +43,17 @@ class SchemaUpgrade:
     def record_node_schema(self, node: str, schema: int) -> None:
         """Record the newest schema that a node supports."""
         self._support.record(self._local.state, node, schema, time.monotonic())
+
+    async def leader_lacks_schema(self, schema: int) -> bool:
+        """Whether the leader's release is known not to support a schema; False if the leader cannot be queried."""
+        state = self._local.state
+        leader = state.roles.get(LEADER)
+        if state.schema_version >= schema or leader is None or leader.node == self._local.name:
+            return False
+        if self._support.newest_supported(state, leader.node, since=-math.inf) is None:
+            await self._probe_schemas([leader.node])  # a leader may never have called this node
+        supported = self._support.newest_supported(self._local.state, leader.node, since=-math.inf)
+        return supported is not None and supported < schema
 
     async def status(self) -> UpgradeStatus:
         """The status of all members; queries those that have not called this node within a lease."""

@@ -215,6 +215,7 @@ class Node:
         self.lifecycle = MemberLifecycle(link, pipeline, exchange, self._heartbeat, self.addresses)
         self.member_admin = MemberAdmin(local, self.voters, exchange, calls)
         self.upgrade = SchemaUpgrade(local, calls)
+        local.jobs.host.gauntlets.leader_lacks_schema = self.upgrade.leader_lacks_schema
         self._peers = exclude_own_addresses(settings.node.peers, own_address_aliases(settings.node))
         self.peer_watch = ForeignPeerMonitor(name, self._peers, local)
 

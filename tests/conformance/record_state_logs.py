@@ -1,9 +1,11 @@
-"""Records random command logs with the results and snapshot digests that release 0.3.0 computes for them.
+"""Records random command logs with the results and snapshot digests that a release computes for them.
 
-    PYTHONPATH=CHECKOUT_OF_0.3.0 python tests/conformance/record_state_logs.py OUT.json.xz SEED...
+    PYTHONPATH=CHECKOUT_OF_THE_RELEASE python tests/conformance/record_state_logs.py OUT.json.xz SEED...
 
 It runs on that release's code, so it imports nothing from the tests. Most commands fit the state, and the others are
 stale or odd. Small table limits make eviction and the refusals for full tables common.
+
+Release 0.3.0 records schema 1. Release 0.4.0 records schema 2: each of its logs begins with a finalization.
 """
 
 import hashlib
@@ -77,8 +79,11 @@ class Recorder:
         command = {"client": client, "sequence": len(self.steps) + 1, "at": self.at, "body": {"kind": kind, **fields}}
         content = json.dumps(command | dict(header)).encode()
         with suppress(ValueError):
-            content = encode(decode(content))
+            content = self.encode(content)
         self.apply(content)
+
+    def encode(self, content):
+        return encode(decode(content))
 
     def apply(self, content):
         self.state, result = self.machine.apply(self.state, content)
@@ -183,7 +188,8 @@ class Recorder:
             "seed": 1, "steps": 9, "rows_made": 9, "games_made": 1, "gate": self.usually(self.choose_gate(), None),
         }  # fmt: skip
         tasks = [*[canary, training] * 2, {"kind": "selfplay", "game": self.game, "model": "random", "sims": 1}]
-        for job in self.state.jobs.of_game(self.game, "gauntlet")[:1]:
+        gauntlets = [job for job in self.state.jobs.active.values() if (job.game, job.kind) == (self.game, "gauntlet")]
+        for job in gauntlets[:1]:
             gauntlet = job.task.model_dump(mode="json")
             part = {"kind": "part", "gauntlet": job.id, "of": gauntlet, "row": 0, "last": 2}
             tasks += [gauntlet, *({**part, "first": first} for first in range(3))]
@@ -243,13 +249,41 @@ class Recorder:
         return {"kind": kind, **fields[kind]}
 
 
+class Schema2Recorder(Recorder):
+    """Sends the same commands as 0.4.0 encodes them, and some that came with schema 2."""
+
+    def record(self):
+        self.send("finalize", {"version": 2}, schema_version=2)
+        return super().record()
+
+    def encode(self, content):
+        codec = import_module("managers.state.versioned_codec")
+        return codec.encode_command(codec.decode_command(content, self.state), self.state)
+
+    def change_cluster(self):
+        super().change_cluster()
+        header = {"version": 2}
+        net = {"game": self.game, "sha256": self.choose(*self.learner.nets or NETS)}
+        self.send("set_baseline", header, baseline={"elo": self.choose(None, 1500), "search": 2}, **net)
+        self.send("label_net", header, name=self.choose(None, "keeper"), note="a note", **net)
+        revision = self.state.settings.revision if self.state.settings else 0
+        source = "set" if revision else "seed"
+        values = {"training.steps": len(self.steps)}
+        self.send("change_settings", header, expected=revision, values=values, by="a", source=source)
+
+
 def main():
-    assert not hasattr(StateMachine().initial(), "schema_version"), "PYTHONPATH must name a checkout of 0.3.0"
+    has_schemas = hasattr(StateMachine().initial(), "schema_version")
+    if has_schemas:
+        assert import_module("managers.state.schema").SCHEMA_NEWEST == 2, "PYTHONPATH must name 0.3.0 or 0.4.0"
+    recorder = Schema2Recorder if has_schemas else Recorder
     logging.disable()  # some commands break the reducer on purpose
     for name, limit in LIMITS.items():
         module, constant = name.split(".")
+        if has_schemas:
+            module = "reducers.apply_command" if module == "apply" else f"records.{module}"
         setattr(import_module(f"managers.state.{module}"), constant, limit)
-    logs = {seed: Recorder(int(seed)).record() for seed in sys.argv[2:]}
+    logs = {seed: recorder(int(seed)).record() for seed in sys.argv[2:]}
     Path(sys.argv[1]).write_bytes(lzma.compress(json.dumps({"limits": LIMITS, "logs": logs}).encode()))
 
 

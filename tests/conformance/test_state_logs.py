@@ -1,6 +1,6 @@
-"""In schema 1 the state machine computes the same bytes as release 0.3.0, and finalizing gives one state everywhere.
+"""The state machine computes the bytes of 0.3.0 in schema 1 and of 0.4.0 in schema 2; finalizing gives one state.
 
-STATE_LOGS names another recording of record_state_logs.py, such as one with many more seeds.
+STATE_LOGS and STATE_LOGS_2 name other recordings of record_state_logs.py, such as ones with many more seeds.
 """
 
 import hashlib
@@ -19,15 +19,19 @@ from managers.state.commands import CommandEnvelope, CommandPayload, FinalizeUpg
 from managers.state.records import jobs, learners, members
 from managers.state.reducers import apply_command
 from managers.state.replicated_state_machine import StateMachine
+from managers.state.schema import SCHEMA_NEWEST
 from managers.state.schema1.refusal_text_migration import SENTENCES
 from managers.state.versioned_codec import decode_command, decode_result, encode_command, encode_result
 
 FIXTURE = Path(__file__).parents[1] / "released" / "state_logs.json.xz"
 RECORDING = json.loads(lzma.decompress(Path(os.environ.get("STATE_LOGS", FIXTURE)).read_bytes()))
+FIXTURE_2 = FIXTURE.with_name("state_logs_2.json.xz")
+LOGS_2 = json.loads(lzma.decompress(Path(os.environ.get("STATE_LOGS_2", FIXTURE_2)).read_bytes()))["logs"]
 MACHINE = StateMachine()
 OLD_COMMAND = CommandEnvelope(version=1, client="old", sequence=1, at=0, body=ResumeAll(by="old"))
 FINALIZE = encode_command(
-    CommandEnvelope(client="new", sequence=1, at=0, body=FinalizeUpgrade(schema_version=2)), MACHINE.initial()
+    CommandEnvelope(client="new", sequence=1, at=0, body=FinalizeUpgrade(schema_version=SCHEMA_NEWEST)),
+    MACHINE.initial(),
 )
 LIMIT_MODULES = {
     "apply": apply_command,
@@ -36,8 +40,8 @@ LIMIT_MODULES = {
     "members": members,
 }  # by their names in 0.3.0
 FINALIZE_EVERY = 50  # commands
-IN_FLIGHT = 15  # commands of version 1 that follow a finalization
-ENCODINGS = {  # how a snapshot shows each fact in schema 1 (None: only by inference) and in schema 2
+IN_FLIGHT = 15  # commands of the earlier version that follow a finalization
+ENCODINGS = {  # how a snapshot shows each fact in schema 1 (None: only by inference) and in later schemas
     "invited guest": (None, r'"origin":"invited"'),
     "rented guest": (None, r'"origin":"rented"'),
     "invitation": (None, r'"invitations":\{"'),
@@ -94,7 +98,20 @@ def test_commands_results_and_snapshots_have_the_released_bytes(log, restarts):
         state = MACHINE.load(snapshot) if restarts else after
 
 
-@each_log
+@pytest.mark.parametrize("log", LOGS_2.values(), ids=LOGS_2)
+def test_schema_2_has_the_released_bytes(log):
+    state = MACHINE.initial()
+    for command, released_result, released_digest in log:
+        after, result = MACHINE.apply(state, command.encode())
+        assert result.model_dump_json() == released_result, command
+        assert hashlib.sha256(MACHINE.dump(after)).hexdigest().startswith(released_digest), command
+        if result.accepted:
+            assert encode_command(decode_command(command.encode(), state), state).decode() == command
+        state = after
+    assert state.schema_version == 2
+
+
+@pytest.mark.parametrize("log", [*RECORDING["logs"].values(), *LOGS_2.values()])
 def test_replicas_that_loaded_different_snapshots_are_identical_after_finalization(log):
     replayed = MACHINE.initial()
     for end in range(FINALIZE_EVERY, len(log), FINALIZE_EVERY):

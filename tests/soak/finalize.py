@@ -1,4 +1,4 @@
-"""Upgrades clusters of the last release with state schema 1 and finalizes them, with real processes.
+"""Upgrades clusters of the last release and finalizes them, with real processes.
 
     python -m tests.soak.finalize FOLDER [SCENARIO ...]
 
@@ -19,13 +19,15 @@ from time import sleep
 import psutil
 
 from managers.machine.node_folder import NodeFolder
+from managers.state.schema import SCHEMA_NEWEST
 from p2p.node.orchestrator import CONTACTS_S
 from p2p.rollout.rollback_check import read_needed_schema
 from tests.soak.harness.mixed_cluster import VOTERS, MixedCluster
 from tests.soak.upgrade import GAME, released_tree, source_of, voting
 from tests.support.nodes.process_cluster import SETTINGS as QUIET
 
-RELEASED = "5dec6b3d"
+RELEASED = "2a0a7413"
+RELEASED_SCHEMA = 2
 SETTINGS = (
     *QUIET, f"games=[{GAME}]", "exchange.interval_seconds=1", "jobs.lease_seconds=10", "node.cores=1",
     "selfplay.bootstrap_games=20", "selfplay.bootstrap_sims=2", "selfplay.sims=2", "selfplay.cheap_sims=2",
@@ -82,7 +84,7 @@ def roll(cluster, *, old, leader_first, learn=False):
                 cluster.report("learned with mixed releases", **wait_for_learning(cluster))
                 refusal = cluster.upgrade_command(name, "finalize", "--ignore-offline")
                 assert f"Too old: {', '.join(sorted(order[1:]))}." in refusal.stderr, refusal
-        cluster.check_states(1)
+        cluster.check_states(RELEASED_SCHEMA)
     cluster.report("rolled back" if old else "upgraded", acknowledged=len(cluster.acknowledged))
 
 
@@ -99,7 +101,7 @@ def rolling(cluster, *, leader_first):
     with cluster.writing():
         assert json.loads(cluster.upgrade_command(follower, "finalize", "--json").stdout)["changed"]
         progress = wait_for_learning(cluster)
-    cluster.check_states(2)
+    cluster.check_states(SCHEMA_NEWEST)
     cluster.report("learned after finalizing", acknowledged=len(cluster.acknowledged), **progress)
 
 
@@ -135,7 +137,7 @@ def kill_while_finalizing(cluster, delay_s, *, kill_all):
         request.join()
         for name in victims:
             cluster.kill(name)
-        locked = [name for name in victims if read_needed_schema(cluster.folder / name) == 2]
+        locked = [name for name in victims if read_needed_schema(cluster.folder / name) == SCHEMA_NEWEST]
         assert leader in locked or not response.get("changed")
         for name in locked[:1]:
             check_folder_is_locked(cluster, name)
@@ -143,10 +145,10 @@ def kill_while_finalizing(cluster, delay_s, *, kill_all):
             cluster.launch(name, old=False)
         cluster.until(lambda statuses: voting(statuses) and cluster.write(leader))
     schema = cluster.request(cluster.wait_for_leader())["schema_version"]
-    assert schema == 2 or not response.get("changed"), "an acknowledged finalization was lost"
+    assert schema == SCHEMA_NEWEST or not response.get("changed"), "an acknowledged finalization was lost"
     cluster.check_states(schema)
-    cluster.until(lambda _: cluster.request(leader, "POST", FINALIZE, {}).get("schema_version") == 2)
-    cluster.check_states(2)
+    cluster.until(lambda _: cluster.request(leader, "POST", FINALIZE, {}).get("schema_version") == SCHEMA_NEWEST)
+    cluster.check_states(SCHEMA_NEWEST)
     figures = {"killed": victims, "locked": locked, "schema": schema, "confirmed": bool(response.get("changed"))}
     cluster.report(f"killed after {delay_s} s", acknowledged=len(cluster.acknowledged), **figures)
 
@@ -156,18 +158,14 @@ def check_named(cluster, name, leader):
     cluster.until(lambda _: line in json.dumps(cluster.request(leader, "GET", "/advice")))
 
 
-def check_voter_is_fenced(cluster, name, leader):
-    """An old voter gets no entries, confirms no write, and is told why."""
-    check_named(cluster, name, leader)
-    log = NodeFolder(cluster.folder / name).logs / "coordination.log"
-    cluster.until(lambda _: ADVICE in log.read_text())
-    cluster.until(lambda _: name in cluster.request(leader)["missing_voters"])
-    seq = cluster.request(name)["seq"]
-    assert cluster.write(leader)
-    cluster.write(name)  # it may forward the request; check_states finds a write that only the old voter has
-    status = cluster.request(name)
-    assert (status["seq"], status["health"]["status"]) == (seq, "failing")
-    cluster.report("old voter is fenced", health=cluster.request(name, "GET", "/health"))
+def check_node_is_fenced(cluster, name):
+    """An old node gets no finalization, is told why, and exits."""
+    assert cluster.processes[name].wait(cluster.wait_s) != 0
+    output = " ".join((cluster.folder / f"{name}.log").read_text().split())
+    assert f"{ADVICE} {name}" in output, output
+    assert read_needed_schema(cluster.folder / name) <= RELEASED_SCHEMA
+    del cluster.processes[name]
+    cluster.report("old node is fenced", output=output[-200:])
 
 
 def returning(cluster):
@@ -196,10 +194,13 @@ def returning(cluster):
         check_named(cluster, name, leader)
         cluster.report("old node is refused", output=output[-200:])
     cluster.launch(voter, old=True)
-    check_voter_is_fenced(cluster, voter, leader)
+    check_node_is_fenced(cluster, voter)
+    check_named(cluster, voter, leader)
+    assert cluster.write(leader)
+    cluster.until(lambda _: voter in cluster.request(leader)["missing_voters"])
     for name in ("d", guest, "e", voter):
         cluster.launch(name, old=False)
-    cluster.check_states(2)
+    cluster.check_states(SCHEMA_NEWEST)
     cluster.until(lambda _: "too old" not in json.dumps(cluster.request(leader, "GET", "/advice")))
     cluster.report("all have recovered after their upgrade")
 
@@ -208,7 +209,7 @@ def race(cluster):
     """An old voter and an old follower are connected when the finalization commits, as after a late downgrade."""
     cluster.settings = (*cluster.settings, "jobs.lease_seconds=30")
     for name in "ab":
-        settings = ("node.initial_schema=1",)
+        settings = (f"node.initial_schema={RELEASED_SCHEMA}",)
         cluster.start(
             name, "ab".replace(name, ""), *settings, module=("-m", "tests.soak.programs.unchecked_finalize_node")
         )
@@ -217,22 +218,24 @@ def race(cluster):
     cluster.until(voting)
     cluster.launch("d", old=True)
     leader = cluster.wait_for_leader()
-    cluster.check_states(1)
+    cluster.check_states(RELEASED_SCHEMA)
     with cluster.writing(0.1):
         assert cluster.request(leader, "POST", FINALIZE, {})["changed"]
-        check_named(cluster, "d", leader)
-        check_voter_is_fenced(cluster, "c", leader)
-        cluster.until(lambda _: all(ADVICE in json.dumps(cluster.request(name, "GET", "/health")) for name in "cd"))
+        for name in "cd":
+            check_node_is_fenced(cluster, name)
+        for name in "cd":
+            check_named(cluster, name, leader)
     assert all(peer["unfit"] for peer in cluster.request(leader)["peers"] if peer["node_id"] in "cd")
-    assert not any(b'"finalize"' in path.read_bytes() for path in NodeFolder(cluster.folder / "c").group.iterdir())
     cluster.kill(leader)
     survivor = "ab".replace(leader, "")
     cluster.until(lambda _: cluster.request(survivor)["health"]["status"] == "failing")
-    assert not any(cluster.write(name) for name in (survivor, "c", "d")), "the old voter made a majority"
+    cluster.launch("c", old=True)
+    assert not cluster.write(survivor), "the old voter made a majority"
+    check_node_is_fenced(cluster, "c")
     for name in "cd":
         cluster.launch(name, old=False)
     cluster.until(lambda _: cluster.write("c"))
-    cluster.check_states(2)
+    cluster.check_states(SCHEMA_NEWEST)
     cluster.report("the upgraded voter restores the majority", acknowledged=len(cluster.acknowledged))
 
 
@@ -247,7 +250,7 @@ def single(cluster):
     check_folder_is_locked(cluster, "s")
     for name in "st":
         cluster.launch(name, old=False)
-        cluster.check_states(2)
+        cluster.check_states(SCHEMA_NEWEST)
         cluster.kill(name)
         check_folder_is_locked(cluster, name)
         cluster.acknowledged.clear()

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from managers.deciders.audit.job_trust_and_quarantine import TrustPolicy
 from managers.deciders.decision import Decision, backoff_condition
 from managers.deciders.scheduling.gauntlet_chunk_queries import PendingChunk, find_gauntlet_part_jobs, part_chunk
+from managers.deciders.scheduling.release_requirements import GetNodeSchemas, find_too_old_nodes
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
@@ -24,9 +25,10 @@ ChunksByGauntlet = Mapping[str, tuple[PendingChunk, ...]]  # by gauntlet job: ch
 class GauntletSplitter:
     """Decides which parts of gauntlets to queue and to cancel."""
 
-    def __init__(self, settings: Settings, scheduler: SelfplayScheduler) -> None:
+    def __init__(self, settings: Settings, scheduler: SelfplayScheduler, node_schemas: GetNodeSchemas = dict) -> None:
         self._settings = settings
         self._scheduler = scheduler
+        self._node_schemas = node_schemas
         self._trust = TrustPolicy.from_settings(settings)
 
     def decide(self, state: ClusterState, now: float, ahead: ChunksByGauntlet, unfit: Mapping[str, str]) -> Decision:
@@ -69,11 +71,13 @@ class GauntletSplitter:
     def _parts_max(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
         """How many parts may be active: one per other node with a spare core, at most `evaluation.split_max`."""
         running = state.jobs.assigned_by_node()
+        too_old = find_too_old_nodes(job.task, self._node_schemas())
         helpers = (
             it
             for it in state.members.values()
             if it.node != job.node
             and it.node not in unfit
+            and it.node not in too_old
             and not self._trust.refusal_reason(it.origin, "part")
             and not _is_rental_on_other_games(it, job.game, running.get(it.node, ()))
             and self._has_spare_core(it, running.get(it.node, ()))

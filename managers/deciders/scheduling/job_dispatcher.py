@@ -38,6 +38,7 @@ from managers.deciders.scheduling.node_free_capacity import (
     usable_gpus,
 )
 from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
+from managers.deciders.scheduling.release_requirements import GetNodeSchemas
 from managers.deciders.scheduling.selfplay_scheduler import GameAssignment, SelfplayScheduler
 from managers.deciders.scheduling.training_machine_limits import RUN_S, rank_helper_nodes
 from managers.runtime.condition import Condition
@@ -61,12 +62,17 @@ class Dispatcher:
     """Decides which node gets which job."""
 
     def __init__(
-        self, settings: Settings, scheduler: SelfplayScheduler, quarantined: Callable[[], Mapping[str, str]] = dict
+        self,
+        settings: Settings,
+        scheduler: SelfplayScheduler,
+        quarantined: Callable[[], Mapping[str, str]] = dict,
+        node_schemas: GetNodeSchemas = dict,
     ) -> None:
         """`quarantined` gives members that may neither train nor evaluate for now, and why."""
         self._settings = settings
         self._scheduler = scheduler
         self._quarantined = quarantined
+        self._node_schemas = node_schemas
 
     def decide(
         self,
@@ -123,7 +129,8 @@ class Dispatcher:
     def _build_placer(
         self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, ReportedCapacity]
     ) -> "JobPlacer":
-        selector = NodeSelector(state, unfit, TrustPolicy.from_settings(self._settings, self._quarantined()))
+        trust = TrustPolicy.from_settings(self._settings, self._quarantined())
+        selector = NodeSelector(state, unfit, trust, self._node_schemas())
         has_several_games = len(self._settings.active_games) > 1
         assigned = self._scheduler.assign_games_to_rentals(state, now, unfit) if has_several_games else {}
         return JobPlacer(state, selector, self._free_capacities(state, selector, machines), self._settings, assigned)
@@ -318,7 +325,9 @@ class JobPlacer:
     def _choose_node(self, job: Job, exhausted: str | None, now: float) -> FreeCapacity | None:
         barred = tuple(node for node in (parent_gauntlet_node(job, self._state), exhausted) if node is not None)
         barred += self._gpuless_nodes(job, now)
-        made = job.task.candidate if isinstance(job.task, GauntletTask) else ""  # its trainer does not evaluate it
+        # Each gauntlet excludes different nodes: the trainer of its candidate, and those that are too old for it.
+        whole = job.task.of if isinstance(job.task, GauntletPartTask) else job.task
+        made = whole.candidate if isinstance(whole, GauntletTask) else ""
         size = (f"{job.kind} {made}", job.cores, process_memory_bytes(job.task), barred)
         if size in self._unplaceable:
             return None

@@ -15,6 +15,7 @@ from types import MappingProxyType
 
 from managers.deciders.audit.job_trust_and_quarantine import TRUST_SETTINGS, TrustPolicy, node_that_trained_net
 from managers.deciders.scheduling.job_gpu_and_memory_needs import uses_gpu
+from managers.deciders.scheduling.release_requirements import find_too_old_nodes
 from managers.state.cluster_state import ClusterState
 from managers.state.field_plausibility_bounds import sum_plausible_counts
 from managers.state.records import tasks
@@ -27,10 +28,11 @@ LATEST_JOBS = 1000  # ended jobs that the scores are computed from
 MEASURED_JOBS = 5  # a node's speed is the median over this many of its latest jobs of a kind
 PRIOR_JOBS = 4  # successes that every node is credited with, so that a single failure weighs little
 MEASURED_MIN_S = 1.0  # a shorter job says nothing about speed
-MATCHES = frozenset({"gauntlet", "part", "canary"})
+MATCHES = frozenset({"gauntlet", "part", "canary", "rating"})
 BLAMED = frozenset({JobStatus.FAILED, JobStatus.LOST})
 OTHER_NODE_WAIT_S = 600.0  # for another machine to take a net's gauntlet; then its trainer may, if others are full
 NO_UNFIT: Mapping[str, str] = MappingProxyType({})
+NO_SCHEMAS: Mapping[str, int] = MappingProxyType({})
 TRUST = TrustPolicy()
 
 
@@ -55,11 +57,21 @@ class JobOutcomeCounts:
 class NodeSelector:
     """Ranks the nodes of one state; the constructor evaluates their past jobs once."""
 
-    def __init__(self, state: ClusterState, unfit: Mapping[str, str] = NO_UNFIT, trust: TrustPolicy = TRUST) -> None:
-        """`unfit` maps nodes that get no jobs to the reason; `trust` says who may train and evaluate."""
+    def __init__(
+        self,
+        state: ClusterState,
+        unfit: Mapping[str, str] = NO_UNFIT,
+        trust: TrustPolicy = TRUST,
+        node_schemas: Mapping[str, int] = NO_SCHEMAS,
+    ) -> None:
+        """`unfit` maps nodes that get no jobs to the reason; `trust` says who may train and evaluate.
+
+        `node_schemas` has the newest state schema that each node supports, which stands for its release.
+        """
         self._state = state
         self._trust = trust
         self._unfit = unfit
+        self._node_schemas = node_schemas
         self._records: dict[str, JobOutcomeCounts] = {}
         self._rates: dict[tuple[str, str], dict[str, list[float]]] = {}  # by kind of work and game, then by node
         self._helped: dict[str, int] = {}  # by gauntlet: games that other nodes have played
@@ -104,11 +116,13 @@ class NodeSelector:
         return None if best is None or best.unfit else best.node
 
     def refusals(self, job: Job) -> Mapping[str, str]:
-        """The nodes that are not trusted with a job, and why."""
+        """The nodes that are not trusted with a job or too old for it, and why."""
         if job.kind not in TRUST_SETTINGS:
             return {}
         by_origin = {origin: self._trust.refusal_reason(origin, job.kind) for origin in NodeTrustOrigin}
         found = {node: reason for node, member in self._state.members.items() if (reason := by_origin[member.origin])}
+        for node, reason in find_too_old_nodes(job.task, self._node_schemas).items():
+            found.setdefault(node, reason)
         for node, reason in self._trust.doubted.items():
             if self._state.is_guest(node) or self._has_alternative(node, found):
                 found.setdefault(node, reason)
@@ -237,7 +251,7 @@ def relative_node_speeds(rates: Mapping[str, list[float]]) -> Mapping[str, float
 
 
 def speed_category(kind: str) -> str:
-    """The group of kinds whose speeds are comparable: gauntlets, parts and canaries all play matches."""
+    """The group of kinds whose speeds are comparable: gauntlets, parts, canaries and ratings all play matches."""
     return "match" if kind in MATCHES else kind
 
 

@@ -32,12 +32,13 @@ def schema_upgrade_handlers(
         return json_response(await upgrade.status())
 
     async def status(request: web.Request) -> web.StreamResponse:
-        """Prefer the leader, which hears from all members; it may be missing, or too old for this route."""
+        """Prefer the leader, which hears from all members; it may be missing, or unaware of the newest schema."""
         with suppress(RequestError, TimeoutError):
             async with asyncio.timeout(LEADER_S):
-                response = await via_leader(own_status)(request)
-            if response.status == 200:
-                return response
+                if not await upgrade.leader_lacks_schema(SCHEMA_NEWEST):
+                    response = await via_leader(own_status)(request)
+                    if response.status == 200:
+                        return response
         return await own_status(request)
 
     async def finalize(request: web.Request) -> web.Response:
@@ -50,14 +51,22 @@ def schema_upgrade_handlers(
 
 
 def upgrade_old_leader_errors(upgrade: SchemaUpgrade) -> Mapping[str, ForwardedBodyRewriters]:
-    """Replace the "not found" of a leader that is too old to finalize with the names of all such members."""
+    """Name all members that are too old if the leader is one of them.
+
+    Such a leader lacks the route, or would finalize to the newest schema that it knows and report success.
+    """
+
+    async def refuse_old_leader(content: bytes) -> bytes:
+        if await upgrade.leader_lacks_schema(SCHEMA_NEWEST):
+            await upgrade.require_members_ready(ignore_offline=False)
+        return content
 
     async def explain(content: bytes) -> bytes:
         if (fault := parse_error_body(content)) is not None and fault.code == "not_found":
             await upgrade.require_members_ready(ignore_offline=False)
         return content
 
-    return {FINALIZE: ForwardedBodyRewriters(error=explain)}
+    return {FINALIZE: ForwardedBodyRewriters(request=refuse_old_leader, error=explain)}
 
 
 def schema_version_handlers() -> Handlers:

@@ -6,25 +6,31 @@ import sys
 import pytest
 from typer.testing import CliRunner
 
+from managers.state.schema import SCHEMA_NEWEST
 from p2p.cli.node import app
 from p2p.doctor.local_node_probes import probe_running_node
 from p2p.rollout import rollback_check
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster, is_converged
 
 FINALIZE = "/admin/upgrade/finalize"
-# This release, but its requests name schema 1. It is also what this release is to a cluster with a later schema.
+# This release, but its requests name schema 2. It is also what this release is to a cluster with a later schema.
 OLD_NODE = (
     "-c",
     (
-        "from p2p.transport.client import http_client as c; del c.HEADERS[c.SCHEMA_HEADER]\n"
+        "from p2p.transport.client import http_client as c; c.HEADERS[c.SCHEMA_HEADER] = '2'\n"
         "from p2p.cli.node import main; main()"
     ),
 )
 
 
 @pytest.fixture
-def cluster(tmp_path):
-    nodes = ProcessCluster(tmp_path, "ab", (*SETTINGS, "node.initial_schema=1"))
+def initial_schema():
+    return 2
+
+
+@pytest.fixture
+def cluster(tmp_path, initial_schema):
+    nodes = ProcessCluster(tmp_path, "ab", (*SETTINGS, f"node.initial_schema={initial_schema}"))
     try:
         nodes.start("a")
         nodes.until(is_converged)
@@ -49,7 +55,7 @@ def test_an_upgrade_is_finalized_once_all_members_are_ready_and_then_locks_out_o
     assert cluster.request("a", "GET", "/health")["status"] == "ok"
     assert "upgrade finalize" in probe_running_node(cluster.folder / "b")[0].upgrade
     assert [upgrade(cluster, "b", "finalize")["changed"] for _ in range(2)] == [True, False]
-    cluster.until(lambda statuses: all(status["schema_version"] == 2 for status in statuses))
+    cluster.until(lambda statuses: all(status["schema_version"] == SCHEMA_NEWEST for status in statuses))
     assert len(cluster.request("b", "GET", "/events?types=UPGRADE_FINALIZED")["events"]) == 1
 
     cluster.kill("b")
@@ -60,8 +66,13 @@ def test_an_upgrade_is_finalized_once_all_members_are_ready_and_then_locks_out_o
     cluster.until(lambda _: "b is too old" in json.dumps(cluster.request("a", "GET", "/advice")))
 
 
-def test_a_stopped_single_node_is_finalized_in_its_folder_and_not_rolled_back_afterwards(cluster):
-    folder, old_python = str(cluster.folder / "a"), "false"
+@pytest.mark.parametrize(("initial_schema", "script"), [(1, "exit 1"), (2, "echo 2")], ids=["0.3.0", "0.4.0"])
+def test_a_stopped_single_node_is_finalized_in_its_folder_and_not_rolled_back_afterwards(cluster, script):
+    stub = cluster.folder / "python"  # responds as that release does to the query for its newest schema
+    stub.write_text(f"#!/bin/sh\n{script}\n")
+    stub.chmod(0o755)
+    old_python = str(stub)
+    folder = str(cluster.folder / "a")
     cluster.kill("a")
     assert upgrade(cluster, "a", "status")["can_finalize"]
     assert rollback_check.main(folder, old_python) == 0

@@ -28,12 +28,13 @@ def encoded(body):
 
 
 FINALIZE = encoded(FinalizeUpgrade(schema_version=2))
+FINALIZE_TO_3 = encoded(FinalizeUpgrade(schema_version=3))
 HALT = encoded(HaltAll(by="admin", reason=FINALIZE.decode()))
 
 
-def old_release_opens(folder):
+def old_release_opens(folder, supported=1):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(log_format, "SCHEMA_NEWEST", 1)
+        patch.setattr(log_format, "SCHEMA_NEWEST", supported)
         try:
             read_log_folder(DiskFolder(folder))
         except StorageError as error:
@@ -67,7 +68,10 @@ def test_a_single_node_locks_its_log_before_it_acknowledges_a_finalization(tmp_p
     assert not old_release_opens(tmp_path)
 
 
-@pytest.mark.parametrize(("base", "command", "schema"), [(1, HALT, 1), (1, FINALIZE, 2), (2, HALT, 2)])
+@pytest.mark.parametrize(
+    ("base", "command", "schema"),
+    [(1, HALT, 1), (1, FINALIZE, 2), (2, HALT, 2), (1, FINALIZE_TO_3, 3), (2, FINALIZE_TO_3, 3), (3, HALT, 3)],
+)
 def test_a_voter_locks_its_log_for_a_snapshot_or_an_uncommitted_finalization(tmp_path, base, command, schema):
     store = RaftStore(DiskFolder(tmp_path))
     store.open()
@@ -75,6 +79,7 @@ def test_a_voter_locks_its_log_for_a_snapshot_or_an_uncommitted_finalization(tmp
     store.add(encode_payloads([bytes(TAG_BYTES) + command]), 4, 1)
     store.sync()
     assert (store.required_schema, old_release_opens(tmp_path)) == (schema, schema == 1)
+    assert old_release_opens(tmp_path, supported=2) == (schema <= 2)
     store.close()
     restarted = RaftStore(DiskFolder(tmp_path))
     restarted.open()
@@ -82,7 +87,7 @@ def test_a_voter_locks_its_log_for_a_snapshot_or_an_uncommitted_finalization(tmp
     assert restarted.required_schema == schema
 
 
-@pytest.mark.parametrize("schema", [1, 2])
+@pytest.mark.parametrize("schema", [1, 2, 3])
 def test_a_restored_cluster_has_the_schema_of_its_backup(tmp_path, schema):
     state, restored = ClusterState(form=snapshot_format_name(schema), cluster_id="c" * 32), NodeFolder(tmp_path / "new")
     (tmp_path / "old").mkdir()
@@ -90,6 +95,7 @@ def test_a_restored_cluster_has_the_schema_of_its_backup(tmp_path, schema):
     restore(tmp_path / "backup", restored)
     assert StateMachine().load(read_log_folder(DiskFolder(restored.log)).snapshot).schema_version == schema
     assert old_release_opens(restored.log) == (schema == 1)
+    assert old_release_opens(restored.log, supported=2) == (schema <= 2)
 
 
 def test_a_snapshot_of_a_later_schema_is_refused_with_advice():

@@ -1,6 +1,7 @@
 """Which members support a schema, and how those that do not are kept out."""
 
 import asyncio
+import json
 from types import SimpleNamespace
 
 import pytest
@@ -9,8 +10,11 @@ from aiohttp.test_utils import make_mocked_request
 
 from managers.cluster.last_contact_tracker import ContactTracker
 from managers.cluster.peer_schema_versions import PeerSchemaTracker
-from managers.state.commands import FinalizeUpgrade, Join
+from managers.state.commands import FinalizeUpgrade, Join, TakeRole
+from managers.state.records.members import LEADER
+from managers.state.schema import SCHEMA_NEWEST
 from p2p.api import auth_middleware
+from p2p.api.admin.schema_upgrade import FINALIZE, schema_upgrade_handlers, upgrade_old_leader_errors
 from p2p.auth.outdated_node_fence import SCHEMA_HEADER, SCHEMA_TOO_OLD, OutdatedNodeFence, parse_schema_header
 from p2p.membership import schema_upgrade
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
@@ -18,9 +22,11 @@ from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
 from tests.support.builders.cluster_state import StateBuilder
 
+SUPPORTS_2 = b'{"supported_schema": 2}'
 
-def build_cluster(*nodes):
-    cluster = StateBuilder(schema=1)
+
+def build_cluster(*nodes, schema=1):
+    cluster = StateBuilder(schema=schema)
     for node in nodes:
         cluster.do(Join(node=node, session=1, cores=1))
     return cluster
@@ -45,17 +51,62 @@ def build_upgrade(state, responses):
 
 def test_finalizing_names_old_and_offline_members():
     responses = {
-        "new": b'{"supported_schema": 3, "later": true}',
+        "new": b'{"supported_schema": 99, "later": true}',
         "old": CallRefusedError("old", 404, "not_found", "", {}),
         "off": UnreachableError("off", "down"),
         "nat": UnreachableError("nat", "no relay"),
     }
     service = build_upgrade(build_cluster("a", *responses).state, responses)
-    service.record_node_schema("nat", 2)
+    service.record_node_schema("nat", SCHEMA_NEWEST)
     with pytest.raises(RequestError, match=r"Too old: old\..*version unknown: off\."):
         asyncio.run(service.finalize(ignore_offline=False))
-    service.record_node_schema("old", 2)
+    service.record_node_schema("old", SCHEMA_NEWEST)
     assert not asyncio.run(service.require_members_ready(ignore_offline=True)).can_finalize
+
+
+def build_follower(leader_response, schema=2):
+    cluster = build_cluster("a", "b", schema=schema)
+    cluster.do(TakeRole(role=LEADER, node="b", session=1, lease_s=60.0))
+    return build_upgrade(cluster.state, {"b": leader_response})
+
+
+@pytest.mark.parametrize(
+    ("response", "is_older"),
+    [
+        (CallRefusedError("b", 404, "not_found", "", {}), True),
+        (SUPPORTS_2, True),
+        (b'{"supported_schema": 3}', False),
+        (UnreachableError("b", "down"), False),
+    ],
+    ids=["0.3.0", "0.4.0", "0.5.0", "unknown"],
+)
+def test_a_leader_counts_as_older_only_if_its_response_shows_it(response, is_older):
+    assert asyncio.run(build_follower(response, schema=1).leader_lacks_schema(3)) == is_older
+
+
+def test_the_leader_is_not_queried_after_it_has_called_or_after_finalization():
+    unexpected = AssertionError("the leader was queried")
+    called = build_follower(unexpected)
+    called.record_node_schema("b", 2)
+    assert asyncio.run(called.leader_lacks_schema(3))
+    assert not asyncio.run(build_follower(unexpected, schema=3).leader_lacks_schema(3))
+
+
+@pytest.mark.parametrize("schema", [1, 2])
+def test_finalizing_is_not_forwarded_to_a_leader_that_knows_only_an_earlier_schema(schema):
+    rewriters = upgrade_old_leader_errors(build_follower(SUPPORTS_2, schema))[FINALIZE]
+    with pytest.raises(RequestError, match=r"Too old: b\."):
+        asyncio.run(rewriters.request(b"{}"))
+
+
+def test_the_status_does_not_come_from_a_leader_that_knows_only_an_earlier_schema():
+    async def old_leader(_request):
+        return web.json_response({"finalized": True})
+
+    handlers = schema_upgrade_handlers(build_follower(SUPPORTS_2), lambda _handler: old_leader, None)
+    status = json.loads(asyncio.run(handlers["GET /upgrade"](None)).text)
+    assert not status["finalized"]
+    assert "Too old: b." in status["text"]
 
 
 def test_a_node_stops_when_a_voter_says_that_it_is_too_old(monkeypatch):
@@ -68,10 +119,12 @@ def test_a_node_stops_when_a_voter_says_that_it_is_too_old(monkeypatch):
 
 def test_support_holds_for_one_session_and_a_limited_time():
     cluster, support = build_cluster("a", "b"), PeerSchemaTracker()
-    support.record(cluster.state, "b", 2, at=10.0)
+    support.record(cluster.state, "b", SCHEMA_NEWEST, at=10.0)
     assert support.can_finalize(cluster.state, "a", since=0.0)
     assert not support.can_finalize(cluster.state, "a", since=20.0)
+    assert support.by_member(cluster.state) == {"b": SCHEMA_NEWEST}
     cluster.do(Join(node="b", session=2, cores=1))
+    assert support.by_member(cluster.state) == {}
     assert not support.can_finalize(cluster.state, "a", since=0.0)
 
 

@@ -35,7 +35,7 @@ FRAMES = (b"one", b"", b"x" * 1000, b"last")
 
 def test_both_sides_know_each_other_and_frames_go_both_ways():
     one, other = connect_channels()
-    assert (one.version, other.version) == (3, 3)
+    assert (one.version, other.version) == (4, 4)
     for source, target in ((one, other), (other, one)):
         assert target.receive(b"".join(map(source.encrypt_frame, FRAMES))).frames == FRAMES
 
@@ -193,18 +193,18 @@ def test_another_voter_than_the_one_dialled_is_refused():
 
 def test_versions_that_do_not_meet_are_refused_and_named(monkeypatch):
     new = accepting_channel()
-    monkeypatch.setattr(module, "VERSIONS", (4, 5))
+    monkeypatch.setattr(module, "VERSIONS", (5, 6))
     with pytest.raises(
-        ChannelError, match="supports protocol versions 4 to 5, this node 1 to 3; update both to the same release"
+        ChannelError, match="supports protocol versions 5 to 6, this node 1 to 4; update both to the same release"
     ):
         run_handshake(dialing_channel(), new)
 
 
 def test_the_newest_version_that_both_speak_is_taken_and_cannot_be_talked_down(monkeypatch):
-    monkeypatch.setattr(module, "VERSIONS", (1, 3))
+    monkeypatch.setattr(module, "VERSIONS", (1, 4))
     one, other = dialing_channel(), accepting_channel()
     run_handshake(one, other)
-    assert (one.version, other.version) == (3, 3)
+    assert (one.version, other.version) == (4, 4)
     one, other = dialing_channel(), accepting_channel()
     lower = encode_hello(replace(decode_hello(one.start_handshake()[LENGTH.size :]), newest=1))
     reply = other.receive(LENGTH.pack(len(lower)) + lower).reply
