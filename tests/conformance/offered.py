@@ -17,6 +17,7 @@ import typer
 
 import managers
 import p2p
+import ringrift
 import ringrift_core
 from managers.events.builtin_event_classes import EVENTS
 from managers.events.event_base_classes import DataEventType
@@ -35,6 +36,7 @@ Tree: TypeAlias = Mapping[str, "Tree"]
 PACKAGES = (ringrift_core, managers, p2p)
 PAGE = Path(p2p.__file__).parents[1] / "docs" / "reference" / "python.md"
 MIGRATION_GUIDE = PAGE.parents[1] / "guide" / "migration.md"  # lists the names of p2p.client
+RESEARCH_GUIDE = PAGE.parents[1] / "guide" / "python.md"  # shows the package `ringrift`
 GENERATED = "<!-- generated"  # before 0.4.0, that list follows this marker in PAGE
 INTERNAL = (  # modules with names that the reference uses for other things
     "managers.promotion.results_and_gauntlet_plans", "managers.deciders.learning.shadow_tournament",
@@ -146,13 +148,15 @@ def metrics() -> Tree:
 
 
 def documented() -> dict[str, Tree]:
-    """Classes and functions that the reference shows, with the methods and arguments that it shows."""
+    """Classes and functions that the reference and the guides show, with the methods and arguments that they show."""
     page = PAGE.read_text("utf-8")
     by_hand = page.partition(GENERATED)[0]
     if MIGRATION_GUIDE.exists():
         page += MIGRATION_GUIDE.read_text("utf-8")
     code = "\n".join(re.findall(r"`[^`\n]+`|(?m:^ {4}.*$)", by_hand))
     found = {f"{client.__name__}:{name}": methods(getattr(client, name), page) for name in client.__all__}
+    examples = code + RESEARCH_GUIDE.read_text("utf-8")
+    found |= {f"ringrift:{name}": methods(getattr(ringrift, name), examples) for name in ringrift.__all__}
     for package in PACKAGES:
         for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
             if not module.name.startswith(INTERNAL) and not module.name.endswith("__main__"):

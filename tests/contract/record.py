@@ -25,12 +25,12 @@ def check_out(commit, source, target):
     """Unpack a commit, compile its kernels and list the names that it offers."""
     subprocess.run(["git", "archive", "--output", f"{source}.tar", commit], cwd=ROOT, check=True)
     unpack(Path(f"{source}.tar"), source)
-    options = {"cwd": source, "env": os.environ | {"PYTHONPATH": str(source)}}
+    shutil.rmtree(source / "tests")  # the release's own would hide those of this checkout
+    options = {"cwd": source, "env": os.environ | {"PYTHONPATH": f"{source}{os.pathsep}{ROOT}"}}
     subprocess.run([sys.executable, "-m", "ringrift_core.kernel_cache"], check=True, **options)
     if not (target / "offered.json").exists():
         names = subprocess.check_output([sys.executable, "-m", "tests.conformance.offered"], **options)
         (target / "offered.json").write_text(format_json(json.loads(names), 2) + "\n")
-    shutil.rmtree(source / "tests")  # the release's own would hide this scenario
 
 
 def run_to_end(source, parts):
@@ -48,8 +48,10 @@ def create_data(source, version, archive):
 
     run_to_end(source, {"history": Part("history.create", version)})
     with tarfile.open(archive, "w:xz") as pack:
-        for name in ("node", "names.json"):
-            pack.add(source.parent / "history" / name, name, filter=anonymize)
+        for name in ("node", "backup", "names.json"):
+            path = source.parent / "history" / name
+            if path.exists():  # there is no backup before 0.4.0
+                pack.add(path, name, filter=anonymize)
 
 
 def record_steps(source, version, archive):

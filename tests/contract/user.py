@@ -19,6 +19,7 @@ import time
 from contextlib import contextmanager, suppress
 from functools import partial
 from http.client import HTTPResponse
+from importlib import import_module
 from pathlib import Path
 from string import Template
 
@@ -141,7 +142,7 @@ class User:
         return self.observe(command, parse_output(output) if "--json" in command else output, outcome, **options)
 
     def call(self, code, **options):
-        """Call a function, or evaluate an expression with the names of `p2p.client`."""
+        """Call a function, or evaluate an expression with `ringrift` and the names of `p2p.client`."""
         function = code if callable(code) else partial(evaluate, self.expand(code))
         child = Child(partial(print_result, function), TOKENS | {"RINGRIFT_P2P_URL": self.names["url"]})
         assert child.wait() == 0, child.read("stderr")
@@ -204,7 +205,10 @@ def parse_output(output):
 def evaluate(expression):
     from p2p import client
 
-    return eval(expression, {name: getattr(client, name) for name in client.__all__ if name in expression})
+    names = {name: getattr(client, name) for name in client.__all__ if name in expression}
+    if "ringrift." in expression:  # since 0.4.0
+        names["ringrift"] = import_module("ringrift")
+    return eval(expression, names)
 
 
 def print_result(function):

@@ -4,7 +4,7 @@ import json
 import time
 from pathlib import Path
 
-from tests.contract.user import IDLE
+from tests.contract.user import ADMIN_TOKEN, IDLE
 
 HEX8 = {"board_type": "hex8", "num_players": 2}
 SHORT_JOBS = {
@@ -29,6 +29,18 @@ def write_net(user, version):
     user.names[f"net{version}"] = save_checkpoint(path, net, CheckpointHead(version, "2026-01-01T00:00:00+00:00"))
 
 
+def add_schema_2_records(user):
+    """Revisions of the cluster's settings, a finished experiment and an uploaded net with a name."""
+    for change in ("set training.weight_decay=0.001 --reason 'more decay'", "set training.passes=3", "undo"):
+        user.prepare(f"ringrift-p2p config {change} --data-dir node")
+    request = {"players": ["heuristic", "random"], "games": 24, "share": 1, "name": "baselines"}
+    status, report = user.send("POST", "/admin/experiments", request, token=ADMIN_TOKEN)
+    assert status < 400, report
+    user.fetch("/experiments/1", lambda body: body.get("ended_at"))
+    write_net(user, 7)
+    user.prepare("ringrift-p2p models upload node/models/net7.pth --name seven --note zeros --data-dir node")
+
+
 def create(user):
     options = " ".join(f"--set {key}={value}" for key, value in SHORT_JOBS.items())
     with user.node(f"{options} {IDLE}"):
@@ -43,6 +55,8 @@ def create(user):
         for kind in ("selfplay", "training", "gauntlet"):
             jobs = user.fetch(f"/jobs?kind={kind}&status=ended", lambda body: body["jobs"])["jobs"]
             user.names[kind] = jobs[-1]["id"]
+        if user.has("0.4.0"):
+            add_schema_2_records(user)
         user.prepare("ringrift loop --halt --reason 'for the upgrade' --data-dir node")
         user.fetch("/jobs?status=running", lambda body: not body["jobs"])
         user.names["candidate"] = next(net["sha256"] for net in user.fetch("/models")["models"] if net["parent"])
@@ -52,6 +66,8 @@ def create(user):
         if user.has("0.3.0"):
             viewer = json.loads(user.prepare("ringrift-p2p tokens create --look --json --data-dir node"))["tokens"][0]
             user.names |= {"viewer": viewer["node"], "view_token": viewer["token"]}
+        if user.has("0.4.0"):
+            user.prepare("ringrift backup backup --data-dir node")
     for path in (*Path("node").glob("data/jobs/**/*.json"), *Path("node").glob("logs/jobs/*.log")):
         path.write_text(path.read_text().replace(f"{Path.cwd()}/", ""))
     names = {name: value for name, value in user.names.items() if name not in {"cwd", "url"}}

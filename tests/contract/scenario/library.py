@@ -7,6 +7,7 @@ from functools import reduce
 from pathlib import Path
 
 from tests.contract.scenario.history import write_net
+from tests.contract.scenario.research import research
 
 VARIABLES = {
     "RINGRIFT_NODE_ID": ("gpu-1", "node.node_id"),
@@ -24,6 +25,8 @@ VARIABLES = {
 
 def run(user):
     user.follow(settings, events, programs)
+    if user.has("0.4.0"):
+        user.follow(research)
 
 
 def settings(user):

@@ -229,9 +229,10 @@ def cluster_settings(user):
 
 
 def experiments(user):
-    user.post("/admin/experiments", {"players": ["heuristic:64", "random"], "games": 100_000}, values="id status kind")
-    user.post("/admin/experiments/1/cancel", values="status")
-    user.get("/experiments")
+    user.post("/admin/experiments", {"players": ["heuristic:64", "random"], "games": 100_000}, values="id status kind",
+              volatile="jobs")  # fmt: skip
+    user.post("/admin/experiments/1/cancel", values="status", volatile="jobs")
+    user.get("/experiments", volatile="experiments[].jobs")
     user.get("/experiments/1", values="winner")
     user.post("/admin/experiments/1/adopt")
     user.post("/admin/experiments/1/undo")
@@ -241,7 +242,7 @@ def experiments(user):
 
 
 def upgrade(user):
-    user.get("/upgrade")
+    user.get("/upgrade", values="finalized")
     user.post("/admin/upgrade/finalize")
     user.run(f"ringrift-p2p upgrade status {NODE}")
     user.run(f"ringrift-p2p upgrade finalize {NODE}")

@@ -47,10 +47,15 @@ def web_game(user):
     }
     body = {"game_state": state, "player_number": 1}
     user.post("/ai/move", body, values="move.type difficulty")
+    user.post("/ai/move", body | {"difficulty": 7, "seed": 7}, values="move.type move.player difficulty")
+    user.post("/ai/move", body | {"game_state": state | {"gameStatus": "completed"}}, values="move")
+    user.post("/ai/move", {"player_number": 1})
     user.post("/ai/evaluate", body)
     user.post("/ai/evaluate_position", body, values="evaluation_scale")
     user.post("/rules/evaluate_move", body | {"move": {"type": "skip_capture", "player": 1}}, values="valid")
-    user.post("/ai/choice/region_order", {"options": [{"size": 1}]}, values="selectedOption.size")
+    placement = {"type": "place_ring", "player": 1, "to": {"x": 3, "y": 3}, "placementCount": 1}
+    user.post("/rules/evaluate_move", body | {"move": placement}, values="valid")
+    user.post("/ai/choice/region_order", {"options": [{"size": 1}, {"size": 3}]}, values="selectedOption.size")
     user.get("/internal/ladder/health", token=ADMIN_TOKEN, values="summary.tiers")
     user.get("/api/replay/stats")
 

@@ -1,6 +1,7 @@
 """An operator's scripts, at a node that starts on the data of a release (see `history`).
 
 The node is halted. Nets 2 to 5 were promoted, net 5 was rolled back to net 4, and a trained candidate was rejected.
+Since 0.4.0 there are also cluster settings, a finished experiment, the uploaded net 7 and a backup.
 """
 
 import base64
@@ -12,6 +13,7 @@ from pathlib import Path
 from tests.contract import released_clients
 from tests.contract.releases import RELEASED
 from tests.contract.scenario.history import HEX8
+from tests.contract.scenario.research import CLUSTER, cluster_research
 from tests.contract.user import ADMIN_TOKEN, CLUSTER_TOKEN, IDLE, NODE_OPTIONS, poll
 
 ROLLBACK = "success from_sha256 to_sha256 reason"
@@ -24,12 +26,17 @@ def run(user, finalize=False):
     with user.node(f"{IDLE} {SETTINGS}") as node:
         if finalize:
             user.prepare("ringrift-p2p upgrade finalize --data-dir node")
-        user.follow(monitoring, jobs, models, files, access, promotions, rollbacks, events, version_numbers)
+        user.follow(monitoring, jobs, models, files, access)
+        if user.has("0.4.0"):
+            user.follow(cluster_settings, experiments, named_nets, curves, cluster_research)
+        user.follow(promotions, rollbacks, events, version_numbers)
         if user.has("0.2.0"):
             user.follow(recorded_games, tokens, invited_guest)
         released_clients.replay(user, json.loads((RELEASED / user.release / "clients.json").read_text()))
         user.observe("SIGTERM", None, {"exit": node.stop()})
     user.follow(stopped_node)
+    if user.has("0.4.0"):
+        user.follow(backups)
 
 
 def run_finalized(user):
@@ -59,6 +66,11 @@ def capture_clients(user):
             "PromotionController().force('models/net9.pth', 'hex8', 2, 'by a released client')",
         ):
             user.call(expression)
+        if user.has("0.4.0"):
+            for command in ("config history", "upgrade status", "curves"):
+                user.prepare(f"ringrift-p2p {command} --url $url")
+            for method in ("experiments.list()", "experiments.get(1)"):
+                user.call(f"{CLUSTER}.{method}")
     assert not any(step["raises"] for step in user.observations.values()), user.observations
     return exchanges
 
@@ -106,7 +118,7 @@ def models(user):
     user.observe("nets", sorted(net["sha256"] for net in nets), values=".")
     for net in ("net3", "net4", "net5", "candidate"):
         user.get(f"/models/${net}", values="sha256 version status role arch size_bytes parent path", types=False)
-    user.get("/elo?game=hex8_2p", values="games.hex8_2p[].elo")
+    user.get("/elo?game=hex8_2p", values="" if user.has("0.4.0") else "games.hex8_2p[].elo")
     user.get("/admin/rollback/hex8_2p", values="should_rollback")
     if user.has("0.2.0"):
         user.get("/models/$candidate/gate", values="outcome")
@@ -139,6 +151,44 @@ def access(user):
     cookie = {"Cookie": user.last_headers["Set-Cookie"].partition(";")[0]}
     user.get("/admin/daemons", headers=cookie, types=False)
     user.request("DELETE", "/session", headers=cookie, values="ended")
+
+
+def cluster_settings(user):
+    user.get("/config", values="settings.training.weight_decay", types=False)
+    user.get("/config/cluster", values="writable")
+    revisions = user.get("/config/history")["revisions"]
+    revision = next(revision for revision in revisions if revision["reason"] == "more decay")
+    user.observe("the release's revision", revision, values="revision at by source changes[].key changes[].after")
+    change = {"set": {"training.weight_decay": 0.002}}
+    user.post("/admin/config", change, token=None, note="no token")
+    user.post("/admin/config", change | {"revision": 1})
+    user.post("/admin/config", change, values="changed changes[].key changes[].before changes[].after")
+    user.post("/admin/config/undo", values="changed changes[].after")
+
+
+def experiments(user):
+    values = "name kind status winner variants[].verdict variants[].games variants[].wins"
+    user.get("/experiments", values="experiments[].id")
+    user.get("/experiments/1", values=values)
+    user.get("/experiments/99")
+    user.run("ringrift experiment show 1 --json --data-dir node", values=values)
+
+
+def named_nets(user):
+    user.get("/models/$net7", values="name note role arch")
+    content = user.get("/models/$net7/file").encode("latin-1")
+    user.observe("the served file", sha256(content).hexdigest(), values=".")
+    user.run("ringrift-p2p models download seven -o seven.pth --data-dir node")
+    user.observe("the downloaded file", sha256(Path("seven.pth").read_bytes()).hexdigest(), values=".")
+    user.post("/admin/models/$net3/label", {"name": "seven"})
+
+
+def curves(user):
+    user.get("/curves/hex8_2p", values="game runs[].steps")
+    columns = user.get("/curves/hex8_2p/csv").splitlines()[0].split(",")
+    user.observe("CSV columns", dict.fromkeys(columns, ""))
+    user.get("/curves/hex8_2p/tensorboard")
+    user.run("ringrift-p2p curves --game hex8_2p --json --data-dir node", values="runs[].steps", types=False)
 
 
 def promotions(user):
@@ -227,6 +277,16 @@ def invited_guest(user):
         user.post("/admin/halt", {"reason": "done"}, values="changed")
         user.post("/admin/nodes/$guest/drain", values="node")
     user.post("/admin/jobs/$queued/cancel", {"reason": "not needed"}, values="status", types=False)
+
+
+def backups(user):
+    """The backup was written by the release."""
+    user.run("ringrift backup backup --verify --json")
+    user.call("len(ringrift.load_samples('backup', 'hex8_2p', max_games=2))", values=".")
+    user.run("ringrift restore backup --data-dir restored")
+    user.run("ringrift loop --status --json --data-dir restored", values="champions.hex8_2p.sha256", types=False)
+    min(Path("backup").rglob("*.npz")).unlink()
+    user.run("ringrift backup backup --verify", note="a shard is missing")
 
 
 def stopped_node(user):
