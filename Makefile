@@ -5,6 +5,7 @@ BIN := $(VENV)/bin
 OUT := out
 ENVIRONMENTS ?= $(OUT)/environments
 WORKERS ?= 3  # tests side by side on two cores: many wait for real processes
+PYTEST = $(BIN)/python -m pytest --numprocesses=$(WORKERS) --dist=loadfile --no-loadscope-reorder
 export PYTHONDONTWRITEBYTECODE =  # hundreds of processes start, and would compile all modules each time
 
 # the programs of a virtual environment name their Python by its whole path
@@ -13,19 +14,27 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-fast check kernels tools javascript-tools system-packages bench learn soak settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim environments fmt clean
+.PHONY: demo test test-slow test-fast test-costs check kernels tools javascript-tools system-packages bench learn soak settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
 
-test: $(VENV)/dev.stamp  ## static checks and all tests
+test: $(VENV)/dev.stamp  ## static checks and the fast tier of tests
 	$(MAKE) --no-print-directory --jobs=3 check kernels tools
-	$(BIN)/python -m pytest --numprocesses=$(WORKERS) --dist=loadfile --no-loadscope-reorder
+	$(PYTEST) --tier=fast
 
-test-fast: $(VENV)/dev.stamp kernels  ## lint, and the quick unit tests of settings, rules, managers and the node; about a minute
+test-slow: $(VENV)/dev.stamp kernels tools  ## all other tests: real clusters, training, the browser, earlier releases
+	$(PYTEST) --tier=slow
+
+test-fast: $(VENV)/dev.stamp kernels  ## lint, and the unit tests of the fast tier
 	$(BIN)/ruff check .
-	$(BIN)/python -m pytest --numprocesses=$(WORKERS) --dist=loadfile $(addprefix tests/unit/,config game managers p2p) \
-	    $(addprefix --ignore=tests/unit/,managers/promotion p2p/api p2p/membership p2p/auth p2p/transport)
+	$(PYTEST) --tier=fast tests/unit
+
+test-costs: $(VENV)/dev.stamp kernels tools  ## measure the test files in FILES, or all, and update the table that decides the tiers
+	mkdir -p $(OUT)
+	rm -f $(OUT)/costs.jsonl
+	$(PYTEST) --cost-log=$(OUT)/costs.jsonl -k 'not every_file_is_measured and not tier_fits_its_budget' $(FILES)
+	$(BIN)/python -m tests.tiers.cost_table $(OUT)/costs.jsonl
 
 check: $(VENV)/dev.stamp javascript-tools  ## formatting, lint, types, import layers
 	$(BIN)/ruff format --check .
@@ -96,6 +105,7 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	rm -rf $(OUT)/upgrade
 	$(BIN)/python -m tests.soak.upgrade $(OUT)/upgrade/first --back
 	$(BIN)/python -m tests.soak.upgrade $(OUT)/upgrade/second --back --released 29547593
+	$(BIN)/python -m tests.soak.upgrade $(OUT)/upgrade/third --back --released 5dec6b3d
 	rm -rf $(OUT)/dashboard
 	$(BIN)/python -m tests.soak.dashboard_cluster $(OUT)/dashboard/cluster
 	$(BIN)/python -m tests.soak.dashboard_games $(OUT)/dashboard/games
@@ -112,9 +122,9 @@ gpu-sim: $(VENV)/dev.stamp kernels  ## training and selfplay share a simulated G
 	rm -rf $(OUT)/gpu-sim
 	$(BIN)/python -m tests.soak.gpu_sharing $(OUT)/gpu-sim
 
-upgrade: $(VENV)/dev.stamp kernels  ## upgrades from 0.3.0 with real nodes: rolling, back, finalized under kill -9, old nodes that return
+upgrade: $(VENV)/dev.stamp kernels  ## upgrades from 0.4.0 with real nodes: rolling, back, finalized under kill -9, old nodes that return
 	rm -rf $(OUT)/finalize
-	$(BIN)/python -m tests.soak.upgrade $(OUT)/finalize --back --released 5dec6b3d
+	$(BIN)/python -m tests.soak.upgrade $(OUT)/finalize --back --released 2a0a7413
 	$(BIN)/python -m tests.soak.finalize $(OUT)/finalize
 
 backup-soak: $(VENV)/dev.stamp kernels  ## 100 backups while shards are merged and deleted; each is verified and restored

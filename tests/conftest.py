@@ -1,8 +1,9 @@
-"""What all tests share: one thread each, their order, and little time spent on garbage."""
+"""What all tests share: one thread each, their tier and order, and little time spent on garbage."""
 
 import gc
 import os
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -10,12 +11,11 @@ from hypothesis import settings
 
 from ringrift_core.config.environment import disable_openmp_spinning
 from tests.support.system.skips import summarize_skips
+from tests.tiers.cost_table import BUDGETS_CPU_S, file_of, read_table, tier_of
+from tests.tiers.cpu_meter import CpuMeter
 
 TESTS = Path(__file__).parent
-WAITING = ("contract/", "e2e/", "deploy/", "browser/", "conformance/test_documents.py")  # mostly for real processes
-LONGEST = ("test_train_command.py", "test_gpu_trial.py", "test_documents.py", "test_bootstrap.py")  # minutes each
 JOB_NICE = 10  # as in ringrift_core/system/cpu_priority.py, which is not imported before the variables below are set
-SHORT = ("unit/config/", "unit/managers/", "unit/p2p/")
 
 for key in ("VAST_API_KEY", "RUNPOD_API_KEY"):  # no test may spend the money of who runs it
     os.environ.pop(key, None)
@@ -41,14 +41,27 @@ def pytest_collection():
         gc.enable()
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Files that wait are spread evenly among those that compute; short ones are last, so workers end together."""
-    names = {path: os.path.relpath(path, TESTS) for path in dict.fromkeys(item.path for item in items)}
-    waiting = sorted((it for it in names if names[it].startswith(WAITING)), key=lambda it: it.name not in LONGEST)
-    computing = [it for it in names if not names[it].startswith(WAITING + SHORT)]
-    place = {path: number / len(paths) for paths in (waiting, computing) for number, path in enumerate(paths)}
-    order = {path: number for number, path in enumerate(sorted(names, key=lambda it: place.get(it, 1.0)))}
-    items.sort(key=lambda item: order[item.path])
+def pytest_addoption(parser):
+    parser.addoption("--tier", choices=list(BUDGETS_CPU_S), help="run only this tier of tests/tiers/costs.csv")
+    parser.addoption("--cost-log", type=Path, help="append what each test costs to this file")
+
+
+def pytest_configure(config):
+    if log := config.getoption("cost_log"):
+        config.pluginmanager.register(CpuMeter(log.absolute()))
+
+
+def pytest_collection_modifyitems(config, items):
+    """Keep the tests of the chosen tier. The longest files run first, so that the workers end together."""
+    table = read_table()
+    if tier := config.getoption("tier"):
+        config.hook.pytest_deselected(items=[item for item in items if tier_of(item.nodeid, table) != tier])
+        items[:] = [item for item in items if tier_of(item.nodeid, table) == tier]
+    file_seconds = Counter()
+    for name, cost in table.items():
+        if tier in {None, tier_of(name, table)}:
+            file_seconds[file_of(name)] += cost.wall_s
+    items.sort(key=lambda item: (-file_seconds[file_of(item.nodeid)], item.path))
 
 
 @pytest.fixture(autouse=True)
