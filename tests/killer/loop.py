@@ -234,6 +234,10 @@ class LoopKiller:
         if child is not None and victim in {"both", "frozen"}:
             signal_process(child, signal.SIGSTOP if victim == "frozen" else signal.SIGKILL)
         if child is not None and victim == "frozen":
+            # Until the stop takes effect, the signal for its parent's death would still end the job.
+            with suppress(psutil.Error):
+                while child.status() not in {psutil.STATUS_STOPPED, psutil.STATUS_ZOMBIE}:
+                    time.sleep(0.01)
             # The kernel ends a stopped group once it is orphaned. Our child in it leaves that to the sweep.
             with suppress(OSError):  # the job has just ended
                 self._anchors.append(
