@@ -1,10 +1,10 @@
-"""Measures the levels: how often each beats the one below, and their Elo.
+"""Measures the levels: how often each beats the one below.
 
     python -m benchmarks.levels [--games 400,400,400,400] [GAME ...]
 
 Two levels share the seats equally, so that equal players win half of the games with any number of seats; of three seats
-each has two in half of the games. `expert-v1` plays the level `champion`. Elo comes from games of `novice`
-against heuristic-v1 (1200) and from the steps. Prints JSON, and exits with 1 if a step is outside 65 to 85 %.
+each has two in half of the games. `expert-v1` plays the level `champion`.
+Prints JSON, and exits with 1 if a step is outside 65 to 85 %.
 """
 
 import argparse
@@ -14,15 +14,13 @@ from itertools import pairwise
 from time import process_time
 
 import numpy as np
-from scipy.optimize import brentq
 
-from ringrift_core.evaluation.elo_conversion import ELO_SCALE
 from ringrift_core.evaluation.matches.batched_match_runner import play_match
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.difficulty_levels import LEVEL_NAMES, LEVEL_PREFIX, LEVELS
 from ringrift_core.players.factory import load_agent
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_V1
+from ringrift_core.players.names import EXPERT_V1
 
 TABLES = {2: ((0, 1),), 3: ((0, 1, 1), (0, 0, 1)), 4: ((0, 1, 0, 1),)}  # by seats: which of two players sits there
 STEP = (0.65, 0.85)  # share of games that a level is to win against the one below
@@ -41,37 +39,18 @@ def duel(key: ConfigKey, names: tuple[str, str], games: int, seed: int) -> tuple
     return won, played
 
 
-def elo_of_duel(players: int, won: int, played: int) -> float:
-    """The difference in Elo that makes this result the expected one; half a game each way keeps it finite."""
-
-    def excess(elo: float) -> float:
-        odds = 10.0 ** (elo / ELO_SCALE)
-        shares = [odds * table.count(0) / (odds * table.count(0) + table.count(1)) for table in TABLES[players]]
-        return float(np.mean(shares)) - (won + 0.5) / (played + 1)
-
-    return float(brentq(excess, -3000, 3000))
-
-
 def measure(key: ConfigKey, games: list[int], seed: int) -> bool:
-    """Print the steps of a game, and the Elo of its levels; whether all steps are as they should be."""
-    levels, elos, is_even = [f"{LEVEL_PREFIX}{name}" for name in LEVEL_NAMES], [0.0], True
-
-    def played(names: tuple[str, str], count: int) -> tuple[int, int]:
-        begun, (won, total) = process_time(), duel(key, names, count, seed)
-        line = {"game": str(key), "players": names, "won": won, "games": total, "share": round(won / total, 3)}
-        print(json.dumps(line | {"cpu_s": round(process_time() - begun)}), flush=True)
-        return won, total
-
+    """Print the steps of a game; whether all are as they should be."""
+    levels = [f"{LEVEL_PREFIX}{name}" for name in LEVEL_NAMES]
+    is_even = True
     for (lower, upper), count in zip(pairwise([*levels, EXPERT_V1]), games, strict=True):
         if count:
-            won, total = played((upper, lower), count)
-            elos.append(elos[-1] + elo_of_duel(key.players, won, total))
+            started_s = process_time()
+            won, total = duel(key, (upper, lower), count, seed)
+            line = {"game": str(key), "players": (upper, lower), "won": won, "games": total}
+            line |= {"share": round(won / total, 3), "cpu_s": round(process_time() - started_s)}
+            print(json.dumps(line), flush=True)
             is_even &= STEP[0] <= won / total <= STEP[1]
-    if all(games[:-1]):
-        anchor = elo_of_duel(key.players, *played((levels[1], "heuristic"), games[0]))
-        novice = BUILT_IN_PLAYERS["heuristic"].elo + anchor
-        rated = {name: round(elo - elos[1] + novice) for name, elo in zip(LEVEL_NAMES, elos, strict=False)}
-        print(json.dumps({"game": str(key), "elo": rated}), flush=True)
     return is_even
 
 

@@ -1,6 +1,6 @@
 """Creates players and evaluators from the names in commands and job specs.
 
-The name of an evaluator is `random`, `heuristic`, `expert`, `expert-v1` or the path of a checkpoint. The name of a
+The name of an evaluator is `random`, `heuristic`, `expert`, `expert-vN` or the path of a checkpoint. The name of a
 player is one of these, `greedy`, `beginner`, `casual`, a level such as `level:advanced`, or an evaluator followed by
 `:N` for a search with N simulations, `:0` for its policy alone, or `:Ns` for a search of N seconds. Search options may
 follow (names.py). These searches have no noise. torch is imported only to load a checkpoint.
@@ -160,6 +160,15 @@ def load_agent(
     if number:
         identity = identity.model_copy(update={"search": settings.VERSION, "options": format_search_options(settings)})
     return Agent(identity, player, named)
+
+
+def with_search(agent: Agent, identity: MatchAgent) -> Agent:
+    """An agent that shares another's evaluator, and searches as `identity` says."""
+    if identity == agent.identity or agent.evaluator is None or not identity.sims:
+        return agent
+    settings = parse_search_options(identity.options, identity.search)
+    player = partial(SearchPlayer, identity.name, agent.evaluator.evaluator, identity.sims, settings=settings)
+    return Agent(identity, player, agent.evaluator)
 
 
 def _player_label(named: NamedEvaluator, effort: str, options: tuple[str, ...]) -> str:

@@ -13,10 +13,10 @@ from typing import Any, NamedTuple
 
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.difficulty_levels import LEVEL_PREFIX
 from ringrift_core.search.settings import NEWEST_SEARCH, AnySettings, default_settings
 from ringrift_core.text_normalization import normalize_keyword
 
+LEVEL_PREFIX = "level:"  # of levels among the names of players, where `beginner` alone is another one
 VERSION_OPTION = "search"
 HIDDEN_FIELDS = frozenset({"cache_entries"})  # have no effect on decisions
 INTEGER_MAX = 1024  # integer options size arrays
@@ -34,37 +34,25 @@ class BuiltInPlayerInfo:
 
     label: str
     sha256: str  # identifies its behaviour
-    elo: int  # with two players, the mean of the two small boards (benchmarks/heuristic.py)
 
 
-def _make_built_in_info(name: str, elo: int) -> BuiltInPlayerInfo:
-    return BuiltInPlayerInfo(name, hashlib.sha256(name.encode()).hexdigest(), elo)
+def _make_built_in_info(name: str) -> BuiltInPlayerInfo:
+    return BuiltInPlayerInfo(name, hashlib.sha256(name.encode()).hexdigest())
 
 
 BUILT_IN_PLAYERS = {  # the weakest first
-    "random": _make_built_in_info("random", 500),
-    "greedy": _make_built_in_info("greedy", 660),
-    "beginner": _make_built_in_info("beginner", 775),
-    "casual": _make_built_in_info("casual", 1025),
-    "heuristic": BuiltInPlayerInfo("heuristic-v1", HEURISTIC_V1_DIGEST, 1200),
+    "random": _make_built_in_info("random"),
+    "greedy": _make_built_in_info("greedy"),
+    "beginner": _make_built_in_info("beginner"),
+    "casual": _make_built_in_info("casual"),
+    "heuristic": BuiltInPlayerInfo("heuristic-v1", HEURISTIC_V1_DIGEST),
 }
-EXPERT = "expert"  # a trained net that comes with RingRift, for every game
+EXPERT = "expert"  # the best net that comes with RingRift, for every game; a release may improve it
 EXPERT_V1 = "expert-v1"  # the expert of 0.3.0; it never changes, because the levels are calibrated with it
-EXPERTS = (EXPERT, EXPERT_V1)
-EXPERT_ELOS = {  # docs/model-card.md
-    "square8_2p": 2090,
-    "square8_3p": 1560,
-    "square8_4p": 1510,
-    "square19_2p": 1950,
-    "square19_3p": 1480,
-    "square19_4p": 1540,
-    "hex8_2p": 2290,
-    "hex8_3p": 1610,
-    "hex8_4p": 1610,
-    "hexagonal_2p": 1950,
-    "hexagonal_3p": 1480,
-    "hexagonal_4p": 1670,
-}
+EXPERT_V2 = "expert-v2"  # the expert of 0.4.0; it never changes, because the ladder is measured with it
+VERSIONED_EXPERTS = (EXPERT_V1, EXPERT_V2)
+NEWEST_EXPERT = VERSIONED_EXPERTS[-1]  # what `expert` means in this release
+EXPERTS = (EXPERT, *VERSIONED_EXPERTS)
 NETS_FOLDER = Path(__file__).with_name("nets")
 _NAMES = "|".join(["human", *BUILT_IN_PLAYERS, *EXPERTS])
 NAMED_PLAYER = re.compile(f"({_NAMES})(:[0-9]+([.][0-9]+)?s?)?|{LEVEL_PREFIX}[a-z]+")  # not a file; with its effort
@@ -105,8 +93,10 @@ def require_net_file(path: Path) -> Path:
 
 def expert_net_path(key: ConfigKey, name: str = EXPERT) -> Path:
     """The file of one of the EXPERTS; they share it in games whose net has not been replaced."""
-    replaced = NETS_FOLDER / f"{key}-v1.pth"
-    return replaced if name == EXPERT_V1 and replaced.exists() else NETS_FOLDER / f"{key}.pth"
+    # A net that is replaced keeps the last version that had it in its file name.
+    versions = () if name == EXPERT else VERSIONED_EXPERTS[VERSIONED_EXPERTS.index(name) :]
+    replaced = (NETS_FOLDER / f"{key}{version.removeprefix(EXPERT)}.pth" for version in versions)
+    return next((path for path in replaced if path.exists()), NETS_FOLDER / f"{key}.pth")
 
 
 def parse_player(text: str) -> PlayerSpec:

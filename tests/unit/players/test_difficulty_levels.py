@@ -16,7 +16,8 @@ from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.weight_transfer import adapt_net_to_game
 from ringrift_core.players.difficulty_levels import LEVELS
 from ringrift_core.players.factory import build_player, load_agent
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_ELOS, expert_net_path
+from ringrift_core.players.ladder import EXPERT_ELOS
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.players.policy_sampling_player import sample_plausible
 from ringrift_core.players.protocol_and_baselines import ArgmaxPolicyPlayer
 
@@ -28,11 +29,6 @@ def test_each_player_beats_the_one_below():
     for weaker, stronger in itertools.pairwise(names):
         players = [build_player(name, KEY, np.random.default_rng(seat)) for seat, name in enumerate((stronger, weaker))]
         assert play_match(KEY, players, random_openings(KEY, 60, 7)).share(0)[1] > 0.5, (stronger, weaker)
-
-
-def test_they_are_listed_from_the_weakest_to_the_strongest():
-    elos = [player.elo for player in BUILT_IN_PLAYERS.values()]
-    assert elos == sorted(elos)
 
 
 def test_they_have_no_search():

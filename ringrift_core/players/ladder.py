@@ -1,0 +1,44 @@
+"""The frozen ladder of each game, and the Elo of the other built-in players on it. Loads no kernels.
+
+ladder.csv is the only place with these figures. benchmarks/ladder.py adds lines to it; a line never changes, because
+stored ratings refer to it (docs/design/evaluation.md).
+"""
+
+import csv
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from ringrift_core.players.names import EXPERT_V2, NET_SIMS, NEWEST_EXPERT
+
+TABLE_FILE = Path(__file__).with_name("ladder.csv")
+LADDER_SEARCH = 2  # the search version of all rungs and rated nets
+REFERENCE = f"{EXPERT_V2}:{NET_SIMS}"  # its Elo defines the scale, so it has no error
+
+
+@dataclass(frozen=True, slots=True)
+class RatedPlayer:
+    """A line of the table."""
+
+    name: str  # as `ringrift match` takes it
+    elo: int
+    margin: int  # half the 95 % interval of its distance from REFERENCE
+    is_rung: bool  # nets are rated against it
+
+
+def _read_table() -> Mapping[str, Mapping[str, RatedPlayer]]:
+    table: dict[str, dict[str, RatedPlayer]] = {}
+    for line in csv.DictReader(TABLE_FILE.read_text("ascii").splitlines()):
+        player = RatedPlayer(line["player"], int(line["elo"]), int(line["margin"]), is_rung=line["rung"] == "yes")
+        table.setdefault(line["game"], {})[player.name] = player
+    return table
+
+
+RATED_PLAYERS = _read_table()  # by game and name
+EXPERT_ELOS = {game: players[f"{NEWEST_EXPERT}:{NET_SIMS}"].elo for game, players in RATED_PLAYERS.items()}
+
+
+def ladder_rungs(game: str) -> list[RatedPlayer]:
+    """The rungs of a game, the weakest first."""
+    rungs = (player for player in RATED_PLAYERS[game].values() if player.is_rung)
+    return sorted(rungs, key=lambda rung: rung.elo)
