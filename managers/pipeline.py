@@ -51,6 +51,7 @@ from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState, Comman
 from managers.state.commands import CommandPayload
 from managers.state.ports import JobInputs
 from managers.state.records.jobs import JobStatus
+from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.members import DISTILLATION_LEADER
 from managers.state.retrying_command_proposer import Proposer
 from ringrift_core.config.schema import Settings
@@ -69,8 +70,8 @@ MONITOR_S = 5.0  # between two updates of the learning duties; each visits all j
 CLEAN_S = 300.0  # between two clean-ups of job folders, and of unfinished files
 
 # A node's duty: the services that it runs on its own initiative
-REQUESTED_PROMOTIONS = frozenset({"AUTO_PROMOTION"})  # only of nets that people submit
-EVALUATION = frozenset({"FEEDBACK_LOOP", "SHADOW_TOURNAMENT", "AUTO_PROMOTION", "ROLLBACK"})
+REQUESTED_PROMOTIONS = frozenset({"AUTO_PROMOTION", "RATINGS"})  # only of nets that people submit
+EVALUATION = frozenset({"FEEDBACK_LOOP", "SHADOW_TOURNAMENT", "AUTO_PROMOTION", "ROLLBACK", "RATINGS"})
 EXPERIMENTS = frozenset({"EXPERIMENTS"})
 EVERYTHING = EVALUATION | EXPERIMENTS | {
     "QUEUE_POPULATOR", "TRAINING_COORDINATOR", "FIRST_NETS", "DATA_COUNTER", "OWN_SELFPLAY", "DISTILLATION",
@@ -78,7 +79,7 @@ EVERYTHING = EVALUATION | EXPERIMENTS | {
 }  # fmt: skip
 QUEUED_BY = {  # without the service, jobs of the kind stay in the queue
     "selfplay": "QUEUE_POPULATOR", "training": "TRAINING_COORDINATOR", "canary": "SHADOW_TOURNAMENT",
-    "rival": "RIVAL_TRAINING", "trial": "EXPERIMENTS",
+    "rival": "RIVAL_TRAINING", "trial": "EXPERIMENTS", "rating": "RATINGS",
 }  # fmt: skip
 
 logger = logging.getLogger(__name__)
@@ -266,6 +267,7 @@ class Pipeline:
             ),
             "FEEDBACK_LOOP": self._bind_decider(lambda deciders: deciders.feedback.decide),
             "SHADOW_TOURNAMENT": self._bind_decider(lambda deciders: deciders.shadow.decide),
+            "RATINGS": self._decide_ratings,
             "EXPERIMENTS": self._decide_experiments,
             "DISPATCHER": self._dispatch_jobs,
             "GAUNTLET_SPLITTER": lambda state, now: self.deciders.splitter.decide(
@@ -351,8 +353,17 @@ class Pipeline:
         return has_usable_gpu(node.state, node.settings, {*node.unfit_nodes, *quarantined}, node.machines)
 
     def _build_deciders(self, settings: Settings) -> DeciderSet:
-        reliability, is_refuted = self.node.membership.reliability, self.evidence.is_refuted
-        return DeciderSet(settings, is_refuted, self.files.guest_withdrawal_times, lambda: reliability.quarantined)
+        def is_refuted(learner: Learner, net: NetRecord) -> bool:
+            return net.gauntlet in self.promotions.outdated or self.evidence.is_refuted(learner, net)
+
+        reliability = self.node.membership.reliability
+        return DeciderSet(
+            settings,
+            is_refuted,
+            self.files.guest_withdrawal_times,
+            lambda: reliability.quarantined,
+            self.node.node_schemas,
+        )
 
     def _bind_decider(self, select: Callable[[DeciderSet], Decide]) -> Decide:
         def decide(state: ClusterState, now: float) -> Decision:
@@ -389,6 +400,10 @@ class Pipeline:
                     logger.info("%s: %s was refused: %s", name, payload.kind, result.reason)
                     problem = result.reason
         return problem
+
+    def _decide_ratings(self, state: ClusterState, now: float) -> Decision:
+        only_nets = self.promotions.requested if self.duty == REQUESTED_PROMOTIONS else None
+        return self.deciders.ratings.decide(state, now, only_nets)
 
     def _decide_experiments(self, state: ClusterState, now: float) -> Decision:
         if not any(experiment.is_running for experiment in state.experiments.values()):

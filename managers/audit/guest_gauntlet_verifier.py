@@ -24,6 +24,7 @@ from managers.deciders.audit.job_trust_and_quarantine import Quarantine, is_trus
 from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.deciders.scheduling.gauntlet_chunk_queries import find_gauntlet_part_jobs, part_chunk
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX
+from managers.jobs.progress_estimator import gauntlet_opponent_roles
 from managers.jobs.spec_builder import build_job_spec
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.every import every
@@ -256,7 +257,9 @@ def is_guest_job(state: ClusterState, job: Job) -> bool:
 def guest_played_blocks(state: ClusterState, gauntlet: Job) -> Iterator[BlockRange]:
     """The blocks of a gauntlet that guests have played."""
     if is_guest_job(state, gauntlet) and isinstance(gauntlet.task, GauntletTask):
-        yield from ((matchup, 0, BLOCKS_MAX) for matchup in range(3 + len(gauntlet.task.anchors)))
+        task = gauntlet.task
+        roles = gauntlet_opponent_roles(has_champion=task.champion is not None, anchors=len(task.anchors))
+        yield from ((matchup, 0, BLOCKS_MAX) for matchup in range(len(roles)))
     else:
         yield from map(_part_blocks, _guest_parts(state, gauntlet))
 

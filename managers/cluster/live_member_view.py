@@ -27,7 +27,7 @@ from managers.state.records.members import Member
 NO_HEARTBEAT = "it has not sent a heartbeat yet"
 VOTER_SILENCE_MAX_S = 20.0  # a node that has been silent for longer is not made a voter
 FRESH_S = 1.0  # all nodes that request the leader's summary in this time get the same one
-FORECAST_KINDS = frozenset({"training", "gauntlet", "canary", "helper", "rival", "trial"})
+FORECAST_KINDS = frozenset({"training", "gauntlet", "canary", "rating", "helper", "rival", "trial"})
 
 
 class Membership:

@@ -3,12 +3,14 @@
 from collections.abc import Callable, Mapping
 
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.queue_populator import QueuePopulator
+from managers.deciders.scheduling.release_requirements import GetNodeSchemas
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.records.learners import Learner, NetRecord
 from ringrift_core.config.schema import Settings
@@ -23,12 +25,14 @@ class DeciderSet:
         is_refuted: Callable[[Learner, NetRecord], bool],
         withdrawn_since: Callable[[], Mapping[str, float]],
         quarantined: Callable[[], Mapping[str, str]],
+        node_schemas: GetNodeSchemas = dict,
     ) -> None:
         self.scheduler = SelfplayScheduler(settings)
         self.populator = QueuePopulator(settings, self.scheduler)
         self.training = TrainingCoordinator(settings)
         self.feedback = FeedbackLoopController(settings, is_refuted)
         self.shadow = ShadowTournament(settings, withdrawn_since)
-        self.dispatcher = Dispatcher(settings, self.scheduler, quarantined)
-        self.splitter = GauntletSplitter(settings, self.scheduler)
+        self.ratings = RatingScheduler(settings, withdrawn_since)
+        self.dispatcher = Dispatcher(settings, self.scheduler, quarantined, node_schemas)
+        self.splitter = GauntletSplitter(settings, self.scheduler, node_schemas)
         self.rollbacks = RollbackManager(settings, withdrawn_since)

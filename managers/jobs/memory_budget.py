@@ -31,7 +31,7 @@ def job_memory_budget(
         share = int(SLURM_CORE_BYTES * cores)
     else:
         share = usable_memory().total_bytes * cores // max(usable_cores(), settings.node.cores or 1)
-    limit = getattr(settings.jobs.memory_gb_max, "gauntlet" if kind == "trial" else kind)
+    limit = getattr(settings.jobs.memory_gb_max, "gauntlet" if kind in {"trial", "rating"} else kind)
     least = processes * BYTES_MIN.get(kind, DEFAULT_BYTES_MIN)
     bytes_max = max(share, least) if limit == "auto" else int(limit * GIB)
     planned = PLANNED_SHARE * share

@@ -13,8 +13,11 @@ from managers.state.commands import Complete
 from managers.state.field_plausibility_bounds import BOUNDS
 from managers.state.records import tasks
 from managers.state.records.jobs import Job
+from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from managers.state.records.training_run_history import LOSSES, RUN_SAMPLES_MAX, LossCurve, LossSample
+from managers.state.schema import SCHEMA_NEWEST
 from ringrift_core.errors import InvariantError, StorageError
+from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS
 from ringrift_core.storage import move_atomic
 from ringrift_core.training.run_files.folder_layout_and_lock import CANDIDATE_FILE
 from ringrift_core.training.run_files.loss_curve_reader import read_loss_curve
@@ -26,15 +29,25 @@ Record = TypeVar("Record", bound=BaseModel)
 logger = logging.getLogger(__name__)
 
 
-async def build_complete_command(job: Job, done: Report, folder: NodeFolder) -> Complete:
+async def build_complete_command(job: Job, done: Report, folder: NodeFolder, schema: int = SCHEMA_NEWEST) -> Complete:
     """Collect what a job has left in its folder; InvariantError for a malformed report, StorageError for a lost net."""
-    outcome, curve = parse_outcome(job, done), tuple[LossSample, ...]()
+    outcome = fit_to_schema(parse_outcome(job, done), schema)
+    curve: LossCurve = ()
     if job.kind == "rival":
         await asyncio.to_thread(move_atomic, folder.run(job.id) / CANDIDATE_FILE, folder.rival(job.game))
     elif job.kind == "training" and "candidate" in done:
         # In a contest each net has its own folder.
         curve = await asyncio.to_thread(_read_loss_curve, Path(str(done["candidate"])).parent)
     return Complete(job=job.id, fence=job.fence, outcome=outcome, curve=curve)
+
+
+def fit_to_schema(outcome: tasks.JobOutcome, schema: int) -> tasks.JobOutcome:
+    """An outcome without what a schema cannot store, and without the old scale's ratings once it has the ladder."""
+    if schema >= RatingTask.SINCE and isinstance(outcome, tasks.GauntletOutcome | tasks.CanaryOutcome):
+        return outcome.model_copy(update={"ratings": ()})
+    if isinstance(outcome, tasks.GauntletOutcome):
+        return outcome.model_copy(update={"ablations": (), "champion_share": None})
+    return outcome
 
 
 def _read_loss_curve(run_folder: Path) -> LossCurve:
@@ -74,9 +87,9 @@ def _build_outcome(job: Job, done: dict[str, object]) -> tasks.JobOutcome:
         case tasks.TrainingHelperTask():
             raise ValueError("a helper runs until it is stopped")
         case tasks.GauntletTask():
-            fields = {name: done[name] for name in ("result", "verdict", "reason")}
-            fields["rows"] = [_parse_record(it, tasks.GauntletMatchup) for it in _require_dicts(done["rows"])]
-            return tasks.GauntletOutcome.model_validate({**fields, "ratings": _parse_anchored_ratings(done)})
+            return _parse_gauntlet(done)
+        case RatingTask():
+            return _parse_record(done, RatingOutcome)
         case tasks.GauntletPartTask():
             return tasks.GauntletPartOutcome.model_validate({name: done[name] for name in ("sha256", "games")})
         case tasks.TrialTask():
@@ -84,6 +97,21 @@ def _build_outcome(job: Job, done: dict[str, object]) -> tasks.JobOutcome:
         case tasks.CanaryTask():
             blocks = [_parse_record(it, tasks.CanaryBlocks) for it in _require_dicts(done["blocks"])]
             return tasks.CanaryOutcome.model_validate({"blocks": blocks, "ratings": _parse_anchored_ratings(done)})
+
+
+def _parse_gauntlet(done: dict[str, object]) -> tasks.GauntletOutcome:
+    fields = {name: done[name] for name in ("result", "verdict", "reason")}
+    rows = _require_dicts(done["rows"])
+    matchups = [_parse_record(row, tasks.GauntletMatchup) for row in rows if row["opponent"] not in ABLATIONS]
+    fields["ablations"] = [_parse_record(row, tasks.AblationResult) for row in rows if row["opponent"] in ABLATIONS]
+
+    # A net that fails against a baseline has met the champion only in the qualification.
+    shares: list[object] = [matchup.share for matchup in matchups if matchup.opponent == "champion"]
+    if isinstance(qualification := done.get("qualification"), dict):
+        shares.append(qualification["share"])
+    if shares:
+        fields["champion_share"] = shares[0]
+    return tasks.GauntletOutcome.model_validate({**fields, "rows": matchups, "ratings": _parse_anchored_ratings(done)})
 
 
 def _parse_anchored_ratings(done: dict[str, object]) -> list[tasks.AgentRating]:

@@ -19,7 +19,8 @@ FINISH_S = 5.0  # a training run validates and saves its net after the last step
 FASTER, SLOWER = 0.8, 1.5  # by which other work on the machine changes the time that is left
 UNDECIDED_SHARE_MAX = 0.99  # the share of a gauntlet that has no verdict yet
 CHUNK_GAMES = 64  # that a gauntlet plays between two decisions
-USUAL_GAMES = {"random": 114, "heuristic": 114, "champion": 800, "anchor": 200}  # until a matchup is decided
+# Until a matchup is decided
+USUAL_GAMES = {"random": 114, "heuristic": 114, "no_solver": 50, "no_net": 50, "champion": 800, "anchor": 200}
 GAME_CAPS = {rule.opponent.value: rule.cap for rule in TWO_PLAYER_RULES}
 NET_ROLES = frozenset({OpponentRole.CHAMPION.value, OpponentRole.ANCHOR.value})  # games of two nets cost twice as much
 
@@ -47,7 +48,8 @@ class MatchupLengthForecast:
 
 def gauntlet_opponent_roles(*, has_champion: bool, anchors: int) -> list[str]:
     """The opponents of a gauntlet, in order."""
-    return ["random", "heuristic", *["champion"] * has_champion, *["anchor"] * anchors]
+    deciding = ["champion"] if has_champion else ["no_solver", "no_net"]
+    return ["random", "heuristic", *deciding, *["anchor"] * anchors]
 
 
 class ProgressEstimator:
@@ -76,7 +78,7 @@ class ProgressEstimator:
                 self._began = (spent_s, 0.0, 0.0)
                 share = _fraction(get_number(report, "compiled"), get_number(report, "kernels"))
                 return ProgressMetrics(compiled=share if share is not None and share < 1 else None)
-            case "progress", _ if "stage" in report:  # of a trial
+            case "progress", _ if "stage" in report:  # of a trial or a rating
                 return ProgressMetrics(share=_fraction(get_number(report, "share"), 1.0))
             case "progress", SelfplayTask() as task:
                 return self._estimate_selfplay(task, report, spent_s)

@@ -8,6 +8,7 @@ from pydantic import Field
 from managers.state.printable_line import one_line
 from managers.state.records.base import StateRecord
 from managers.state.records.tasks import Share
+from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS, OpponentRole
 
 NUMBER_MAX = 1e15  # larger values in reports are ignored
 TEXT_CHARS_MAX = 200
@@ -66,7 +67,7 @@ def format_compile_progress(share: float) -> str:
 
 def format_progress(kind: str, report: Mapping[str, object]) -> str:
     """The progress by the latest report of a job; "" when it has none, or one without the expected numbers."""
-    if isinstance(stage := report.get("stage"), str):  # a trial reports its own text
+    if isinstance(stage := report.get("stage"), str):  # trials and ratings report their own text
         return stage
     match kind:
         case "selfplay":
@@ -114,4 +115,6 @@ def _format_gauntlet_progress(report: Mapping[str, object]) -> str:
         return "playing its first games" if "device" in report else ""
     parts = get_number(report, "parts")
     helped = f"; {parts:.0f} {'part' if parts == 1 else 'parts'} played by other nodes" if parts else ""
+    if opponent in ABLATIONS:
+        opponent = OpponentRole(opponent).label
     return f"won {wins:.0f} of {games:.0f} games against {opponent[:40]} (up to {cap:.0f} are played){helped}"

@@ -9,6 +9,7 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.ports import LaunchError
 from managers.state.records import tasks
 from managers.state.records.jobs import Job
+from managers.state.records.ladder_ratings import RatingTask
 from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import TrainingError
@@ -28,6 +29,7 @@ ProcessSpec = (
     | spec.GauntletSpec
     | spec.GauntletPartSpec
     | spec.CanarySpec
+    | spec.RatingSpec
     | spec.ExperimentTrialSpec
 )
 
@@ -62,6 +64,8 @@ def build_job_spec(
             )
         case tasks.TrialTask():
             return _build_trial_spec(task, folder, job.id, cores, precision)
+        case RatingTask():
+            return _build_rating_spec(task, folder, job.id)
         case tasks.CanaryTask():
             return spec.CanarySpec(
                 kind="canary",
@@ -184,6 +188,19 @@ def _build_gauntlet_spec(task: tasks.GauntletTask, folder: NodeFolder, name: str
         rates=spec.RequiredWinRates(random=gate.random, heuristic=gate.heuristic, champion=gate.champion),
         qualify_games=0 if gate.asked else gate.qualify_games,
         search=task.search,
+    )
+
+
+def _build_rating_spec(task: RatingTask, folder: NodeFolder, name: str) -> spec.RatingSpec:
+    links = (
+        spec.RatedNetSpec(net=folder.net(link.sha256), **link.model_dump(exclude={"sha256"})) for link in task.links
+    )
+    return spec.RatingSpec(
+        **task.model_dump(exclude={"model", "links"}),
+        model=folder.net(task.model),
+        links=tuple(links),
+        out=folder.results(task.game),
+        work=folder.job(name),
     )
 
 

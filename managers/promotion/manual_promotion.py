@@ -10,7 +10,9 @@ import asyncio
 from collections.abc import Callable
 from itertools import islice
 
+from managers.deciders.decision import failure_streak
 from managers.deciders.learning.promotion_controller import PromotionController, build_promotion_context, passed_nets
+from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.promotion.champion_file_installer import ModelInstaller
 from managers.promotion.net_importer import NetImporter
 from managers.promotion.request_tickets import (
@@ -28,7 +30,7 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import AddNet, Promote, QueueGauntlet
 from managers.state.ports import BusyError, Consensus
 from managers.state.records.base import truncate
-from managers.state.records.learners import Learner, NetStatus
+from managers.state.records.learners import Learner, NetStatus, Reign
 from managers.state.records.tasks import GauntletTask, is_dry_run_gauntlet
 from managers.state.reducers.apply_command import derive_seed
 from managers.state.retrying_command_proposer import Proposer
@@ -252,7 +254,7 @@ class ManualPromotion:
         if state.halt is not None:
             return f"cannot start a gauntlet because {state.halt.by} halted all jobs: resume them first"
         passed = next((it for it in passed_nets(learner) if it.sha256 == net.sha256), None)
-        if passed is not None and request.gauntlet_games is None:
+        if passed is not None and request.gauntlet_games is None and passed.gauntlet not in self._controller.outdated:
             self._controller.refused.pop(passed.gauntlet or "", None)  # perhaps it can be read now
             return ""
         playing = (it.task for it in state.jobs.active_for_game(game, "gauntlet") if not is_dry_run_gauntlet(it.task))
@@ -272,16 +274,27 @@ class ManualPromotion:
     def _pending_until_installed(
         self, ticket: PromotionTicket, result: PromotionResult, learner: Learner
     ) -> PromotionTicket:
-        """A finished ticket; a promotion counts as done only once its file is installed here or is overdue."""
+        """A finished ticket; a promotion counts as done only once it is installed here and rated, or is overdue."""
         reign = learner.current_reign
         if not result.promoted or reign is None or reign.sha256 != result.sha256:
             return ticket
         path = self._installer.path_if_installed(learner.game, reign.sha256)
         timeout_s = self._controller.settings.promotion.distribution_timeout_seconds
-        if path is None and self._clock() - reign.at < timeout_s:
+        is_recent = self._clock() - reign.at < timeout_s
+        if (path is None and is_recent) or self._is_rating_expected(learner, reign, is_recent=is_recent):
             return ticket.model_copy(update={"progress": TicketStatus.WORKING, "result": None})
         where = {"canonical_path": path, "remark": NOT_INSTALLED if path is None else ""}
         return ticket.model_copy(update={"result": result.model_copy(update=where)})
+
+    def _is_rating_expected(self, learner: Learner, reign: Reign, *, is_recent: bool) -> bool:
+        """Whether the first rating of a net that has passed is running or about to; a forced net is rated later."""
+        state = self._consensus.state
+        if reign.kind != "gate" or learner.rating(reign.sha256) is not None or state.halt is not None:
+            return False
+        if any(job.started_at is not None for job in state.jobs.active_for_game(learner.game, "rating")):
+            return True
+        has_failed = failure_streak(state, learner.game, "rating").count > 0
+        return is_recent and not has_failed and RatingScheduler(self._controller.settings).needs_rating(state, learner)
 
 
 def _refused_ticket(ticket: PromotionTicket, sha256: str, reason: str) -> PromotionTicket:

@@ -19,11 +19,13 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import RollBack, SetBaseline
 from managers.state.ports import LeaderAwareConsensus
-from managers.state.records.base import ELO_MAX, Count, Digest, Game, StateRecord, Text
+from managers.state.records.base import Count, Digest, Game, StateRecord, Text
+from managers.state.records.ladder_ratings import RatingTask
 from managers.state.records.learners import Learner, UserEloBaseline
 from managers.state.retrying_command_proposer import Proposer
 from managers.state.schema import FINALIZE_COMMAND
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
+from ringrift_core.evaluation.ratings.estimates import ELO_MAX
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import RollbackEvent, RollbackThresholds, Trigger
 
@@ -82,7 +84,7 @@ class ManualRollback:
         if decision is None:
             return False, f"{model_id} has no champion"
         baseline, rating = self.baseline_elo(learner.game), learner.rating(learner.champion)
-        if not decision.should_roll_back and baseline is not None and rating is not None:
+        if not decision.should_roll_back and baseline is not None and rating is not None and rating.bound != "lower":
             drop_elo = baseline - rating.elo
             if drop_elo - rating.margin > thresholds.elo_drop_threshold:
                 reason = f"the champion's Elo is {rating.elo:.0f}, which is {drop_elo:.0f} below its recorded baseline"
@@ -93,7 +95,8 @@ class ManualRollback:
         """The Elo that `set_baseline` last stored for the champion, if comparable with the ratings. Reads the disk."""
         learner = self._learner(model_id)
         if (net := learner.nets.get(learner.champion or "")) is not None and net.user_baseline is not None:
-            return net.user_baseline.elo if learner.is_elo_comparable(net.user_baseline.search) else None
+            baseline = net.user_baseline
+            return baseline.elo if learner.is_elo_comparable(baseline.search, baseline.scale) else None
         # Baselines from before state schema 2 are only in the registry of the node that received them.
         key, registry = ConfigKey.parse(model_id), self._installer.registry
         present = registry.production(key)
@@ -164,7 +167,8 @@ class ManualRollback:
             return
         learner = self._learner(model_id)
         search = learner.rated_search if learner.ratings else self._consensus.state.common_search_version
-        baseline = UserEloBaseline(elo=_read_elo(metrics), search=search)
+        scale = learner.elo_scale if self._consensus.state.schema_version >= RatingTask.SINCE else "old"
+        baseline = UserEloBaseline(elo=_read_elo(metrics), search=search, scale=scale)
         result = await self._propose_with_timeout(SetBaseline(game=str(key), sha256=present.sha256, baseline=baseline))
         if not result.accepted:
             raise PreconditionError(f"the baseline of {key} was stored only on this node: {result.reason}")

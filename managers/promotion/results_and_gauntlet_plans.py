@@ -12,10 +12,11 @@ from managers.state.records import tasks
 from managers.state.records.base import Digest, Elo, Game, SearchVersion, StateRecord, Stem, Text
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
-from managers.state.records.rating_lookups import find_rating
+from managers.state.records.rating_lookups import find_rating, result_against_bundled
 from managers.state.reducers.apply_command import derive_seed
 from managers.state.schema import field_added_in_schema
 from ringrift_core.config.schema import Settings
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound
 
 REQUESTED_PRIORITY = 90  # of a gauntlet that a person waits for: above those of the loop
 DIGEST_CHARS = 10  # that tell one anchor from another
@@ -39,6 +40,9 @@ class PromotionResult(StateRecord):
     gauntlet: Stem | None = None  # the stored result
     elo: Elo | None = None
     elo_margin: Annotated[float, Field(ge=0, le=1e6)] | None = None  # 95 %
+    elo_bound: EloBound | None = field_added_in_schema(3, None)
+    vs_bundled: BundledNetResult | None = field_added_in_schema(3, None)  # None: any `elo` is of the old scale
+    ablations: tuple[tasks.AblationResult, ...] = field_added_in_schema(3, ())  # what a first net plays after `met`
 
     @property
     def succeeded(self) -> bool:
@@ -54,6 +58,7 @@ def result_fields_from_gauntlet(outcome: tasks.GauntletOutcome, candidate: str) 
         "gauntlet": outcome.result,
         "met": opponent_results(outcome),
         "win_rates": win_rates(outcome.rows),
+        "ablations": outcome.ablations,
         "elo": None if rating is None else rating.elo,
         "elo_margin": None if rating is None else rating.margin,
     }
@@ -91,13 +96,18 @@ def build_result(state: ClusterState, learner: Learner, net: NetRecord) -> Promo
     else:
         how = "manual" if reign.kind == "manual" else "gate"
         changes = {"promoted": True, "replaces": reign.replaced, "how": how}
-    if (rating := find_rating(learner.ratings, net.sha256)) is not None:
-        changes |= {"elo": rating.elo, "elo_margin": rating.margin}
-    result = PromotionResult.model_validate({"game": learner.game, "sha256": net.sha256, **changes})
     gauntlet = state.jobs.find_finished_gauntlet(net.sha256, net.gauntlet)
-    if gauntlet is None or not isinstance(gauntlet.outcome, tasks.GauntletOutcome):
-        return result
-    return result.model_copy(update=result_fields_from_gauntlet(gauntlet.outcome, net.sha256))
+    if gauntlet is not None and isinstance(gauntlet.outcome, tasks.GauntletOutcome):
+        changes |= result_fields_from_gauntlet(gauntlet.outcome, net.sha256)
+    rating = learner.rating(net.sha256)
+    if rating is not None and (learner.ladder_ratings or changes.get("elo") is None):
+        changes |= {
+            "elo": rating.elo,
+            "elo_margin": rating.margin,
+            "elo_bound": rating.bound,
+            "vs_bundled": result_against_bundled(learner, net.sha256),
+        }
+    return PromotionResult.model_validate({"game": learner.game, "sha256": net.sha256, **changes})
 
 
 def last_evaluation(state: ClusterState) -> PromotionResult | None:

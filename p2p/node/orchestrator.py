@@ -215,7 +215,6 @@ class Node:
         self.lifecycle = MemberLifecycle(link, pipeline, exchange, self._heartbeat, self.addresses)
         self.member_admin = MemberAdmin(local, self.voters, exchange, calls)
         self.upgrade = SchemaUpgrade(local, calls)
-        local.jobs.host.gauntlets.leader_lacks_schema = self.upgrade.leader_lacks_schema
         self._peers = exclude_own_addresses(settings.node.peers, own_address_aliases(settings.node))
         self.peer_watch = ForeignPeerMonitor(name, self._peers, local)
 
@@ -259,6 +258,7 @@ class Node:
             exchange.helper.on_job_report,
         ]
         local.report_listeners.append(exchange.new_shards.queue_reported_shard)
+        self.local.jobs.host.gauntlets.leader_lacks_schema = self.upgrade.leader_lacks_schema
 
     @property
     def services(self) -> tuple[Service, ...]:

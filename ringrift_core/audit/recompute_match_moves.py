@@ -21,11 +21,12 @@ from ringrift_core.evaluation.openings import OpeningBook, play_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.players.heuristic_scoring import HEURISTIC_V1, score_positions
+from ringrift_core.players.names import parse_search_options
 from ringrift_core.players.protocol_and_baselines import to_evaluator_input
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.factory import create_search
 from ringrift_core.search.principal_variation import RootBranch
-from ringrift_core.search.settings import NEWEST_SEARCH, GumbelSettings, default_settings
+from ringrift_core.search.settings import NEWEST_SEARCH, GumbelSettings
 
 VISIT_SHARE_MIN = 0.4  # of the most visits: with this many a decision was among the last four that the search compared
 TIE_REGRET = 0.01  # in win probability; up to this a decision is as good as the best one, whatever its visits
@@ -97,12 +98,15 @@ def extract_decisions(
         at[rows] += 1
 
 
-def make_search_checker(evaluator: Evaluator, sims: int, version: int = NEWEST_SEARCH) -> DecisionChecker:
+def make_search_checker(
+    evaluator: Evaluator, sims: int, version: int = NEWEST_SEARCH, options: Sequence[str] = ()
+) -> DecisionChecker:
     """A checker for an agent that searches with this many simulations."""
+    settings = parse_search_options(options, version)
 
     def check(batch: GameBatch, made: IntArray) -> MismatchMask:
         slots = np.arange(len(batch))
-        search = create_search(batch.board, batch.variant.players, len(batch), default_settings(version))
+        search = create_search(batch.board, batch.variant.players, len(batch), settings)
         search.begin(slots, batch.states, np.full(len(batch), sims), np.full(len(batch), SEED), noise=False)
         roots = search.run(evaluator, slots)
         if version == GumbelSettings.VERSION:

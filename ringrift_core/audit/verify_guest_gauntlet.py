@@ -14,16 +14,23 @@ import numpy as np
 
 from ringrift_core.audit.recompute_match_moves import DecisionChecker, recompute_decisions
 from ringrift_core.errors import StorageError
+from ringrift_core.evaluation.gate.ablations import ablation_roles
 from ringrift_core.evaluation.gate.gauntlet import PURPOSE, GameGauntlet, GauntletSettings
 from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, MatchupResult, read_gauntlet
-from ringrift_core.evaluation.gate.required_win_rates import BETA, OpponentRole, alpha_for_nth_candidate, matchup_rules
+from ringrift_core.evaluation.gate.required_win_rates import (
+    ABLATIONS,
+    BETA,
+    OpponentRole,
+    alpha_for_nth_candidate,
+    matchup_rules,
+)
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.gate.verify_stored_matches import TOLERANCE, check_gauntlet
 from ringrift_core.evaluation.matches.chunked_match_series import is_complete_chunk
 from ringrift_core.evaluation.matches.match_file_format import StoredMatch, count_blocks_by_wins
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import BUILT_IN_PLAYERS
+from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.search.settings import NEWEST_SEARCH
 
 AUDITED_SHARE = 0.1  # share of the games of a matchup
@@ -31,6 +38,7 @@ GAMES_MIN = 8  # games of a matchup that are audited, if it has that many
 SEARCH_S = 120.0  # for auditing all matches; large nets on slow machines get through fewer decisions
 CHAMPION_MATCHUP, CHAMPION_WEIGHT = 2, 4  # the champion's matchup decides a promotion, so it gets more of that time
 MISMATCHES_FREE, MISMATCH_SHARE = 4, 0.006  # what rounding may explain: a fixed number, plus a share of all decisions
+ABLATION_DIGESTS = {OpponentRole.NO_SOLVER: HEURISTIC_V1_DIGEST, OpponentRole.NO_NET: UNIFORM_DIGEST}
 
 BlockRange = tuple[int, int, int]  # index of a matchup, its first block, and the one after the last
 
@@ -51,7 +59,10 @@ class RequestedGauntlet:
     def opponents(self) -> list[tuple[OpponentRole, str]]:
         """The opponents in the order in which they are played."""
         found = [(role, BUILT_IN_PLAYERS[role].sha256) for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)]
-        found += [(OpponentRole.CHAMPION, self.champion)] if self.champion else []
+        if self.champion:
+            found.append((OpponentRole.CHAMPION, self.champion))
+        else:
+            found += [(role, ABLATION_DIGESTS[role]) for role in ablation_roles(self.search)]
         return found + [(OpponentRole.ANCHOR, net) for net in self.anchors]
 
 
@@ -73,7 +84,12 @@ def verify_gauntlet(wanted: RequestedGauntlet, folder: Path, stem: str) -> tuple
         raise StorageError(
             f"inconsistent result: the stored verdict is {result.verdict}, but {wanted.verdict} was reported"
         )
-    due = wanted.opponents if result.verdict is SprtOutcome.PASSED else wanted.opponents[: len(result.rows)]
+    due = wanted.opponents
+    if all(matchup.opponent not in ABLATIONS for matchup in result.rows):
+        # Earlier releases play none. That is no fraud, and PromotionPolicy refuses such a result.
+        due = [(role, sha256) for role, sha256 in due if role not in ABLATIONS]
+    if result.verdict is not SprtOutcome.PASSED:
+        due = due[: len(result.rows)]
     if [(matchup.opponent, matchup.agent.sha256) for matchup in result.rows] != due:
         raise StorageError("the candidate did not play all the requested opponents")
     matches = check_gauntlet(result, folder)

@@ -39,7 +39,7 @@ KEYS_BY_SCOPE: Mapping[SettingScope, Mapping[str, str]] = {
         "trigger_threshold_games min_interval_seconds max_concurrent_jobs machines size net_version distilled_size "
         "bootstrap_steps steps batch_size ema_decay save_every precision threads trusted_network diloco",
         "evaluation": "games games_max anchors_max shadow_interval_seconds shadow_games_per_config time_share "
-        "split_max proving_games",
+        "split_max proving_games rating_games",
         "promotion": "auto_promote skip_gauntlet random_win_rate heuristic_win_rate vs_previous_win_rate "
         "max_promotions_per_day distribution_timeout_seconds",
         "rollback": "enabled settling_seconds elo_drop_threshold elo_drop_window_hours win_rate_drop_threshold "

@@ -67,7 +67,7 @@ class SelfplaySettings(SettingsSection):
         description="decisions per game that are sampled from the search result; after those, the best move is played",
     )
     search_version: int = Field(
-        default=1, ge=1, le=2, description="version of the search with which nets play; 1 until an upgrade is finalized"
+        default=1, ge=1, le=2, description="version of the search with which nets play; 1 in state schema 1"
     )
     target_weight: float | None = Field(
         default=None,
@@ -132,7 +132,7 @@ class TrainingSettings(Hyperparameters, SettingsSection):
     )
     net_version: NetVersion = Field(
         default=NET_VERSION,
-        description="version of new nets, to which training also converts older ones; 1 until an upgrade is finalized",
+        description="version of new nets, to which training also converts older ones; 1 in state schema 1",
     )
     distilled_size: NetSize | None = Field(
         default="nano",
@@ -186,7 +186,7 @@ class TrainingSettings(Hyperparameters, SettingsSection):
 
 
 class EvaluationSettings(SettingsSection):
-    """Gauntlets and canaries; all agents play with 64 simulations, as the gate says."""
+    """Gauntlets, canaries and ratings; all agents play with 64 simulations, as the gate says."""
 
     games: int = Field(default=50, ge=1, le=1_000_000, description="minimum number of games per opponent")
     games_max: int | None = Field(
@@ -207,8 +207,8 @@ class EvaluationSettings(SettingsSection):
         gt=0,
         le=1,
         description=(
-            "share of time that may be spent on gauntlets (at least half until the first champion); 1: test "
-            "every net, and make training wait for the result"
+            "share of time that may be spent on gauntlets and ratings (at least half until the first champion); "
+            "1: test every net, and make training wait for the result"
         ),
     )
     split_max: int = Field(
@@ -219,6 +219,15 @@ class EvaluationSettings(SettingsSection):
     )
     proving_games: int = Field(
         default=64, ge=0, le=100_000, description="canary games that a new champion plays right after it is installed"
+    )
+    rating_games: int | None = Field(
+        default=None,
+        ge=1,
+        le=2000,
+        description=(
+            "games per opponent in the rating of a champion; null: 200 on the small boards and 64 on the large ones, "
+            "at most games_max"
+        ),
     )
 
     @model_validator(mode="after")
@@ -390,7 +399,7 @@ class JobSettings(SettingsSection):
     )
     judged_by: TrustLevelName = Field(
         default="rented",
-        description="which machines may run gauntlets and canaries, the games that choose the champion",
+        description="which machines may run gauntlets, canaries and ratings, which choose and rate the champion",
     )
 
 

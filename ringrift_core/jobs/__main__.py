@@ -105,6 +105,10 @@ def run_job(spec: specs.AnySpec, control: JobControl) -> None:
         from ringrift_core.jobs.production_canary_matches import run_canary_matches  # noqa: PLC0415
 
         run_canary_matches(spec, control.emit, GpuYieldThrottle(control))
+    elif isinstance(spec, specs.RatingSpec):
+        from ringrift_core.jobs.rating import run_rating  # noqa: PLC0415
+
+        run_rating(spec, control.emit, GpuYieldThrottle(control))
     elif isinstance(spec, specs.ExperimentTrialSpec):
         from ringrift_core.jobs.experiment_trial import run_trial  # noqa: PLC0415
 

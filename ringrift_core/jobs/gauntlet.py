@@ -26,11 +26,9 @@ from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries, S
 from ringrift_core.evaluation.matches.crash_recovery_journal import ChunkJournal
 from ringrift_core.evaluation.matches.match_file_format import write_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
-from ringrift_core.evaluation.ratings.game_outcome_counts import GameTally
-from ringrift_core.evaluation.ratings.joint_elo_fit import AnchorConnectivity, fit_ratings
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.rate_recent_matches import LINK_SIMS, compute_rating_dicts, tally_recent_matches
+from ringrift_core.jobs.rate_recent_matches import rate_recent_matches
 from ringrift_core.jobs.runtime.actual_device_reporter import DeviceReporter
 from ringrift_core.jobs.runtime.optional_game_recorder import open_game_recorder
 from ringrift_core.jobs.runtime.stop_signals_and_reports import EmitReport, JobStopped, make_raise_if_stopped
@@ -41,10 +39,6 @@ from ringrift_core.storage import make_writable_folder
 CHUNKS_FILE = "chunks.jsonl"
 QUALIFICATION = "qualification"  # purpose of the match against the champion before the gate
 QUALIFICATION_SEED = 1 << 32  # in place of a matchup number, so that the match has its own openings
-CALIBRATION = "calibration"  # purpose of matches that only link ratings
-CALIBRATION_SEED = QUALIFICATION_SEED + 1
-CALIBRATION_GAMES = 128  # a standard error of about 35 Elo
-LINK_GAMES = 64
 # These may differ when a job resumes.
 RELOCATABLE_FIELDS = {"candidate", "champion", "anchors", "out", "work", "parts", "device", "record"}
 
@@ -67,20 +61,13 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
         if chunks.game_count:
             emit({"event": "resumed", "games": chunks.game_count})
         now = chunks.started_at
+        qualification = None
         try:
             champion = next((one.agent for one in opponents if one.role == "champion"), None)
             if champion is not None and spec.qualify_games:
-                emit({"event": "qualified", **play_qualification(spec, candidate, champion, hooks, now)})
+                qualification = play_qualification(spec, candidate, champion, hooks, now)
+                emit({"event": "qualified", **qualification})
             result = gauntlet.run(candidate, opponents, now, lambda matchup: emit(matchup_progress_report(matchup)))
-            tally = tally_recent_matches(spec.out, key)
-            if (
-                champion is not None
-                and tally is not None
-                and calibrate_search_versions(spec, champion, tally, hooks, now)
-            ):
-                tally = tally_recent_matches(spec.out, key)
-            if tally is not None and spec.search > 1 and spec.games_max is None:  # else the games are as specified
-                tally = calibrate_to_heuristic(spec, candidate, tally, hooks, now)
         except JobStopped:
             emit({"event": "stopped"})
             return
@@ -94,21 +81,24 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
             "reason": result.reason,
             "rows": [matchup_to_dict(matchup) for matchup in result.rows],
             "parts": helpers.parts_used,
-            "ratings": compute_rating_dicts(tally, spec.search),
+            "ratings": rate_recent_matches(spec.out, key, search=spec.search),
+            "qualification": qualification,
         }
     )
 
 
 def load_gauntlet_agents(spec: GauntletSpec, key: ConfigKey) -> tuple[Agent, list[GauntletOpponent]]:
     """The candidate and its opponents; RulesError or StorageError when a file is not a net of this game."""
-    champion = None if spec.champion is None else _load_agent(spec, spec.champion, spec.search)
-    candidate, *anchors = (_load_agent(spec, path, spec.search) for path in (spec.candidate, *spec.anchors))
+    champion = None if spec.champion is None else _load_agent(spec, spec.champion)
+    candidate, *anchors = (_load_agent(spec, path) for path in (spec.candidate, *spec.anchors))
     return candidate, gauntlet_opponents(key, champion, anchors)
 
 
-def _load_agent(spec: GauntletSpec, net: Path, search: int) -> Agent:
+def _load_agent(spec: GauntletSpec, net: Path) -> Agent:
     key = ConfigKey.parse(spec.game)
-    return load_agent(f"{net}:{spec.sims}", key, search=search, device=spec.device, deterministic=spec.deterministic)
+    return load_agent(
+        f"{net}:{spec.sims}", key, search=spec.search, device=spec.device, deterministic=spec.deterministic
+    )
 
 
 def gauntlet_settings(spec: GauntletSpec) -> GauntletSettings:
@@ -120,14 +110,17 @@ def gauntlet_settings(spec: GauntletSpec) -> GauntletSettings:
         spec.candidate_number,
         spec.rates.to_gate_thresholds,
         BOOK_BY_SEARCH[spec.search],
+        ablations=spec.no_net_baseline,
     )
 
 
 def job_fingerprint(spec: GauntletSpec, candidate: Agent, opponents: list[GauntletOpponent]) -> bytes:
     """Identifies the job, wherever its files are; saved chunks of a job with another fingerprint are discarded."""
+    gauntlet = GameGauntlet(ConfigKey.parse(spec.game), gauntlet_settings(spec), spec.out)
+    matchups = gauntlet.matchup_order(candidate, opponents)
     fields = {
-        "spec": spec.model_dump(mode="json", exclude=RELOCATABLE_FIELDS),
-        "agents": [candidate.identity.id, *(f"{one.role} {one.agent.identity.id}" for one in opponents)],
+        "spec": spec.model_dump(mode="json", exclude={*RELOCATABLE_FIELDS, "no_net_baseline"}),
+        "agents": [candidate.identity.id, *(f"{one.role} {one.agent.identity.id}" for one in matchups)],
         "book": OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search]).record.sha256,
         "rules_digest": Game.RULES_DIGEST,
         "chunk_games": CHUNK_GAMES,
@@ -189,52 +182,6 @@ def play_qualification(
         "champion": champion.identity.sha256,
         "match": path.stem,
     }
-
-
-def calibrate_search_versions(
-    spec: GauntletSpec, champion: Agent, tally: GameTally, hooks: SeriesHooks, now: datetime
-) -> bool:
-    """Play a champion that is rated with the previous search version against that version, once; True if it played.
-
-    Without this match only the heuristic links the ratings of both versions, and a strong net never loses to it.
-    """
-    previous = champion.identity.model_copy(update={"search": champion.identity.search - 1})
-    is_linked = any(tally.blocks_by_wins(champion.identity.id, previous.id))
-    if spec.champion is None or previous.id not in tally.agents or is_linked:
-        return False
-    opponent = _load_agent(spec, spec.champion, previous.search)
-    _play_calibration(spec, (champion, opponent), CALIBRATION_GAMES, hooks, now)
-    return True
-
-
-def calibrate_to_heuristic(
-    spec: GauntletSpec, candidate: Agent, tally: GameTally, hooks: SeriesHooks, now: datetime
-) -> GameTally:
-    """Give a rating to a candidate that is too strong for the heuristic; returns the tally with any new games.
-
-    Without a single loss its Elo has no upper limit, nor has that of any later net. So it plays against itself with a
-    shorter search, and that player against the heuristic.
-    """
-    stronger, heuristic = candidate, load_agent("heuristic", tally.key)
-    for sims in (sims for sims in LINK_SIMS if sims < spec.sims):
-        ratings = (rating for rating in fit_ratings(tally).ratings() if rating.agent == candidate.identity.id)
-        has_won = any(tally.blocks_by_wins(candidate.identity.id, heuristic.identity.id)[1:])
-        if not has_won or all(rating.link is AnchorConnectivity.MEASURED for rating in ratings):
-            break
-        weaker = _load_agent(spec.model_copy(update={"sims": sims}), spec.candidate, spec.search)
-        for pair in (stronger, weaker), (weaker, heuristic):
-            _play_calibration(spec, pair, LINK_GAMES, hooks, now)
-        stronger, tally = weaker, tally_recent_matches(spec.out, tally.key) or tally
-    return tally
-
-
-def _play_calibration(
-    spec: GauntletSpec, pair: tuple[Agent, Agent], games: int, hooks: SeriesHooks, now: datetime
-) -> None:
-    book, seed = OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search]), [spec.seed, CALIBRATION_SEED]
-    name = " ".join([CALIBRATION, *(agent.identity.id for agent in pair)])
-    series = MatchSeries(name, *pair, book, book.draw(games // book.key.players, seed), seed, hooks)
-    write_match(spec.out, series.match(series.play_all(CHUNK_GAMES), seed=spec.seed, purpose=CALIBRATION, now=now))
 
 
 def matchup_progress_report(matchup: MatchupProgress) -> dict[str, object]:

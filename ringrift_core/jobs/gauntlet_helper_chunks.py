@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from ringrift_core.blob_digest import hash_file_chunks
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gate.distributed_matchup import PART_PURPOSE
-from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, sort_opponents
+from ringrift_core.evaluation.gate.gauntlet import GameGauntlet
 from ringrift_core.evaluation.matches.chunked_match_series import SeriesHooks
 from ringrift_core.evaluation.matches.match_file_format import write_match
 from ringrift_core.game.config_key import ConfigKey
@@ -33,7 +33,7 @@ def run_gauntlet_part(spec: GauntletPartSpec, emit: EmitReport, stopped: Callabl
     make_writable_folder(spec.out)
     stopped = DeviceReporter(stopped, emit, [candidate.evaluator])
     gauntlet = GameGauntlet(key, gauntlet_settings(whole), spec.out, SeriesHooks(beat=make_raise_if_stopped(stopped)))
-    matchups = sort_opponents(opponents)
+    matchups = gauntlet.matchup_order(candidate, opponents)
     ends = {0, *(last for _, last in gauntlet.chunks(matchups[spec.row].role))} if spec.row < len(matchups) else set()
     if spec.first >= spec.last or not ends >= {spec.first, spec.last}:
         raise InvalidArgumentError(

@@ -1,6 +1,6 @@
 """The verification job: checks a stored gauntlet that guest machines have played, in whole or in part."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import reduce
 from pathlib import Path
 
@@ -65,7 +65,9 @@ def verify_guest_gauntlet(spec: GauntletVerificationSpec, emit: EmitReport, stop
     emit({"event": "done", "fault": fault, "decisions": checked})
 
 
-def make_decision_checker(net: Net, sims: int, search: int = NEWEST_SEARCH) -> DecisionChecker:
+def make_decision_checker(
+    net: Net, sims: int, search: int = NEWEST_SEARCH, options: Sequence[str] = ()
+) -> DecisionChecker:
     """Checks the decisions of a net that may have played in any precision.
 
     int8 rounds in the same way on every machine. A GPU's rounding cannot be repeated, so noise stands in for it.
@@ -73,13 +75,13 @@ def make_decision_checker(net: Net, sims: int, search: int = NEWEST_SEARCH) -> D
     device = choose_device("auto")
     exact, rounded = make_evaluator(net, device, deterministic=True), NetEvaluator(net, dtype=torch.int8)
     faster, slower = (rounded, exact) if device.type == "cpu" else (exact, rounded)
-    noisy = make_search_checker(NoisyEvaluator(faster, NOISE, np.random.default_rng(1)), sims, search)
-    checkers = [make_search_checker(faster, sims, search), make_search_checker(slower, sims, search)]
+    noisy = make_search_checker(NoisyEvaluator(faster, NOISE, np.random.default_rng(1)), sims, search, options)
+    checkers = [make_search_checker(faster, sims, search, options), make_search_checker(slower, sims, search, options)]
     return reduce(either_agent_checker, checkers + [noisy] * NOISY_SEARCHES)
 
 
 class DecisionCheckerCache:
-    """The decision checkers of the agents of a gauntlet; each net is read once."""
+    """The decision checkers of the agents of a gauntlet."""
 
     def __init__(
         self, key: ConfigKey, nets: Mapping[str, Path], sims: int, search: int, beat: Callable[[], None]
@@ -90,18 +92,22 @@ class DecisionCheckerCache:
         self._sims = sims
         self._search = search
         self._beat = beat
-        self._by_digest: dict[str, DecisionChecker] = {HEURISTIC_V1_DIGEST: find_heuristic_mismatches}
+        self._checkers: dict[tuple[str, tuple[str, ...]], DecisionChecker] = {  # by digest and search options
+            (HEURISTIC_V1_DIGEST, ()): find_heuristic_mismatches,
+        }
 
     def for_match(self, match: StoredMatch) -> Mapping[int, DecisionChecker]:
-        """The checkers of a match by player; none for random players."""
+        """The checkers of a match by player; none for random and the search without a net, which draws lots."""
         found = ((player, self._get_or_load(agent)) for player, agent in enumerate(match.agents))
         return {player: checker for player, checker in found if checker is not None}
 
     def _get_or_load(self, agent: MatchAgent) -> DecisionChecker | None:
-        if agent.sha256 in self._nets and agent.sha256 not in self._by_digest:
+        player = agent.sha256, agent.options
+        if agent.sha256 in self._nets and player not in self._checkers:
             net = load_checkpoint(self._nets[agent.sha256], self._key).net
-            self._by_digest[agent.sha256] = self._with_heartbeat(make_decision_checker(net, self._sims, self._search))
-        return self._by_digest.get(agent.sha256)
+            checker = make_decision_checker(net, self._sims, self._search, agent.options)
+            self._checkers[player] = self._with_heartbeat(checker)
+        return self._checkers.get(player)
 
     def _with_heartbeat(self, checker: DecisionChecker) -> DecisionChecker:
         def check(batch: GameBatch, made: IntArray) -> MismatchMask:

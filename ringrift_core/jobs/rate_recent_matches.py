@@ -1,17 +1,19 @@
-"""Rates all players by the latest matches in a folder, in the format of job reports."""
+"""Rates all players by the latest matches in a folder, in the format of job reports.
+
+This joint fit is the old scale, which a cluster uses only until state schema 3; rating.py rates on the ladder.
+"""
 
 import logging
 from collections.abc import Iterator
 from pathlib import Path
 
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent, StoredMatch, list_rated_files, read_match
+from ringrift_core.evaluation.matches.match_file_format import StoredMatch, list_rated_files, read_match
 from ringrift_core.evaluation.ratings.game_outcome_counts import GameTally, tally_one_config
 from ringrift_core.evaluation.ratings.joint_elo_fit import fit_ratings
 from ringrift_core.game.config_key import ConfigKey
 
 MATCH_BYTES_MAX = 32 << 20  # of match files read: about 30,000 games on a small board, seconds of work
-LINK_SIMS = (8, 0)  # the steps by which a net is weakened until it loses games to the heuristic
 
 logger = logging.getLogger(__name__)
 
@@ -59,14 +61,8 @@ def compute_rating_dicts(tally: GameTally | None, search: int) -> list[dict[str,
             "link": rating.link.value,
         }
         for rating in ratings
-        if (agent := tally.agents[rating.agent]).uses_default_search(search) and not _is_weakened_net(agent, tally)
+        if (agent := tally.agents[rating.agent]).uses_default_search(search)
     ]
-
-
-def _is_weakened_net(agent: MatchAgent, tally: GameTally) -> bool:
-    """A weakened net only links the full net's rating to the heuristic."""
-    deeper = (other for other in tally.agents.values() if other.search > 1 and (other.sims or 0) > (agent.sims or 0))
-    return agent.sims in LINK_SIMS and any(other.sha256 == agent.sha256 for other in deeper)
 
 
 def _read_recent_matches(folder: Path, bytes_max: int) -> Iterator[StoredMatch]:

@@ -27,8 +27,9 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.digest_named_json import SearchVersion
 from ringrift_core.evaluation.gate.required_win_rates import DEFAULT_THRESHOLDS, GateThresholds
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
+from ringrift_core.evaluation.ratings.estimates import EloEstimate
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import NET_SIMS
+from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
 from ringrift_core.storage import read_bounded
 from ringrift_core.text_normalization import normalize_keyword
 
@@ -201,6 +202,7 @@ class GauntletSpec(BaseSpec):
     games_max: Annotated[int, Field(ge=1)] | None = None  # most per opponent; None: the gate's own number
     candidate_number: Annotated[int, Field(ge=1)] = 1  # this is the n-th candidate since the champion was promoted
     rates: RequiredWinRates = RequiredWinRates()
+    no_net_baseline: bool = True  # False: a first gauntlet as 0.4.0 plays it, which only such a leader accepts
     qualify_games: Annotated[int, Field(ge=0)] = 64  # in the match before the gate; 0: no such match
     sims: Annotated[int, Field(ge=0, le=100_000)] = NET_SIMS  # of all nets; the gate promotes only with the default
     search: SearchVersion = 1  # also selects the opening book
@@ -248,6 +250,29 @@ class CanarySpec(BaseSpec):
     deterministic: bool = False
 
 
+class RatedNetSpec(EloEstimate):
+    """A net that was rated earlier, as an opponent above the ladder."""
+
+    net: Path
+
+
+class RatingSpec(BaseSpec):
+    """Play a net against the bundled net and the nearest rungs of the ladder."""
+
+    kind: Literal["rating"]
+    game: GameName
+    model: Path
+    bundled: str = NEWEST_EXPERT  # the versioned name of the opponent in the direct match
+    links: tuple[RatedNetSpec, ...] = ()
+    games: Annotated[int, Field(ge=1, le=2000)] = 200  # per opponent, rounded up to whole blocks
+    no_net_baseline: bool = True  # also play the gate's test against the search without a net
+    out: Path  # folder of the matches
+    work: Path  # folder of this job alone, from which the same spec resumes
+    seed: Seed
+    device: Device = "auto"
+    deterministic: bool = False
+
+
 class ExperimentTrialSpec(BaseSpec):
     """Play the variants of an experiment against its base, after training their nets if it has runs."""
 
@@ -273,6 +298,7 @@ AnySpec = (
     | GauntletPartSpec
     | GauntletVerificationSpec
     | CanarySpec
+    | RatingSpec
     | ExperimentTrialSpec
 )
 TaggedSpec = Annotated[
@@ -282,6 +308,7 @@ TaggedSpec = Annotated[
     | Annotated[GauntletPartSpec, Tag("part")]
     | Annotated[GauntletVerificationSpec, Tag("evidence")]
     | Annotated[CanarySpec, Tag("canary")]
+    | Annotated[RatingSpec, Tag("rating")]
     | Annotated[ExperimentTrialSpec, Tag("trial")],
     Discriminator(get_spec_kind),
 ]

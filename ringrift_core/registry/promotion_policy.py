@@ -15,7 +15,7 @@ from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, Matchu
 from ringrift_core.evaluation.gate.required_win_rates import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
+from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS, UNIFORM_DIGEST
 
 ROUNDING = 1e-9  # tolerance for shares and rates that another machine computed
 FORCED_PREFIX = "forced: "  # before the user's own reason
@@ -128,12 +128,14 @@ def _matchup_refusal_reasons(matchup: MatchupResult, rule: win_rates.MatchupTest
     if matchup.outcome is not found:
         shown = f"the result of {score} is {found}" if found else f"{score} are not a complete test"
         yield f"inconsistent result {who}: recorded as {matchup.outcome}, but {shown}"
-    known = BUILT_IN_PLAYERS.get(matchup.opponent)
+    known = BUILT_IN_PLAYERS.get("heuristic" if matchup.opponent is OpponentRole.NO_SOLVER else matchup.opponent)
     if known is not None and (matchup.agent.sha256, matchup.agent.sims) != (known.sha256, None):
         yield (
             f"wrong opponent: {matchup.agent.sha256[:16]} played as {matchup.opponent}, but is not the built-in "
             "player of that name"
         )
+    if matchup.opponent is OpponentRole.NO_NET and matchup.agent.sha256 != UNIFORM_DIGEST:
+        yield f"wrong opponent: {matchup.agent.sha256[:16]} played as {matchup.opponent.label}"
     if known is None and matchup.agent.sims != NET_SIMS:
         yield f"tested {who} with {matchup.agent.sims} simulations for that opponent, but the gate requires {NET_SIMS}"
 
@@ -166,6 +168,8 @@ def _wrong_opponent_reasons(result: GauntletResult, present: PresentState) -> It
             f"the gauntlet is out of date: it was against the champion {_short_digest(champion)}, but the champion is "
             f"now {_short_digest(present.champion)}"
         )
+    if not result.isolates_net:
+        yield "a first champion must beat the search without a net, which this gauntlet did not test; play it again"
 
 
 def _find_state_conflict(key: ConfigKey, candidate: str, rules_digest: str, present: PresentState) -> str | None:

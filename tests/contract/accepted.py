@@ -1,6 +1,7 @@
 """Where this version differs from a release, and what the scenario leaves out.
 
 A difference belongs here only if the old behaviour is unsafe, or if releases disagree and no result serves them all.
+DELIBERATE lists the changes of behaviour that were decided for a release, and that no step observes.
 """
 
 from tests.contract.differences import Accepted
@@ -139,6 +140,17 @@ ACCEPTED = {
                 }
             },
         ),
+    ),
+}
+
+DELIBERATE = {
+    "0.5.0": (
+        "A gauntlet without a champion, and `ringrift gate` for a net, also play the ablations.",
+        "The Elo of champions, levels and built-in players is on the ladder. Candidates and dry runs have none.",
+        "A champion's Elo is null until its rating job ends; commands that wait for a champion also wait for that.",
+        "Lists of players give an Elo of the old scale as `old_scale_elo`, and null as `elo`.",
+        "Gauntlets play no calibration matches, and the undocumented functions for them are gone.",
+        "The web game uses the bundled net in place of a weaker champion, and names bundled nets with their version.",
     ),
 }
 

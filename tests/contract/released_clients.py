@@ -20,7 +20,7 @@ from tests.contract.user import exchange
 ANNOTATIONS = {"title", "description", "default", "format", "discriminator"}
 CONSTRAINTS = {
     "const": operator.eq,
-    "enum": lambda value, choices: value in choices,
+    "enum": lambda value, choices: value in choices or "Unknown" in choices,  # as which ConditionType reads new ones
     "pattern": lambda value, pattern: re.search(pattern, value),
     "minimum": operator.ge,
     "maximum": operator.le,

@@ -57,7 +57,9 @@ def run(machines: int, cores: int, calm_s: float = AWAY_S) -> LargeClusterResult
     settings = Settings.model_validate({"games": (GAME,)})
     nodes = {f"n{number:04d}": cores for number in range(machines)}
     polled_s = dict.fromkeys(("JOB_REAPER", "QUEUE_POPULATOR", "DISPATCHER"), 1.0)  # as on a real node
-    sim = ClusterSim(SimPlan(1, settings, nodes, write_s=WRITE_S, wake_s=1.0, polled_s=polled_s))
+    # A rating would take a core from a team that is already queued. All cores are then busy, but that team waits.
+    without = frozenset({"RATINGS"})
+    sim = ClusterSim(SimPlan(1, settings, nodes, write_s=WRITE_S, wake_s=1.0, polled_s=polled_s, without=without))
     sim.force(GAME, 1000.0)
     all_busy_s, jobs = seconds_until(sim, lambda: is_calm(sim)), len(sim.state.jobs.active)
 

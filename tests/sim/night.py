@@ -39,7 +39,14 @@ OWNER_CORES, OWNER_MBIT, OWNER_FREE_BYTES = 4, (50, 20), 50 * GB
 RECLAIMED_H = 10.0  # mean time until a spot machine is outbid
 FINE_MAX, COARSENESS = 200, 4  # machines; with more, the simulator takes longer steps
 POLL_S = 60.0
-POLLED_S = {"JOB_REAPER": 30, "FEEDBACK_LOOP": 45, "SHADOW_TOURNAMENT": 60, "AUTO_PROMOTION": 60, "ROLLBACK": 600}
+POLLED_S = {
+    "JOB_REAPER": 30,
+    "FEEDBACK_LOOP": 45,
+    "SHADOW_TOURNAMENT": 60,
+    "AUTO_PROMOTION": 60,
+    "RATINGS": 60,
+    "ROLLBACK": 600,
+}
 
 
 @dataclass(frozen=True, slots=True)

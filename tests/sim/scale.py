@@ -12,7 +12,7 @@ from itertools import pairwise
 from ringrift_core.config.schema import Settings
 from tests.sim.cluster.machine_speeds import CpuMachines, GpuMachines
 from tests.sim.cluster.simulator import ClusterSim, SimPlan
-from tests.sim.cluster.sized_strengths import LAWS
+from tests.sim.cluster.sized_strengths import EXPERT_ELO, LAWS
 
 GAME = "hex8_2p"
 HOUR_S = 3600.0
@@ -79,7 +79,7 @@ def last_hour(sim: ClusterSim, count: int) -> LastHourStats:
         commands_per_s=round((len(sim.history) - commands) / HOUR_S, 2),
         simulations=max(getattr(job.task, "sims", 0) for job in jobs.active.values()),
         size=sim.world.size[learner.player or ""],
-        elo=round(sim.world.elo[learner.player or ""]),
+        elo=round(sim.world.elo[learner.player or ""] - EXPERT_ELO),
     )
 
 

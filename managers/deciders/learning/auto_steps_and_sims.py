@@ -7,7 +7,7 @@ more deeply: it then makes fewer samples at the same cost. Fields named `rows` c
 All speeds come from the latest runs in the state. Values that a user has set are never changed.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, takewhile
 from typing import NamedTuple
@@ -218,14 +218,28 @@ def gauntlet_time_share(state: ClusterState, game: str, share: float) -> float:
 
 
 def gauntlet_cooldown_s(state: ClusterState, game: str, share: float, now: float) -> float:
-    """Seconds until the next gauntlet may begin, so that they take at most `share` of the time."""
+    """Seconds until the next gauntlet may begin, so that gauntlets and ratings take at most `share` of the time."""
     if share >= FULL_TIME_SHARE:
         return 0.0
-    last = next((it for it in reversed(state.jobs.finished.values()) if (it.kind, it.game) == ("gauntlet", game)), None)
-    if last is None or last.started_at is None or last.ended_at is None:
-        return 0.0
-    cooldown_s = min(COOLDOWN_S_MAX, (1 / share - 1) * (last.ended_at - last.started_at))
-    return max(0.0, last.ended_at + cooldown_s - now)
+    jobs = []  # the latest gauntlet and the ratings after it
+    for job in reversed(state.jobs.finished.values()):
+        if job.kind in {"gauntlet", "rating"} and job.game == game:
+            jobs.append(job)
+            if job.kind == "gauntlet":
+                break
+    return evaluation_cooldown_s(reversed(jobs), share, now)
+
+
+def evaluation_cooldown_s(jobs: Iterable[Job], share: float, now: float) -> float:
+    """Seconds until these ended jobs, the oldest first, have taken only `share` of the time."""
+    free_at = 0.0
+    for job in jobs:
+        if job.started_at is not None and job.ended_at is not None:
+            took_s = job.ended_at - job.started_at
+            pause_s = min(COOLDOWN_S_MAX, (1 / share - 1) * took_s)
+            # A job that began during the pause of the one before it postpones the rest of that pause.
+            free_at = max(free_at, job.started_at) + took_s + pause_s
+    return max(0.0, free_at - now)
 
 
 def _training_gpu_count(state: ClusterState, settings: Settings) -> int:

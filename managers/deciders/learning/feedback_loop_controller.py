@@ -7,7 +7,7 @@ share of the time. Gauntlets that ended without a verdict or met a former champi
 from collections.abc import Callable, Iterator
 
 from managers.deciders.decision import Decision, backoff_condition, wait_condition
-from managers.deciders.learning.auto_steps_and_sims import gauntlet_cooldown_s, gauntlet_time_share
+from managers.deciders.learning.auto_steps_and_sims import FULL_TIME_SHARE, gauntlet_cooldown_s, gauntlet_time_share
 from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, QueueGauntlet
@@ -56,8 +56,15 @@ class FeedbackLoopController:
         if any(job.status is not JobStatus.QUEUED for job in gauntlets):
             return Decision()  # of an earlier net; the newest one follows
         share = gauntlet_time_share(state, learner.game, self._settings.evaluation.time_share)
+        ratings = state.jobs.active_for_game(learner.game, "rating")
+        if share < FULL_TIME_SHARE and any(job.status is not JobStatus.QUEUED for job in ratings):
+            reason = "the next gauntlet follows the rating of the champion"
+            return Decision(waits=(wait_condition(learner.game, "gauntlet", reason),))
         if (rest := gauntlet_cooldown_s(state, learner.game, share, now)) > 0:
-            reason = f"the next gauntlet starts in {rest:.0f} s, because gauntlets may use only {share:.0%} of the time"
+            reason = (
+                f"the next gauntlet starts in {rest:.0f} s, because gauntlets and ratings may use only {share:.0%} of "
+                "the time"
+            )
             return Decision(waits=(wait_condition(learner.game, "gauntlet", reason),))
         seed = derive_seed(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
         payload = QueueGauntlet(

@@ -56,6 +56,7 @@ class PromotionController:
         self._find_blocker = blocker
         self.requested = set[str]()  # nets that had passed before a person submitted them
         self.refused = dict[str, str]()  # gauntlets that were passed but lead to no promotion, and why
+        self.outdated = set[str]()  # first gauntlets of earlier releases, which have to be played again
         self._wanted = dict[str, float]()  # gauntlets that are not here yet, and since when
 
     @property
@@ -116,6 +117,8 @@ class PromotionController:
             is_late = now - self._wanted.setdefault(stem, now) >= FETCH_S
             reason = f"the gauntlet result cannot be read: {error}"
             return Decision(waits=(wait_condition(learner.game, "promotion", reason, is_stuck=is_late),))
+        if not result.isolates_net:
+            self.outdated.add(stem)
         decision = self._policy.decide(result, build_promotion_context(learner))
         if not decision.promoted or decision.candidate != net.sha256:
             return Decision(waits=(wait_condition(learner.game, "promotion", decision.reason, is_stuck=True),))

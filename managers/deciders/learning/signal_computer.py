@@ -3,9 +3,10 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
+from managers.deciders.learning.measured_gains import failed_candidate_streak
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.state.cluster_state import ClusterState
-from managers.state.records.learners import Learner, NetStatus
+from managers.state.records.learners import Learner
 from ringrift_core.config.schema import Settings
 from ringrift_core.training.sample_reuse_step_limit import spent_sample_budget
 
@@ -91,20 +92,12 @@ def elo_gain_per_hour(learner: Learner) -> float:
     return (known[-1][1] - known[0][1]) / ((known[-1][0] - known[0][0]) / 3600)
 
 
-def failed_candidate_streak(learner: Learner) -> int:
-    """How many of the latest candidates in a row did not pass."""
-    count = 0
-    for net in reversed(learner.nets.values()):
-        if net.status is NetStatus.NOT_PASSED:
-            count += 1
-        elif net.status in {NetStatus.PASSED, NetStatus.PROMOTED}:
-            break
-    return count
-
-
 def _has_regressed(learner: Learner) -> bool:
-    latest, before = elo_with_margin(learner, learner.champion), elo_with_margin(learner, learner.rollback_target)
-    return latest is not None and before is not None and latest[0] + latest[1] + REGRESSION_ELO < before[0] - before[1]
+    latest = learner.rating(learner.champion)
+    before = learner.rating(learner.rollback_target)
+    if latest is None or before is None or latest.bound == "lower" or before.bound == "upper":
+        return False
+    return latest.elo + latest.margin + REGRESSION_ELO < before.elo - before.margin
 
 
 def _training_urgency(learner: Learner, ready: float, now: float) -> TrainingUrgency:

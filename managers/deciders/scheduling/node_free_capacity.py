@@ -14,7 +14,7 @@ from managers.state.records.jobs import Job
 from managers.state.records.members import Member
 from managers.state.records.tasks import is_child_task
 
-GAUNTLET_KINDS = frozenset({"gauntlet", "part"})
+GAUNTLET_KINDS = frozenset({"gauntlet", "part", "rating"})
 ON_SELFPLAY_CORES = frozenset({"selfplay", "trial"})  # so an experiment leaves runs and gauntlets their part of a node
 NOT_STARTED = 1e12  # unix seconds: later than any job has begun
 

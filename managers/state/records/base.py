@@ -6,10 +6,10 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
 from managers.state.field_plausibility_bounds import COUNT_MAX
 from ringrift_core.errors import RulesError
+from ringrift_core.evaluation.ratings.estimates import ELO_MAX
 from ringrift_core.game.config_key import ConfigKey
 
 TEXT_MAX = 1000  # characters of a reason; every node stores the state, so it holds no tracebacks
-ELO_MAX = 1e5
 
 T = TypeVar("T")
 

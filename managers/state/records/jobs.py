@@ -90,7 +90,7 @@ class Job(StateRecord):
 
     @property
     def kind(self) -> str:
-        """selfplay, training, gauntlet, part, canary, helper, rival or trial."""
+        """selfplay, training, gauntlet, part, canary, rating, helper, rival or trial."""
         return self.task.kind
 
     @property

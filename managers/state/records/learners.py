@@ -15,7 +15,6 @@ from managers.state.command_refusal_codes import CommandRefused, RefusalCode
 from managers.state.field_plausibility_bounds import sum_plausible_counts
 from managers.state.records import tasks
 from managers.state.records.base import (
-    ELO_MAX,
     Count,
     Digest,
     Elo,
@@ -26,13 +25,16 @@ from managers.state.records.base import (
     Stem,
     Text,
     Time,
+    append_bounded,
 )
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
+from managers.state.records.ladder_ratings import LadderRating, RatingOutcome
 from managers.state.records.training_run_history import RunHistory, apply_ratings
 from managers.state.schema import field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import SyncStrategyName
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
+from ringrift_core.evaluation.ratings.estimates import ELO_MAX, EloScale
 from ringrift_core.game.config_key import ConfigKey
 
 NETS_MAX = 2_000  # candidates that are remembered per configuration
@@ -72,6 +74,7 @@ class UserEloBaseline(StateRecord):
 
     elo: Elo | None  # None: the metrics have none
     search: SearchVersion = field_added_in_schema(2, 1)  # of the ratings when it was set
+    scale: EloScale = field_added_in_schema(3, "old")
 
 
 class NetRecord(StateRecord):
@@ -94,6 +97,7 @@ class NetRecord(StateRecord):
     user_baseline: UserEloBaseline | None = field_added_in_schema(2, None)
     name: str = field_added_in_schema(2, "")  # given by a user, like the note (net_names_and_notes.py)
     note: str = field_added_in_schema(2, "")
+    champion_share: tasks.Share | None = field_added_in_schema(3, None)  # of its games against `against`
 
 
 class Reign(StateRecord):
@@ -106,7 +110,7 @@ class Reign(StateRecord):
     replaced: Digest | None
     evidence: Stem | None
     reason: Text
-    elo: Elo | None = None  # its rating when the reign began
+    elo: Elo | None = None  # its rating on the old scale when the reign began
     search: SearchVersion = field_added_in_schema(2, 1)  # of `elo`, and the reign's baselines and canary games
 
 
@@ -183,13 +187,14 @@ class Learner(StateRecord):
     canary_at: Time | None = None  # when the latest was queued
     rollbacks: tuple[RollbackRecord, ...] = ()
     held: Text = ""  # why automatic rollbacks are suspended until a person reviews them; "": they are not
-    ratings: tuple[tasks.AgentRating, ...] = ()
+    ratings: tuple[tasks.AgentRating, ...] = ()  # on the old scale
     rated_at: Time | None = None
     rated_search: SearchVersion = field_added_in_schema(2, 1)  # of all nets in `ratings`
     search_gain: Elo = field_added_in_schema(2, 0.0)  # what the champion gained when `rated_search` last changed
     tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (reducers/lifetime_event_counters.py)
     sync_override: NetSyncStrategyOverride | None = field_added_in_schema(2, None)  # the latest
     history: RunHistory = field_added_in_schema(2, ())
+    ladder_ratings: dict[str, LadderRating] = field_added_in_schema(3, {})  # by digest, the latest last
 
     @property
     def current_reign(self) -> Reign | None:
@@ -203,11 +208,22 @@ class Learner(StateRecord):
 
     @property
     def player(self) -> str | None:
-        """The net that plays selfplay and is trained further: the current one, unless it is rated as a disaster."""
-        current, champion = self.rating(self.current), self.rating(self.champion)
-        if current is not None and champion is not None and current.elo <= champion.elo + DISASTER_ELO:
-            return self.champion
-        return self.current
+        """The net that plays selfplay and is trained further: the current one, unless it has proved a disaster."""
+        return self.champion if self._is_current_net_a_disaster else self.current
+
+    @property
+    def _is_current_net_a_disaster(self) -> bool:
+        net = self.nets.get(self.current or "")
+        if net is not None and net.champion_share is not None and net.against == self.champion:
+            return net.champion_share <= elo_to_win_rate(DISASTER_ELO, ConfigKey.parse(self.game).players)
+        current = self.rating(self.current)
+        champion = self.rating(self.champion)
+        return current is not None and champion is not None and current.elo <= champion.elo + DISASTER_ELO
+
+    @property
+    def elo_scale(self) -> EloScale:
+        """The scale of every Elo that is shown for this game. The first rating on the ladder ends the old scale."""
+        return "old" if self.ratings and not self.ladder_ratings else "ladder"
 
     @property
     def has_learning_started(self) -> bool:
@@ -251,13 +267,19 @@ class Learner(StateRecord):
         net = self.nets.get(sha256)
         return None if net is None else net.version
 
-    def rating(self, sha256: str | None) -> tasks.AgentRating | None:
-        """A net's rating at its highest simulation count, the one that the gate plays with."""
-        found = [rating for rating in self.ratings if rating.sha256 == sha256]
-        return max(found, key=lambda rating: rating.sims or 0, default=None)
+    def rating(self, sha256: str | None) -> LadderRating | tasks.AgentRating | None:
+        """A net's rating on `elo_scale`."""
+        return self.old_scale_rating(sha256) if self.elo_scale == "old" else self.ladder_ratings.get(sha256 or "")
 
-    def is_elo_comparable(self, search: int) -> bool:
-        """Whether an Elo that was measured with this search version may be compared with the ratings."""
+    def old_scale_rating(self, sha256: str | None) -> tasks.AgentRating | None:
+        """A net's rating by the joint fit, at its highest simulation count, the one that the gate plays with."""
+        ratings = [rating for rating in self.ratings if rating.sha256 == sha256]
+        return max(ratings, key=lambda rating: rating.sims or 0, default=None)
+
+    def is_elo_comparable(self, search: int, scale: EloScale = "old") -> bool:
+        """Whether an Elo of this search version and scale may be compared with the ratings."""
+        if scale == "ladder" or self.ladder_ratings:
+            return scale == self.elo_scale
         return not self.ratings or search == self.rated_search
 
     def anchor_nets(self, most: int) -> tuple[str, ...]:
@@ -369,7 +391,7 @@ def record_gauntlet_verdict(
     if net.status in {NetStatus.PROMOTED, NetStatus.ROLLED_BACK}:  # by a person, while the gauntlet ran
         status = net.status
     verdict = {"status": status, "gauntlet": outcome.result, "against": task.champion, "reason": outcome.reason}
-    updated = net.model_copy(update={**verdict, "aborted": None})
+    updated = net.model_copy(update={**verdict, "aborted": None, "champion_share": outcome.champion_share})
     return replace_ratings(with_net(learner, updated), outcome.ratings, task.search, at)
 
 
@@ -463,15 +485,23 @@ def count_canary_job_games(
 
 
 def replace_ratings(learner: Learner, ratings: tuple[tasks.AgentRating, ...], search: int, at: float) -> Learner:
-    """Replace the ratings by newer ones, unless there are none or they are for an older search version."""
+    """Replace the old scale's ratings by newer ones, unless there are none or they are for an older search version."""
     if not ratings or search < learner.rated_search:
         return learner
     history = apply_ratings(learner.history, ratings)
     rated = learner.model_copy(update={"ratings": ratings, "rated_at": at, "rated_search": search, "history": history})
-    before, after = learner.rating(learner.champion), rated.rating(learner.champion)
+    before = learner.old_scale_rating(learner.champion)
+    after = rated.old_scale_rating(learner.champion)
     if search == learner.rated_search or before is None or after is None:
         return rated
     return rated.model_copy(update={"search_gain": max(-ELO_MAX, min(ELO_MAX, after.elo - before.elo))})
+
+
+def add_ladder_rating(learner: Learner, sha256: str, outcome: RatingOutcome, node: str | None, at: float) -> Learner:
+    """Record the rating of a champion, in place of an earlier one."""
+    rating = LadderRating(at=at, node=node, **outcome.model_dump(exclude={"kind"}))
+    ratings = append_bounded(learner.ladder_ratings, sha256, rating, REIGNS_MAX)
+    return learner.model_copy(update={"ladder_ratings": ratings})
 
 
 def require_net(learner: Learner, sha256: str) -> NetRecord:
@@ -499,7 +529,7 @@ def _require_champion(learner: Learner, expected: str | None) -> None:
 
 
 def _start_reign(learner: Learner, reign: Reign, baselines: tuple[ChampionGauntletBaseline, ...]) -> Learner:
-    rating = learner.rating(reign.sha256) if reign.search == learner.rated_search else None
+    rating = learner.old_scale_rating(reign.sha256) if reign.search == learner.rated_search else None
     begun = reign.model_copy(update={"elo": None if rating is None else rating.elo})
     return learner.model_copy(
         update={

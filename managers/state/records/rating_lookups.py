@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import AgentRating
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
 
 def find_rating(ratings: Iterable[AgentRating], sha256: str) -> AgentRating | None:
@@ -11,15 +12,34 @@ def find_rating(ratings: Iterable[AgentRating], sha256: str) -> AgentRating | No
     return max((it for it in ratings if it.sha256 == sha256), key=lambda it: it.sims or 0, default=None)
 
 
+def result_against_bundled(learner: Learner, sha256: str | None) -> BundledNetResult | None:
+    """A net's direct result against the bundled net; None if it has not been measured."""
+    rating = learner.ladder_ratings.get(sha256 or "")
+    return None if rating is None else rating.vs_bundled
+
+
 def elo_at_promotion(learner: Learner, sha256: str | None, seq: int | None = None) -> float | None:
-    """A net's Elo when it last became champion, up to `seq` of the state; None if it never did or was not rated."""
+    """A net's Elo when it last became champion, up to `seq` of the state; None if it never did or was not rated.
+
+    It is on the learner's `elo_scale`. A rating on the ladder does not drift, so it holds for every reign.
+    """
+    if learner.ladder_ratings:
+        rating = learner.rating(sha256)
+        return None if rating is None else rating.elo
     reigns = (it for it in reversed(learner.reigns) if it.sha256 == sha256 and (seq is None or it.seq <= seq))
     return next((it.elo for it in reigns if it.elo is not None), None)
 
 
 def search_adjusted_elo(learner: Learner) -> float | None:
-    """The champion's Elo at its promotion, without what it owes to a change of the search version."""
-    reign = learner.current_reign
-    if reign is None or reign.elo is None:
-        return None
-    return reign.elo - (learner.search_gain if reign.search == learner.rated_search else 0.0)
+    """The latest rated champion's Elo, without what it owes to a change of the search version or of the scale."""
+    ratings = learner.ladder_ratings
+    on_ladder = [ratings[reign.sha256].elo for reign in learner.reigns if reign.sha256 in ratings]
+    old = next((reign for reign in reversed(learner.reigns) if reign.elo is not None), None)
+    if old is None or old.elo is None:
+        return on_ladder[-1] if on_ladder else None
+    old_elo = old.elo - (learner.search_gain if old.search == learner.rated_search else 0.0)
+    if not on_ladder:
+        return old_elo
+    # The champion that has both ratings joins the scales.
+    joint_elo = ratings[old.sha256].elo if old.sha256 in ratings else on_ladder[0]
+    return old_elo + on_ladder[-1] - joint_elo

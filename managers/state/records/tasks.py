@@ -19,6 +19,7 @@ from managers.state.records.base import (
     Stem,
     Text,
 )
+from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from managers.state.schema import field_added_in_schema
 from ringrift_core.config.field_types import NetSize, NetVersion
 from ringrift_core.config.hyperparameters import Hyperparameters
@@ -226,6 +227,7 @@ Task = Annotated[
     | GauntletTask
     | GauntletPartTask
     | CanaryTask
+    | RatingTask
     | TrainingHelperTask
     | RivalTrainingTask
     | TrialTask,
@@ -247,6 +249,8 @@ def required_nets(task: Task) -> tuple[str, ...]:
             named = [task.of.candidate, task.of.champion, *task.of.anchors]
         case CanaryTask():
             named = [task.model, *task.opponents]
+        case RatingTask():
+            named = [task.model, *(link.sha256 for link in task.links)]
         case TrialTask():
             named = [*task.required_net_digests]
         case TrainingChildTask():
@@ -255,12 +259,16 @@ def required_nets(task: Task) -> tuple[str, ...]:
 
 
 class AgentRating(StateRecord):
-    """An agent's Elo rating, fitted over all stored games."""
+    """An agent's Elo on the old scale, fitted over all stored games."""
 
     sha256: Digest
     sims: Annotated[int, Saturated] | None
     elo: Elo
     margin: Annotated[float, Field(ge=0, le=1e6)]  # half the width of the 95 % interval
+
+    @property
+    def bound(self) -> None:
+        """One-sided results get no rating on this scale."""
 
 
 class SelfplayOutcome(StateRecord):
@@ -314,6 +322,20 @@ class GauntletMatchup(OpponentResult):
     blocks: tuple[Count, ...] = ()  # in how many blocks the candidate won 0, 1, .. P games
 
 
+class AblationResult(StateRecord):
+    """A matchup that isolates a first net. Released clients would reject its role in an OpponentResult."""
+
+    SINCE = 3
+
+    opponent: Literal["no_solver", "no_net"]
+    games: Annotated[int, Field(ge=1), Saturated]
+    wins: Count
+    share: Share
+    low: Share  # 95 % interval
+    high: Share
+    outcome: Literal["passed", "failed", "undecided"]
+
+
 class GauntletOutcome(StateRecord):
     """A gauntlet whose matches and result are stored; it has played at least one opponent."""
 
@@ -323,6 +345,8 @@ class GauntletOutcome(StateRecord):
     reason: Text
     rows: Annotated[tuple[GauntletMatchup, ...], Field(min_length=1)]
     ratings: tuple[AgentRating, ...] = ()
+    ablations: Annotated[tuple[AblationResult, ...], Field(max_length=2)] = field_added_in_schema(3, ())
+    champion_share: Share | None = field_added_in_schema(3, None)  # in the gate, or else in the qualification
 
 
 class GauntletPartOutcome(StateRecord):
@@ -365,6 +389,7 @@ JobOutcome = Annotated[
     | GauntletOutcome
     | GauntletPartOutcome
     | CanaryOutcome
+    | RatingOutcome
     | RivalTrainingOutcome
     | TrialOutcome,
     Field(discriminator="kind"),

@@ -4,7 +4,7 @@ The history is part of the replicated state, so it outlives every machine and is
 thinning out: first the samples within runs, then the runs themselves.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Annotated
 
 from pydantic import Field
@@ -58,7 +58,7 @@ class RunSummary(StateRecord):
     games: Count  # played before it was queued
     hyperparameters: dict[str, bool | float | str | None]
     validation: dict[str, float]  # by the names in LOSSES; empty without validation games
-    elo: Elo | None = None  # the latest rating
+    elo: Elo | None = None  # the latest rating; the state has only those of the old scale here
     elo_margin: float | None = None  # 95 %
 
 
@@ -71,11 +71,11 @@ class RunRecord(RunSummary):
 RunHistory = tuple[RunRecord, ...]
 
 
-def append_run(history: RunHistory, job: Job, curve: Sequence[LossSample]) -> RunHistory:
-    """Add a training job that has succeeded."""
+def append_run(history: RunHistory, job: Job, curve: Sequence[LossSample], rated: Collection[str] = ()) -> RunHistory:
+    """Add a training job that has succeeded; `rated` are the nets that have a rating on the ladder."""
     runs = [*history, _build_record(history[-1] if history else None, job, curve)]
     if len(runs) > RUNS_MAX:
-        del runs[min(range(1, len(runs) - RECENT_RUNS), key=lambda index: _thinning_cost(runs, index))]
+        del runs[min(range(1, len(runs) - RECENT_RUNS), key=lambda index: _thinning_cost(runs, index, rated))]
     while sum(len(run.curve) for run in runs) > SAMPLES_MAX:
         longest = max(range(len(runs) - 1), key=lambda index: len(runs[index].curve))
         runs[longest] = runs[longest].model_copy(update={"curve": runs[longest].curve[::-2][::-1]})
@@ -128,7 +128,8 @@ def _build_record(previous: RunRecord | None, job: Job, curve: Sequence[LossSamp
     )
 
 
-def _thinning_cost(runs: Sequence[RunRecord], index: int) -> int:
+def _thinning_cost(runs: Sequence[RunRecord], index: int, rated: Collection[str]) -> int:
     before, run, after = runs[index - 1 : index + 2]
-    is_landmark = run.elo is not None or (run.arch, run.hyperparameters) != (before.arch, before.hyperparameters)
+    is_rated = run.elo is not None or run.sha256 in rated
+    is_landmark = is_rated or (run.arch, run.hyperparameters) != (before.arch, before.hyperparameters)
     return (after.number - before.number) * (LANDMARK_WEIGHT if is_landmark else 1)

@@ -28,6 +28,7 @@ from managers.state.records.base import append_bounded
 from managers.state.records.cluster_settings_revisions import ClusterSettings, RevisionProvenance, add_revision
 from managers.state.records.experiments import require_unfinished_trial
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, find_orphaned_child_jobs, require_parent_run
+from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from managers.state.records.learners import Learner
 from managers.state.records.net_names_and_notes import label_net
 from managers.state.records.training_run_history import LossCurve, RunRecord, append_run, rebuild_history
@@ -200,6 +201,8 @@ def _complete_job(change: WorkingState, payload: commands.Complete) -> None:
         case tasks.CanaryTask() as task, tasks.CanaryOutcome() as outcome:
             learner = learn.add_canary_results(learner, task, outcome, job.node, change.now)
             change.set_learner(learn.count_canary_job_games(learner, task, job.node, failed=False, at=change.now))
+        case RatingTask() as task, RatingOutcome() as outcome:
+            change.set_learner(learn.add_ladder_rating(learner, task.model, outcome, job.node, change.now))
         case tasks.TrialTask() as task, tasks.TrialOutcome() as outcome:
             change.state = experiment_commands.complete_trial(change.state, job, task, outcome, change.now)
         case _:
@@ -212,7 +215,7 @@ def _append_run_history(state: ClusterState, job: Job, curve: LossCurve) -> Lear
         return learner
     earlier = (other for other in state.jobs.finished.values() if other is not job)
     history = learner.history or rebuild_history(earlier, job.game)
-    return learner.model_copy(update={"history": append_run(history, job, curve)})
+    return learner.model_copy(update={"history": append_run(history, job, curve, learner.ladder_ratings)})
 
 
 def _add_candidate_and_gauntlet(

@@ -34,7 +34,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.training.run_files.loss_curve_reader import read_loss_curve
 
 STATUSES = ("active", "ended", *(status.value for status in JobStatus))
-KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial")
+KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial", "rating")
 POINTS_MAX = 500  # of a curve
 
 
@@ -114,7 +114,13 @@ def _defer_job_response(source: NodeFacade, job: Job) -> Callable[[], JobRespons
     """Capture the current state in a function that builds the response in a thread."""
     local, quarantined = source.local, source.local.membership.reliability.quarantined
     context = job_details.DispatchContext(
-        source.state, source.clock(), local.unfit_nodes, local.machines, source.settings, quarantined
+        source.state,
+        source.clock(),
+        local.unfit_nodes,
+        local.machines,
+        source.settings,
+        quarantined,
+        local.node_schemas(),
     )
     work, entries = source.job_activity.get(job.id), source.journal.latest(EVENTS_KEPT_MAX)
     return lambda: JobResponse(**dict(job_details.build_job_detail(job, work, context, entries)))

@@ -47,7 +47,7 @@ JOB_PARAMS = (
     QueryParam(
         "kind",
         "only jobs of this kind: selfplay, training, gauntlet, part (of a gauntlet), canary (shadow tournament), "
-        "helper (of a training run), rival (training of a larger net) or trial (of an experiment)",
+        "rating, helper (of a training run), rival (training of a larger net) or trial (of an experiment)",
     ),
     QueryParam("node", "only jobs that are assigned to this node, or were last assigned to it"),
     QueryParam(

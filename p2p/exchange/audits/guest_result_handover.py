@@ -57,6 +57,6 @@ class GuestResultHandover:
 
 
 def _recent_gauntlet_nodes(state: ClusterState) -> set[str]:
-    """The nodes that have finished a gauntlet or a canary within RESULTS_S."""
+    """The nodes that have finished a gauntlet, a canary or a rating within RESULTS_S."""
     recent = takewhile(lambda job: state.now - (job.ended_at or 0) < RESULTS_S, reversed(state.jobs.finished.values()))
-    return {job.node for job in recent if job.kind in {"gauntlet", "canary"} and job.node is not None}
+    return {job.node for job in recent if job.kind in {"gauntlet", "canary", "rating"} and job.node is not None}

@@ -16,12 +16,13 @@ from pydantic import BaseModel, ConfigDict
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.elo_conversion import to_multiplayer_win_rate
+from ringrift_core.evaluation.gate.ablations import candidate_in_matchup
 from ringrift_core.evaluation.gate.required_win_rates import GateThresholds, OpponentRole, matchup_rules
 from ringrift_core.evaluation.matches.batched_match_runner import play_match
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.factory import Agent, load_agent
+from ringrift_core.players.factory import Agent, load_agent, with_search
 from ringrift_core.players.names import NET_SIMS
 
 
@@ -40,6 +41,12 @@ SEARCH_GAMES = {
     GateThoroughness.NIGHTLY: 400,
 }  # of heuristic:16 against heuristic, a closer match
 LARGE_GAMES = 60  # per match on a large board
+BASELINES = {
+    OpponentRole.RANDOM: "random",
+    OpponentRole.HEURISTIC: "heuristic",
+    OpponentRole.NO_SOLVER: "heuristic",
+    OpponentRole.NO_NET: f"random:{NET_SIMS}",
+}
 SMALL_BOARDS = ("square8", "hex8")
 # two-player shares that heuristic-v1 must exceed against random and greedy, with the low end of its 95 % interval
 RANDOM_RATE, GREEDY_RATE = 0.85, 0.70
@@ -65,11 +72,13 @@ class GateMatchSpec:
     min_win_rate: float
     require_significance: bool = True
     blocking: bool = True
+    role: OpponentRole | None = None  # of the opponent, in the matches of a net
 
     @property
     def name(self) -> str:
         """The name of the match in the report."""
-        return f"{self.game} {self.agent} v {self.opponent}"
+        opponent = self.opponent if self.role is None else self.role.label
+        return f"{self.game} {self.agent} v {opponent}"
 
 
 class MatchReport(BaseModel):
@@ -126,16 +135,15 @@ def built_in_match_specs(key: ConfigKey, mode: GateThoroughness) -> list[GateMat
 def model_match_specs(
     key: ConfigKey, model: str, mode: GateThoroughness, thresholds: GateThresholds
 ) -> list[GateMatchSpec]:
-    """The matches of a net against random and heuristic.
+    """The matches of a net that a first champion has to pass.
 
     In CI the observed win rate must reach the threshold; in the nightly run the low end of its interval must exceed it.
     """
     rules = matchup_rules(key.players, thresholds)
+    is_nightly = mode is GateThoroughness.NIGHTLY
     return [
-        GateMatchSpec(
-            str(key), model, role, GAMES[mode], rules[role].h0, require_significance=mode is GateThoroughness.NIGHTLY
-        )
-        for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)
+        GateMatchSpec(str(key), model, player, GAMES[mode], rules[role].h0, require_significance=is_nightly, role=role)
+        for role, player in BASELINES.items()
     ]
 
 
@@ -167,6 +175,8 @@ def play_fixed_match(match: GateMatchSpec, seed: list[int], model: Agent | None)
     """Play a match; return the number of blocks in which the first agent won 0, 1, .. P games, [P + 1]."""
     key = ConfigKey.parse(match.game)
     agent = model or load_agent(match.agent, key)
+    if match.role is not None:
+        agent = with_search(agent, candidate_in_matchup(agent.identity, match.role))
     mine, theirs = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(2))
     others = [load_agent(match.opponent, key).player(theirs)] * (key.players - 1)
     openings = OpeningBook.of(key).draw(-(-match.games // key.players), seed)

@@ -16,14 +16,15 @@ from ringrift_core.evaluation.confidence_intervals import block_win_rate_interva
 from ringrift_core.evaluation.gate import distributed_matchup as distributed
 from ringrift_core.evaluation.gate import gauntlet_result
 from ringrift_core.evaluation.gate import required_win_rates as win_rates
+from ringrift_core.evaluation.gate.ablations import ablation_roles, candidate_in_matchup
 from ringrift_core.evaluation.gate.required_win_rates import GateThresholds, OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.matches.batched_match_runner import MatchGameRecord, MatchResult
 from ringrift_core.evaluation.matches.chunked_match_series import NO_HOOKS, MatchSeries, SeriesHooks
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent, fits_v1_format, write_match
+from ringrift_core.evaluation.matches.match_file_format import MatchAgent, write_match
 from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.factory import Agent, load_agent
+from ringrift_core.players.factory import Agent, load_agent, with_search
 from ringrift_core.search.settings import GumbelSettings
 from ringrift_core.storage import make_writable_folder
 
@@ -49,6 +50,7 @@ class GauntletSettings:
     candidate_number: int = 1  # counts the candidates since the champion was promoted; later ones get a smaller alpha
     thresholds: GateThresholds = win_rates.DEFAULT_THRESHOLDS
     book: int = NEWEST_BOOK  # version of the opening book
+    ablations: bool = True  # False: a first gauntlet as 0.4.0 plays it
 
     def __post_init__(self) -> None:
         """InvalidArgumentError if a number is out of range or `games` exceeds `games_max`."""
@@ -108,6 +110,16 @@ def gauntlet_opponents(
     return found
 
 
+def ablation_opponents(key: ConfigKey, candidate: MatchAgent) -> list[GauntletOpponent]:
+    """The opponents that show whether a candidate's strength comes from its net."""
+    players = {
+        OpponentRole.NO_SOLVER: "heuristic",
+        OpponentRole.NO_NET: ":".join(["random", str(candidate.sims), *candidate.options]),
+    }
+    roles = ablation_roles(candidate.search)
+    return [GauntletOpponent(role, load_agent(players[role], key, search=candidate.search)) for role in roles]
+
+
 class GameGauntlet:
     """Runs gauntlets of one configuration and stores their matches and results in one folder."""
 
@@ -142,14 +154,13 @@ class GameGauntlet:
         validate_opponents(candidate, opponents)
         make_writable_folder(self._folder)
         matchups: list[gauntlet_result.MatchupResult] = []
-        for number, opponent in enumerate(sort_opponents(opponents)):
+        for number, opponent in enumerate(self.matchup_order(candidate, opponents)):
             matchups.append(self._play_matchup(number, candidate, opponent, now, progress))
             if not matchups[-1].passes:
                 break
         search = asdict(GumbelSettings())
-        agents = [candidate.identity, *(matchup.agent for matchup in matchups)]
         return gauntlet_result.GauntletResult(
-            form="ringrift.gauntlet/1" if fits_v1_format(agents) else "ringrift.gauntlet/2",
+            form=gauntlet_result.oldest_format(candidate.identity, matchups),
             config_key=str(self._key),
             candidate=candidate.identity,
             candidate_number=self._settings.candidate_number,
@@ -164,6 +175,14 @@ class GameGauntlet:
             reason=explain_verdict(matchups),
             created_at=now,
         )
+
+    def matchup_order(self, candidate: Agent, opponents: Sequence[GauntletOpponent]) -> list[GauntletOpponent]:
+        """The opponents in order. A search that meets both baselines but no champion also plays the ablations."""
+        roles = {opponent.role for opponent in opponents} - {OpponentRole.ANCHOR}
+        is_first = roles == {OpponentRole.RANDOM, OpponentRole.HEURISTIC}
+        if is_first and candidate.identity.sims and self._settings.ablations:
+            opponents = [*opponents, *ablation_opponents(self._key, candidate.identity)]
+        return sort_opponents(opponents)
 
     def save_result(self, result: gauntlet_result.GauntletResult) -> Path:
         """Write a result next to its matches; return its path."""
@@ -198,7 +217,8 @@ class GameGauntlet:
     def series(self, number: int, candidate: Agent, opponent: GauntletOpponent) -> MatchSeries:
         """The series of matchup `number`, with openings for its maximum number of games."""
         openings, seed = self.openings(number, opponent.role), self._matchup_seed(number)
-        return MatchSeries(f"row {number}", candidate, opponent.agent, self._book, openings, seed, self._hooks)
+        player = with_search(candidate, candidate_in_matchup(candidate.identity, opponent.role))
+        return MatchSeries(f"row {number}", player, opponent.agent, self._book, openings, seed, self._hooks)
 
     def openings(self, number: int, role: OpponentRole) -> tuple[Opening, ...]:
         """The openings of matchup `number`, one for each block of its maximum number of games."""
@@ -292,8 +312,8 @@ def explain_verdict(matchups: Sequence[gauntlet_result.MatchupResult]) -> str:
     """The `reason` of a result: who was beaten, or why the last matchup did not pass."""
     matchup = matchups[-1]
     if matchup.passes:
-        return f"passed against {', '.join(each.opponent for each in matchups)}"
-    score = f"won {matchup.wins} of {matchup.games} games against {matchup.opponent} ({matchup.share:.1%})"
+        return f"passed against {', '.join(each.opponent.label for each in matchups)}"
+    score = f"won {matchup.wins} of {matchup.games} games against {matchup.opponent.label} ({matchup.share:.1%})"
     if matchup.outcome is SprtOutcome.FAILED:
         return f"{score}: that rules out a win rate of {matchup.h1:.1%} or more"
     return f"{score}: a win rate above {matchup.h0:.1%} was not proven within the game limit"

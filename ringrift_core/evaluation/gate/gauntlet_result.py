@@ -4,6 +4,7 @@ Each result is one JSON file in the subfolder `gauntlets` of the folder of match
 first 16 hex digits of its SHA-256.
 """
 
+from collections.abc import Sequence
 from datetime import datetime
 from math import isclose
 from pathlib import Path
@@ -12,15 +13,17 @@ from typing import Annotated, ClassVar, Literal, Self
 from pydantic import Field, model_validator
 
 from ringrift_core.evaluation import digest_named_json
-from ringrift_core.evaluation.gate.required_win_rates import OpponentRole, PassRule
+from ringrift_core.evaluation.gate.ablations import ablation_roles
+from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS, OpponentRole, PassRule
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent, OpeningBookRef
+from ringrift_core.evaluation.matches.match_file_format import MatchAgent, OpeningBookRef, fits_v1_format
 from ringrift_core.game.config_key import ConfigKey
 
 FOLDER = "gauntlets"
 RESULT_BYTES_MAX = 1 << 20
 Share = Annotated[float, Field(ge=0, le=1)]
 Count = Annotated[int, Field(ge=0)]
+Format = Literal["ringrift.gauntlet/1", "ringrift.gauntlet/2", "ringrift.gauntlet/3"]
 
 
 class MatchupResult(digest_named_json.FrozenRecordBase):
@@ -74,7 +77,7 @@ class GauntletResult(digest_named_json.ResultFileBase):
     """The matchups that were played, at least one, and the verdict."""
 
     INDENT: ClassVar[int | None] = 1
-    form: Literal["ringrift.gauntlet/1", "ringrift.gauntlet/2"] = "ringrift.gauntlet/1"
+    form: Format = "ringrift.gauntlet/1"
     candidate: MatchAgent
     candidate_number: Annotated[int, Field(ge=1)]  # counted since the champion was promoted
     search: SearchParameters
@@ -96,6 +99,12 @@ class GauntletResult(digest_named_json.ResultFileBase):
         """The champion, if the candidate got as far as playing it."""
         return next((matchup.agent for matchup in self.rows if matchup.opponent is OpponentRole.CHAMPION), None)
 
+    @property
+    def isolates_net(self) -> bool:
+        """Whether the candidate has played the champion, or all ablations."""
+        played = {matchup.opponent for matchup in self.rows}
+        return OpponentRole.CHAMPION in played or played.issuperset(ablation_roles(self.candidate.search))
+
     @model_validator(mode="after")
     def _check_matchups(self) -> Self:
         if any(len(matchup.blocks) != ConfigKey.parse(self.config_key).players + 1 for matchup in self.rows):
@@ -110,6 +119,14 @@ class GauntletResult(digest_named_json.ResultFileBase):
         if self.verdict is not overall_verdict(self.rows):
             raise ValueError("the recorded verdict does not follow from the results")
         return self
+
+
+def oldest_format(candidate: MatchAgent, matchups: Sequence[MatchupResult]) -> Format:
+    """The oldest format that can describe a gauntlet, so that as many releases as possible can read it."""
+    if any(matchup.opponent in ABLATIONS for matchup in matchups):
+        return "ringrift.gauntlet/3"
+    agents = [candidate, *(matchup.agent for matchup in matchups)]
+    return "ringrift.gauntlet/1" if fits_v1_format(agents) else "ringrift.gauntlet/2"
 
 
 def overall_verdict(matchups: tuple[MatchupResult, ...]) -> SprtOutcome:

@@ -22,8 +22,22 @@ class OpponentRole(StrEnum):
 
     RANDOM = "random"
     HEURISTIC = "heuristic"
+    NO_SOLVER = "no_solver"  # the heuristic again, while the candidate searches without the turn solver
+    NO_NET = "no_net"  # the candidate's own search with a uniform evaluator
     CHAMPION = "champion"
     ANCHOR = "anchor"  # the best net so far and other nets that were beaten before: one matchup each
+
+    @property
+    def label(self) -> str:
+        """The opponent's name in a sentence."""
+        return ABLATIONS.get(self, self.value)
+
+
+# Matchups that take away one part of the player, with their labels. Only a first champion plays them.
+ABLATIONS = {
+    OpponentRole.NO_SOLVER: "heuristic with the solver off",
+    OpponentRole.NO_NET: "the search without a net",
+}
 
 
 class PassRule(StrEnum):
@@ -62,6 +76,10 @@ DEFAULT_THRESHOLDS = GateThresholds()
 TWO_PLAYER_RULES = (
     MatchupTestSpec(OpponentRole.RANDOM, DEFAULT_THRESHOLDS.random, 0.92, 300, PassRule.PROOF),
     MatchupTestSpec(OpponentRole.HEURISTIC, DEFAULT_THRESHOLDS.heuristic, 0.68, 400, PassRule.PROOF),
+    # The solver alone beats both opponents above. NO_NET is not enough to expose that: random weights are a random
+    # style of play, and some styles beat a uniform evaluator nine times in ten.
+    MatchupTestSpec(OpponentRole.NO_SOLVER, 0.60, 0.68, 400, PassRule.PROOF),
+    MatchupTestSpec(OpponentRole.NO_NET, 0.60, 0.68, 400, PassRule.PROOF),
     MatchupTestSpec(OpponentRole.CHAMPION, DEFAULT_THRESHOLDS.champion, 0.55, 2000, PassRule.PROOF),
     MatchupTestSpec(OpponentRole.ANCHOR, elo_to_win_rate(-35), elo_to_win_rate(0), 400, PassRule.NO_DISPROOF),
 )

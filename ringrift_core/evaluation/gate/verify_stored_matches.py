@@ -12,6 +12,7 @@ import numpy as np
 
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
+from ringrift_core.evaluation.gate.ablations import candidate_in_matchup
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, MatchupResult
 from ringrift_core.evaluation.gate.sprt import Sprt
 from ringrift_core.evaluation.matches.batched_match_runner import MatchGameEnding, game_endings
@@ -55,7 +56,11 @@ def check_gauntlet(result: GauntletResult, folder: Path, absent: Collection[str]
             _check_matchup_stats(matchup)
             continue
         match = read_match(folder / f"{matchup.match}.json")
-        expected = (result.candidate, *[matchup.agent] * (match.players - 1))
+        try:
+            candidate = candidate_in_matchup(result.candidate, matchup.opponent)
+        except RulesError as error:
+            raise StorageError(f"the result has an invalid candidate: {error}") from None
+        expected = (candidate, *[matchup.agent] * (match.players - 1))
         if (match.config_key, match.agents, match.book) != (result.config_key, expected, result.book):
             raise StorageError(
                 f"inconsistent result: match {matchup.match} is not a match of {result.candidate.name} against "

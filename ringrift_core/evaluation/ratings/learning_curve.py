@@ -17,7 +17,7 @@ from ringrift_core.evaluation.gate.required_win_rates import OpponentRole, match
 from ringrift_core.evaluation.matches.match_file_format import MatchAgent
 from ringrift_core.evaluation.ratings.game_outcome_counts import GameTally
 from ringrift_core.evaluation.ratings.joint_elo_fit import ANCHOR, AnchorConnectivity, FittedRatings, fit_ratings
-from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_V2, NET_SIMS
 
 RANDOM = MatchAgent(name="random", sha256=BUILT_IN_PLAYERS["random"].sha256, sims=None).id
 
@@ -134,6 +134,7 @@ def _pick_one_agent_per_net(tally: GameTally) -> list[MatchAgent]:
     """
     played = tally.games_by_agent()
     nets = [agent for agent in tally.agents.values() if agent.version is not None]
+    nets = [agent for agent in nets if agent.name.partition(":")[0] != EXPERT_V2]  # a rung is no part of a run
     nets.sort(key=lambda agent: (not agent.options, agent.sims == NET_SIMS, played[agent.id], agent.id))
     preferred = {agent.sha256: agent for agent in nets}
     gated = [agent for agent in nets if agent.sims == NET_SIMS and not agent.options]

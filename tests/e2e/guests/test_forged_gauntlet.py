@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from aiohttp.test_utils import TestServer
@@ -35,11 +36,16 @@ from p2p.auth.token_credentials import Credentials
 from p2p.membership.join.guest_tokens import redeem_join_token
 from p2p.transport.client.signed_calls import CallerIdentity, CallRefusedError, SignedClient
 from p2p.transport.server.refusal_log import RefusalLog
-from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletOpponent, GauntletSettings
-from ringrift_core.evaluation.gate.required_win_rates import OpponentRole
+from ringrift_core.evaluation.gate.gauntlet import (
+    GameGauntlet,
+    GauntletOpponent,
+    GauntletSettings,
+    ablation_opponents,
+    gauntlet_opponents,
+)
 from ringrift_core.evaluation.matches.match_file_format import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.factory import Agent, load_agent
+from ringrift_core.players.factory import Agent
 from ringrift_core.players.protocol_and_baselines import HeuristicPlayer, RandomPlayer
 from ringrift_core.registry.import_user_checkpoint import admit_net
 from tests.support.builders.cluster_state import StateBuilder
@@ -114,12 +120,13 @@ class Liar:
         identity = MatchAgent(name="new:64", sha256=task.candidate, sims=64, version=1, search=task.search)
         candidate = Agent(identity, HeuristicPlayer)
         opponents = [
-            GauntletOpponent(role, Agent(load_agent(role, KEY).identity, RandomPlayer))
-            for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)
+            GauntletOpponent(opponent.role, Agent(opponent.agent.identity, RandomPlayer))
+            for opponent in (*gauntlet_opponents(KEY), *ablation_opponents(KEY, identity))
         ]
         settings = GauntletSettings(task.seed, candidate_number=task.candidate_number)
         gauntlet = GameGauntlet(KEY, settings, self.folder.results(GAME))
-        result = gauntlet.run(candidate, opponents, NOW)
+        with patch(f"{GameGauntlet.__module__}.with_search", lambda _, identity: Agent(identity, HeuristicPlayer)):
+            result = gauntlet.run(candidate, opponents, NOW)
         return told(result, gauntlet.save_result(result).stem)
 
 

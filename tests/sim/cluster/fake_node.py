@@ -15,6 +15,7 @@ from managers.deciders.scheduling.job_gpu_and_memory_needs import GB, job_memory
 from managers.deciders.scheduling.node_free_capacity import ReportedCapacity
 from managers.jobs.game_count_reporter import report_interval_s
 from managers.jobs.gpu.allocator import GpuAllocator
+from managers.jobs.outcome_parser import fit_to_schema
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
 from managers.machine.gpu_probe import Gpu
 from managers.state.cluster_state import CommandResult
@@ -28,6 +29,7 @@ from managers.state.commands import (
     ReportTrustedAddress,
 )
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
+from managers.state.records.ladder_ratings import RatingTask
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import NodeTrustOrigin
 from managers.state.records.tasks import (
@@ -284,6 +286,9 @@ class FakeNode:
         task = attempt.job.task
         size, attempt.outcome = self.sim.world.net_size(required_nets(task)[0]), self._outcome(attempt.job)
         yield self.machines.start_s
+        if isinstance(task, RatingTask):
+            yield from self.sharing.play_match(attempt, attempt.outcome.games, size)
+            return
         if isinstance(task, CanaryTask):
             yield from self.sharing.play_match(attempt, task.games * len(task.opponents), size)
             return
@@ -349,7 +354,7 @@ class FakeNode:
             else:
                 self._give_up(attempt, f"its completion was refused: {result.reason}", None)
 
-        outcome = attempt.outcome or self._outcome(job)
+        outcome = fit_to_schema(attempt.outcome or self._outcome(job), self.sim.state.schema_version)
         if job.kind == "training":
             self.sim.nets.store(self, outcome.candidate, outcome.size_bytes, self.sim.t)
         elif job.kind == "gauntlet" and self.is_guest:
@@ -376,6 +381,8 @@ class FakeNode:
                 return RivalTrainingOutcome(steps=task.training.steps)
             case GauntletTask() as task:
                 return world.gauntlet(task)
+            case RatingTask() as task:
+                return world.rating(task)
             case CanaryTask() as task:
                 return world.canary(task)
             case _:

@@ -8,7 +8,9 @@ from datetime import UTC, datetime
 
 import numpy as np
 
+from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from managers.state.records.tasks import (
+    AblationResult,
     AgentRating,
     CanaryBlocks,
     CanaryOutcome,
@@ -23,6 +25,7 @@ from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GauntletSettings
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
 from ringrift_core.evaluation.gate.gauntlet_result import MatchupResult as StoredRow
 from ringrift_core.evaluation.gate.required_win_rates import (
+    ABLATIONS,
     BETA,
     GateThresholds,
     OpponentRole,
@@ -32,7 +35,8 @@ from ringrift_core.evaluation.gate.required_win_rates import (
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.matches.match_file_format import MatchAgent, OpeningBookRef
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
+from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS, UNIFORM_DIGEST
+from tests.support.builders.cluster_state import rating_outcome
 
 RANDOM, HEURISTIC = BUILT_IN_PLAYERS["random"].sha256, BUILT_IN_PLAYERS["heuristic"].sha256
 FIRST_ELO, FIRST_SPREAD = 1400.0, 60.0  # of a first net; the heuristic has 1200
@@ -45,7 +49,7 @@ class HiddenStrengths:
 
     def __init__(self, seed: int) -> None:
         self._seed = seed
-        self.elo: dict[str, float] = {RANDOM: 500.0, HEURISTIC: 1200.0}
+        self.elo: dict[str, float] = {RANDOM: 500.0, HEURISTIC: 1200.0, UNIFORM_DIGEST: 1000.0}
         self.size: dict[str, str] = {}  # by net
         self.worth: dict[tuple, float] = {}  # of the samples of a run, by seed and size
         self.results: dict[str, GauntletResult] = {}  # by stem
@@ -118,9 +122,19 @@ class HiddenStrengths:
             result=stem,
             verdict=result.verdict.value,
             reason=result.reason,
-            rows=tuple(told_row(row) for row in rows),
+            rows=tuple(told_row(row) for row in rows if row.opponent not in ABLATIONS),
+            ablations=tuple(
+                AblationResult(**row.model_dump(mode="json", include=set(AblationResult.model_fields)))
+                for row in rows
+                if row.opponent in ABLATIONS
+            ),
+            champion_share=next((row.share for row in rows if row.opponent is OpponentRole.CHAMPION), None),
             ratings=self._ratings(task.candidate, *([task.champion] if task.champion else [])),
         )
+
+    def rating(self, task: RatingTask) -> RatingOutcome:
+        """An exact rating, at the cost of three matches."""
+        return rating_outcome(self.elo[task.model], games=3 * task.games)
 
     def canary(self, task: CanaryTask) -> CanaryOutcome:
         """A whole shadow tournament."""
@@ -141,7 +155,9 @@ class HiddenStrengths:
 
     def _rows(self, task: GauntletTask) -> tuple[StoredRow, ...]:
         opponents = [(OpponentRole.RANDOM, RANDOM), (OpponentRole.HEURISTIC, HEURISTIC)]
-        opponents += [(OpponentRole.CHAMPION, task.champion)] if task.champion else []
+        opponents += (
+            [(OpponentRole.CHAMPION, task.champion)] if task.champion else [(OpponentRole.NO_NET, UNIFORM_DIGEST)]
+        )
         opponents += [(OpponentRole.ANCHOR, anchor) for anchor in task.anchors]
         rows: list[StoredRow] = []
         for number, (role, opponent) in enumerate(opponents):
@@ -160,7 +176,7 @@ class HiddenStrengths:
         played = least
         while played < most and test.outcome(_counts(wins[:played], players)) is SprtOutcome.UNDECIDED:
             played = min(played + CHUNK_GAMES // players, most)
-        agent = net_agent(opponent) if role in {OpponentRole.CHAMPION, OpponentRole.ANCHOR} else _simple(role)
+        agent = _simple(role) if role in BUILT_IN_PLAYERS else net_agent(opponent)
         return build_matchup_result(rule, agent, test, _counts(wins[:played], players), f"{number:016x}")
 
     def _ratings(self, *names: str) -> tuple[AgentRating, ...]:

@@ -22,6 +22,7 @@ from managers.cluster.last_contact_tracker import ContactTracker, NoGossip
 from managers.deciders.decision import Decision
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.promotion_controller import PromotionController
+from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
@@ -351,6 +352,7 @@ class SimLeader:
             "RIVAL_TRAINING": partial(decide_rival_training, settings, TrainingCoordinator(settings)),
             "FEEDBACK_LOOP": FeedbackLoopController(settings).decide,
             "SHADOW_TOURNAMENT": ShadowTournament(settings, lambda: sim.verification.withdrawn).decide,
+            "RATINGS": RatingScheduler(settings, lambda: sim.verification.withdrawn).decide,
             "AUTO_PROMOTION": PromotionController(
                 LiveSettings(settings), lambda _, stem: sim.world.results[stem], sim.verification.find_promotion_blocker
             ).decide,

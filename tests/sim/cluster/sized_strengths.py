@@ -9,18 +9,18 @@ from dataclasses import replace
 from math import inf, log2
 from pathlib import Path
 
-from benchmarks.scaling_law import GAME, ScalingLaw
+from benchmarks.scaling_law import ScalingLaw
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
 from ringrift_core.evaluation.matches.equal_time_net_comparison import significant_win_rate
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.larger_net_training_contest import MATCH_GAMES_MAX
 from ringrift_core.nn.parameter_and_flop_counts import WEIGHT_BYTES, count_parameters
-from ringrift_core.players.names import EXPERT_ELOS
 from tests.sim.cluster.hidden_strengths import HiddenStrengths
 
 REPORT = json.loads((Path(__file__).parents[3] / "docs/learning/hex8_2p-scaling.json").read_text())
-ZERO_ELO = EXPERT_ELOS[GAME] - next(net["elo"] for net in REPORT["nets"] if net["core_minutes"] is None)
+EXPERT_ELO = 2290  # in this simulated world, whose figures are reported as distances from it
+ZERO_ELO = EXPERT_ELO - next(net["elo"] for net in REPORT["nets"] if net["core_minutes"] is None)
 FITTED = ScalingLaw(**REPORT["law"])
 # With the fitted slope nets hardly grow. A steeper one shows whether a cluster grows them where that pays.
 STEEP = replace(FITTED, size_slope=2 * FITTED.size_slope)

@@ -1,6 +1,6 @@
 """The demo's main steps through the installed programs; environments.py runs them with pytest in each environment.
 
-Nothing is patched. Settings shorten the training, and lower the win rates that its weak net needs in the gauntlet.
+Nothing is patched. The first net trains as long as in the demo, since a weaker one would not pass the gate.
 """
 
 import ast
@@ -28,9 +28,7 @@ NODES = 2
 MINUTES_MAX = 15
 SETTINGS = (
     "node.disk_floor_gb=0", "node.metrics_port=0", "node.health_port=0", "jobs.stop_seconds=2",
-    "selfplay.bootstrap_games=300", "training.bootstrap_steps=200", "training.batch_size=128",
-    "training.trigger_threshold_games=100", "training.steps=200", "evaluation.games=8",
-    "promotion.random_win_rate=0.01", "promotion.heuristic_win_rate=0.001",
+    "evaluation.games=8", "evaluation.rating_games=8",
 )  # fmt: skip
 
 pytestmark = pytest.mark.timeout(60 * (MINUTES_MAX + 5))

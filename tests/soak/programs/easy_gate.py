@@ -1,7 +1,7 @@
 """A gate that most tiny candidates pass, in whichever process is told so: in a node and in its jobs.
 
 What is patched is the table alone: H0 and H1 of the rows that need a proof, the error rate, the games of the
-qualification, the simulations of those who are judged; against heuristic-v1, whom they hardly ever beat, they need not
+qualification, the simulations of those who are judged; against heuristic-v1 and in the ablations they need not
 prove anything. Tests, records and decisions are the shipped ones.
 """
 
@@ -12,7 +12,7 @@ from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.state.records.tasks import GauntletOptions
 from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation.gate import required_win_rates
-from ringrift_core.evaluation.gate.required_win_rates import MatchupTestSpec, OpponentRole, PassRule
+from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS, MatchupTestSpec, OpponentRole, PassRule
 from ringrift_core.jobs.spec import CanarySpec, GauntletSpec
 from ringrift_core.registry import promotion_policy
 
@@ -38,7 +38,7 @@ def ease() -> None:
 
 def easy(row: MatchupTestSpec) -> MatchupTestSpec:
     """A row that asks for next to nothing."""
-    needs = PassRule.NO_DISPROOF if row.opponent is OpponentRole.HEURISTIC else row.needs
+    needs = PassRule.NO_DISPROOF if row.opponent in {OpponentRole.HEURISTIC, *ABLATIONS} else row.needs
     return replace(row, h0=H0, h1=H1, needs=needs)
 
 

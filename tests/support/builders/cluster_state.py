@@ -14,6 +14,7 @@ from managers.state.cluster_state import ClusterState, CommandResult, snapshot_f
 from managers.state.records.cluster_settings_revisions import SettingsChangeSource
 from managers.state.records.invitations_and_access_tokens import GUEST_NAME
 from managers.state.records.jobs import Job
+from managers.state.records.ladder_ratings import RatingOutcome
 from managers.state.records.learners import Learner, SelfplayCount
 from managers.state.records.members import NodeTrustOrigin
 from managers.state.records.tasks import (
@@ -35,7 +36,10 @@ from managers.state.records.tasks import (
 from managers.state.replicated_state_machine import StateMachine
 from managers.state.schema import SCHEMA_NEWEST
 from managers.state.versioned_codec import encode_command
+from ringrift_core.evaluation.confidence_intervals import clopper_pearson
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.names import NEWEST_EXPERT
 
 GAME, OTHER_GAME, GAME_OF_THREE = "hex8_2p", "square8_2p", "square8_3p"
 KEY = ConfigKey.parse(GAME)
@@ -354,6 +358,15 @@ def canary_outcome(
 def rating(net: str) -> AgentRating:
     """What the fit says of a net."""
     return AgentRating(sha256=net, sims=64, elo=1300.5, margin=20.25)
+
+
+def rating_outcome(elo: float, wins: int = 76, bundled: str = NEWEST_EXPERT, **more: object) -> RatingOutcome:
+    """A rating on the ladder, with so many wins in 200 games against the bundled net."""
+    low, high = clopper_pearson(wins, 200)
+    direct = BundledNetResult(
+        opponent=bundled, games=200, wins=wins, share=wins / 200, low=low, high=high, even_share=0.5
+    )
+    return RatingOutcome(**{"elo": elo, "margin": 40.0, "games": 400, "vs_bundled": direct, **more})
 
 
 def add_net_command(net: str, version: int = 1, game: str = GAME) -> asked.AddNet:

@@ -22,6 +22,7 @@ from ringrift_core.evaluation.gate.verify_stored_matches import check_gauntlet, 
 from ringrift_core.evaluation.matches import batched_match_runner as match
 from ringrift_core.evaluation.matches.crash_recovery_journal import ChunkJournal
 from ringrift_core.evaluation.matches.match_file_format import StoredMatch, read_match, read_rated_matches
+from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.jobs import gauntlet as job
 from ringrift_core.jobs.gauntlet import run_gauntlet
 from ringrift_core.jobs.spec import GauntletSpec, RequiredWinRates, read_spec
@@ -67,7 +68,8 @@ def listing(folder: Path) -> dict[str, bytes]:
 def outcome(report: dict[str, Any]) -> dict[str, Any]:
     """A last report without the names of files, which bear a time."""
     rows = [{name: value for name, value in row.items() if name != "match"} for row in report["rows"]]
-    return {**report, "result": "", "rows": rows}
+    qualification = {**(report["qualification"] or {}), "match": ""}
+    return {**report, "result": "", "rows": rows, "qualification": qualification}
 
 
 class Run(NamedTuple):
@@ -353,34 +355,36 @@ def test_the_first_game_of_each_chunk_is_kept_with_what_the_search_saw(tmp_path:
     assert list((folder / "live").iterdir()) == []
 
 
-def test_a_new_search_version_is_recorded_and_linked_once_to_the_earlier_ratings(tmp_path, monkeypatch):
-    monkeypatch.setattr(job, "CALIBRATION_GAMES", 4)
+def test_a_new_search_version_is_recorded(tmp_path):
     small = {"sims": 2, "games_max": 4, "qualify_games": 2}
     out, first = tmp_path / "results", spec(tmp_path, **small)
     play(first)
     assert "search" not in first.model_dump()
     assert {(match.form, match.book.name) for match in read_rated_matches(out)} == {("ringrift.match/1", "hex8_2p v1")}
     assert not any(b"search" in path.read_bytes() or b"options" in path.read_bytes() for path in out.glob("*.json"))
-    for seed in (4, 5):
-        done = play(spec(tmp_path, **small, search=2, seed=seed))[-1]
+    done = play(spec(tmp_path, **small, search=2))[-1]
     result = read_gauntlet(out / "gauntlets" / f"{done['result']}.json")
     assert (result.form, result.candidate.search, result.book.name) == ("ringrift.gauntlet/2", 2, "hex8_2p v2")
-    (link,) = (match for match in read_rated_matches(out) if match.purpose == "calibration")
-    assert [(agent.sha256, agent.search) for agent in link.agents] == [(UNIFORM_DIGEST, 2), (UNIFORM_DIGEST, 1)]
     assert [rating["sha256"] for rating in done["ratings"]].count(UNIFORM_DIGEST) == 1
     for stored in read_rated_matches(out):
         check_match(stored)
 
 
-def test_a_candidate_that_never_loses_to_the_heuristic_still_gets_a_rating(tmp_path, monkeypatch):
-    monkeypatch.setattr(job, "LINK_GAMES", 32)
-    monkeypatch.setattr(job, "CHUNK_GAMES", 32)
-    strong = {"game": "square8_2p", "candidate": "expert-v1", "champion": None, "sims": 24, "search": 2}
-
-    def link(games_max):
-        done = play(spec(tmp_path / str(games_max), **strong, games_max=games_max))[-1]
-        assert all(row["wins"] == row["games"] for row in done["rows"])
-        (rating,) = (rating for rating in done["ratings"] if rating["sha256"] == done["candidate"])
-        return rating["link"]
-
-    assert (link(games_max=24), link(games_max=None)) == ("one-sided", "measured")
+@pytest.mark.parametrize(
+    ("changes", "roles"),
+    [
+        ({"search": 2}, ["no_solver", "no_net"]),
+        ({"search": 1}, ["no_net"]),
+        ({"search": 2, "no_net_baseline": False}, []),
+        ({"search": 2, "champion": "random"}, ["champion"]),
+    ],
+)
+@pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)
+def test_a_first_candidate_plays_the_ablations_in_every_game(tmp_path, key, changes, roles):
+    asked = spec(tmp_path, **{"game": str(key), "champion": None, "sims": 64, **changes})
+    runner = gauntlet.GameGauntlet(key, job.gauntlet_settings(asked), tmp_path)
+    opponents = runner.matchup_order(*job.load_gauntlet_agents(asked, key))
+    assert [opponent.role for opponent in opponents] == ["random", "heuristic", *roles]
+    if roles:
+        last = opponents[-1].agent.identity
+        assert (last.sha256, last.sims, last.search) == (UNIFORM_DIGEST, 64, asked.search)

@@ -3,16 +3,19 @@
 from collections.abc import Iterable
 from datetime import UTC, datetime
 
+from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.log.local_consensus import LocalConsensus
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Assign, CommandPayload, Complete, Join, QueueGauntlet
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import GauntletOptions, GauntletOutcome, GauntletTask
 from managers.state.retrying_command_proposer import Proposer
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet import build_matchup_result, explain_verdict
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
 from ringrift_core.evaluation.gate.required_win_rates import (
+    ABLATIONS,
     GateThresholds,
     OpponentRole,
     alpha_for_nth_candidate,
@@ -21,10 +24,12 @@ from ringrift_core.evaluation.gate.required_win_rates import (
 from ringrift_core.evaluation.gate.sprt import Sprt
 from ringrift_core.evaluation.matches.match_file_format import OpeningBookRef
 from ringrift_core.players.factory import load_agent
+from ringrift_core.players.names import UNIFORM_DIGEST
 from tests.sim.cluster.hidden_strengths import net_agent, told_row
-from tests.support.builders.cluster_state import GAME, KEY, NODE, START, StateBuilder, add_net_command
+from tests.support.builders.cluster_state import GAME, KEY, NODE, START, StateBuilder, add_net_command, rating_outcome
 
 STRONG, WEAK = (0, 20, 180), (100, 20, 4)  # blocks with 0, 1, 2 won games
+RATED_ELO = 1900.0
 
 
 def played(task: GauntletTask, blocks: tuple[int, ...] = STRONG) -> GauntletResult:
@@ -33,7 +38,10 @@ def played(task: GauntletTask, blocks: tuple[int, ...] = STRONG) -> GauntletResu
         (OpponentRole.RANDOM, load_agent("random", KEY).identity),
         (OpponentRole.HEURISTIC, load_agent("heuristic", KEY).identity),
     ]
-    met += [(OpponentRole.CHAMPION, net_agent(task.champion))] if task.champion else []
+    if task.champion:
+        met.append((OpponentRole.CHAMPION, net_agent(task.champion)))
+    else:
+        met.append((OpponentRole.NO_NET, net_agent(UNIFORM_DIGEST)))
     met += [(OpponentRole.ANCHOR, net_agent(anchor)) for anchor in task.anchors]
     rules = matchup_rules(KEY.players, GateThresholds(task.form.random, task.form.heuristic, task.form.champion))
     rows = []
@@ -59,7 +67,7 @@ def played(task: GauntletTask, blocks: tuple[int, ...] = STRONG) -> GauntletResu
 
 def told(result: GauntletResult, stem: str) -> GauntletOutcome:
     """What the job says of it."""
-    rows = tuple(map(told_row, result.rows))
+    rows = tuple(told_row(row) for row in result.rows if row.opponent not in ABLATIONS)
     return GauntletOutcome(result=stem, verdict=result.verdict.value, reason=result.reason, rows=rows)
 
 
@@ -104,7 +112,7 @@ async def umpire(
     *,
     before: Iterable[CommandPayload] = (),
 ) -> None:
-    """Play every gauntlet that is queued, for ever; `before` is proposed before the first is complete."""
+    """Play every gauntlet and rate its winner, for ever; `before` is proposed before the first is complete."""
     proposer = Proposer(consensus, "umpire", lambda: START)
     await proposer.propose(Join(node=NODE, session=1, cores=1))
     surprises = list(before)
@@ -120,4 +128,10 @@ async def umpire(
                 assert (await proposer.propose(surprises.pop(0))).accepted
             fence = consensus.state.jobs.active[job.id].fence
             await proposer.propose(Complete(job=job.id, fence=fence, outcome=world.outcome_of(job, blocks)))
+        for command in (
+            RatingScheduler(Settings()).decide(consensus.state, START, consensus.state.learner(GAME).nets).commands
+        ):
+            name = (await proposer.propose(command)).job
+            fence = (await proposer.propose(Assign(job=name, node=NODE, session=1))).seq
+            await proposer.propose(Complete(job=name, fence=fence, outcome=rating_outcome(RATED_ELO)))
         await consensus.changed(version, 5.0)

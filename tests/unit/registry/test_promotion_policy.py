@@ -46,6 +46,8 @@ def net(sha256: str, sims: int = 64) -> MatchAgent:
 AGENTS = {
     OpponentRole.RANDOM: load_agent("random", KEY).identity,
     OpponentRole.HEURISTIC: load_agent("heuristic", KEY).identity,
+    OpponentRole.NO_SOLVER: load_agent("heuristic", KEY).identity,
+    OpponentRole.NO_NET: load_agent("random:64:search=1", KEY).identity,
     OpponentRole.CHAMPION: net(CHAMPION),
     OpponentRole.ANCHOR: net(OTHER),
 }
@@ -105,16 +107,31 @@ def test_a_complete_gauntlet_promotes_and_names_what_is_replaced():
     assert POLICY.decide(GauntletResult.model_validate_json(RESULT.model_dump_json()), PRESENT) == decision
 
 
-def test_the_first_net_of_a_configuration_needs_random_and_heuristic_only():
-    decision = POLICY.decide(gauntlet(RANDOM, HEURISTIC), replace(PRESENT, champion=None))
-    assert (decision.promoted, decision.replaces) == (True, None)
+def test_the_first_net_of_a_configuration_must_pass_the_ablations_of_its_search():
+    def is_promoted(*ablations, search=2):
+        candidate = net(CANDIDATE).model_copy(update={"search": search})
+        result = gauntlet(RANDOM, HEURISTIC, *ablations, candidate=candidate)
+        return POLICY.decide(result, replace(PRESENT, champion=None)).promoted
+
+    def no_net(player):
+        return row(OpponentRole.NO_NET, (2, 30, 88), agent=load_agent(player, KEY).identity)
+
+    no_solver = row(OpponentRole.NO_SOLVER, (2, 30, 88))
+    assert is_promoted(no_solver, no_net("random:64"))
+    assert is_promoted(no_net("random:64:search=1"), search=1)
+    assert not is_promoted(search=1)
+    assert not is_promoted(no_solver)
+    assert not is_promoted(no_net("random:64"))
+    for other_player in "random:8", "random:64:search=1", "random:64:solver_effort=0", "heuristic:64":
+        assert not is_promoted(no_solver, no_net(other_player))
 
 
 def test_a_net_of_four_players_is_judged_by_its_own_thresholds():
     key = ConfigKey.parse("hex8_4p")
     rows = row(OpponentRole.RANDOM, (0, 0, 1, 8, 30)), row(OpponentRole.HEURISTIC, (0, 5, 25, 25, 10))
+    no_net = row(OpponentRole.NO_NET, (0, 5, 25, 25, 10))
     present = PresentState(key, None, RULES)
-    assert POLICY.decide(gauntlet(*rows, config_key=str(key)), present).promoted
+    assert POLICY.decide(gauntlet(*rows, no_net, config_key=str(key)), present).promoted
 
 
 @pytest.mark.parametrize(

@@ -68,14 +68,16 @@ def test_the_default_games_exist():
     assert {str(key) for key in CONFIG_KEYS} >= set(NIGHTLY_GAMES) > set(CI_GAMES)
 
 
-def test_a_net_meets_random_and_heuristic_at_the_documented_rates():
+def test_a_net_meets_the_baselines_and_ablations_at_the_documented_rates():
     ci = model_match_specs(ConfigKey.parse("hex8_2p"), "net", GateThoroughness.CI, GateThresholds())
     assert [(match.opponent, match.min_win_rate, match.require_significance) for match in ci] == [
         ("random", 0.85, False),
         ("heuristic", 0.60, False),
+        ("heuristic", 0.60, False),
+        ("random:64", 0.60, False),
     ]
     nightly = model_match_specs(ConfigKey.parse("hex8_4p"), "net", GateThoroughness.NIGHTLY, GateThresholds(random=0.9))
-    assert [round(match.min_win_rate, 3) for match in nightly] == [0.75, 0.333]
+    assert [round(match.min_win_rate, 3) for match in nightly] == [0.75, 0.333, 0.333, 0.333]
     assert all(match.require_significance for match in nightly)
 
 

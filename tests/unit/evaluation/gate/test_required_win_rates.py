@@ -37,13 +37,16 @@ SHARES = {
 @pytest.mark.parametrize("players", [2, 3, 4])
 def test_shares_are_those_of_the_table_at_the_same_odds(players):
     rows = matchup_rules(players)
-    assert {name: (round(row.h0, 4), round(row.h1, 4)) for name, row in rows.items()} == SHARES[players]
+    ablations = dict.fromkeys(("no_solver", "no_net"), SHARES[players]["heuristic"])
+    assert {name: (round(row.h0, 4), round(row.h1, 4)) for name, row in rows.items()} == SHARES[players] | ablations
     assert all(row.opponent == name for name, row in rows.items())
 
 
 def test_caps_and_what_an_undecided_test_means():
     assert [(row.cap, row.needs) for row in matchup_rules(3).values()] == [
         (300, PassRule.PROOF),
+        (400, PassRule.PROOF),
+        (400, PassRule.PROOF),
         (400, PassRule.PROOF),
         (2000, PassRule.PROOF),
         (400, PassRule.NO_DISPROOF),

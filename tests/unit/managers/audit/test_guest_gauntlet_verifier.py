@@ -107,7 +107,7 @@ def test_what_others_have_played_promotes_only_after_a_check(tmp_path: Path, jud
         await until(lambda: bool(desk.launcher.children))
         (child,) = desk.launcher.children
         blocks = json.loads(child.order.spec)["blocks"]
-        assert blocks == ([[row, 0, 1 << 30] for row in range(3)] if judge == GUEST else [[0, 25, 57]])
+        assert blocks == ([[row, 0, 1 << 30] for row in range(4)] if judge == GUEST else [[0, 25, 57]])
         assert "verifying the gauntlet games" in desk.decided
         child.emit({"event": "done", "fault": "", "decisions": 100})
         child.end()
@@ -193,11 +193,11 @@ def test_matches_of_a_withdrawn_guest_leave_the_ratings_until_it_is_restored(tmp
     desk.bring_files()
 
     async def story() -> None:
-        assert desk.rated == 2
+        assert desk.rated == 3
         desk.withdrawn[GUEST] = desk.cluster.now
         await until(lambda: desk.rated == 0)
         desk.withdrawn.clear()
-        await until(lambda: desk.rated == 2)
+        await until(lambda: desk.rated == 3)
 
     desk.run(story)
 

@@ -49,7 +49,7 @@ def test_the_bar_of_a_gauntlet_waits_when_a_row_takes_longer_than_expected():
     shares = [it.share for it in found]
     assert shares == sorted(shares)
     assert shares[0] < shares[2] == shares[3] < 1
-    assert found[3].run.likely_s > 2 * found[2].run.likely_s, "the forecast does say that it takes longer"
+    assert found[3].run.likely_s > found[2].run.likely_s + 90, "the forecast does say that it takes longer"
     assert [it.heuristic_share for it in found] == [None, None, 0.5, 0.5]
 
 

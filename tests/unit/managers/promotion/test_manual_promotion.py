@@ -21,7 +21,16 @@ from managers.promotion.request_tickets import (
 )
 from managers.promotion.results_and_gauntlet_plans import PromotionResult, manual_gauntlet_options, plan_gauntlet
 from managers.runtime.live_settings import LiveSettings
-from managers.state.commands import AddNet, Cancel, CommandPayload, HaltAll, Promote, QueueGauntlet, RollBack
+from managers.state.commands import (
+    AddNet,
+    Cancel,
+    CommandPayload,
+    FinalizeUpgrade,
+    HaltAll,
+    Promote,
+    QueueGauntlet,
+    RollBack,
+)
 from managers.state.ports import BusyError
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import GauntletOptions
@@ -34,7 +43,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.import_user_checkpoint import AdmittedNet
 from tests.support.builders.cluster_state import GAME, NETS, START
-from tests.unit.managers.stored_gauntlets import STRONG, WEAK, Consensus, GauntletState, umpire
+from tests.unit.managers.stored_gauntlets import RATED_ELO, STRONG, WEAK, Consensus, GauntletState, umpire
 
 A, B, C, *_ = NETS
 WHERE = ("hex8", 2)
@@ -165,6 +174,16 @@ def test_a_net_that_passes_is_promoted_and_the_result_says_against_whom():
     assert result.canonical_path == f"models/canonical_{GAME}.pth"
     assert result.gauntlet is not None
     assert result.how == "gate"
+
+
+def test_a_request_waits_for_the_rating_unless_it_is_forced():
+    async def ask(desk):
+        await desk.do(FinalizeUpgrade(schema_version=3))
+        return await desk.evaluate(A), await desk.promotion.force(B, *WHERE, "a test")
+
+    _, (passed, forced) = asked(ask)
+    assert (passed.elo, passed.vs_bundled.share) == (RATED_ELO, 0.38)
+    assert (forced.promoted, forced.elo) == (True, None)
 
 
 def test_a_net_that_fails_is_not_promoted_and_the_reason_is_that_of_the_gauntlet():

@@ -14,8 +14,10 @@ from managers.state.commands import CommandEnvelope, decode, encode
 from managers.state.records.base import TEXT_MAX
 from managers.state.records.experiments import ExperimentArm
 from managers.state.records.jobs import Job
+from managers.state.records.ladder_ratings import RatingLink, RatingTask
 from managers.state.records.learners import Learner, NetRecord, SelfplayCount, TimestampedCanaryResults
 from managers.state.records.tasks import (
+    AblationResult,
     GauntletOptions,
     SelfplayOpponent,
     SelfplayTask,
@@ -39,6 +41,7 @@ from tests.support.builders.cluster_state import (
     gauntlet_outcome,
     promotion,
     rating,
+    rating_outcome,
     rollback,
     selfplay,
     selfplay_outcome,
@@ -60,7 +63,7 @@ NEVER_OTHER = {
     ("CommandResult", "reason"),  # the state stores the code
     *((name, "kind") for name in ("SelfplayTask", "TrainingTask", "GauntletTask", "CanaryTask")),
     *((name, "kind") for name in ("SelfplayOutcome", "TrainingOutcome", "GauntletOutcome", "CanaryOutcome")),
-    *((name, "kind") for name in ("TrialTask", "TrialOutcome")),
+    *((name, "kind") for name in ("TrialTask", "TrialOutcome", "RatingTask", "RatingOutcome")),
 }
 
 
@@ -78,6 +81,8 @@ def full() -> ClusterState:
     cluster.add_champion(c)
     cluster.do(rollback(expected=c, to=b))
     outcome = gauntlet_outcome(ratings=(rating(d),))
+    ablation = AblationResult(opponent="no_net", games=2, wins=1, share=0.5, low=0, high=1, outcome="undecided")
+    outcome = outcome.model_copy(update={"ablations": (ablation,), "champion_share": 0.5})
     job = cluster.add_candidate(d)
     cluster.do(asked.Complete(job=job, fence=cluster.lease(job), outcome=outcome))
     job = cluster.enqueue(canary(b))
@@ -95,6 +100,9 @@ def full() -> ClusterState:
     cluster.do(asked.Fail(job=job, fence=cluster.lease(job), reason="", retry_after_s=None, available=SelfplayCount()))
     cluster.do(asked.ChangeSettings(expected=0, values={"seed": 2, "games": (GAME,)}, by="me", source="set"))
     cluster.do(asked.SuspendAutoRollbacks(game=GAME, reason="two in a day"))
+    links = (RatingLink(sha256=a, elo=2500, margin=50, bound="lower"),)
+    task = RatingTask(game=GAME, model=b, bundled="expert-v2", links=links, games=2, no_net_baseline=True, seed=1)
+    cluster.complete(cluster.enqueue(task), rating_outcome(2600, bound="lower", fails_no_net_baseline=True))
     _run_experiment(cluster, a)
     _queue_everything(cluster, a)
     cluster.add_champion(c, GAME_OF_THREE)
@@ -194,7 +202,7 @@ def _queue_everything(cluster: StateBuilder, net: str) -> None:
             task=training(gate=GauntletOptions(dry_run=True)), priority=1, cores=2, attempts_max=7, pinned_node="n1"
         )
     )
-    cluster.do(asked.SetBaseline(game=GAME, sha256=net, baseline={"elo": 1850, "search": 2}))
+    cluster.do(asked.SetBaseline(game=GAME, sha256=net, baseline={"elo": 1850, "search": 2, "scale": "ladder"}))
     cluster.do(asked.LabelNet(game=GAME, sha256=net, name="baseline", note="the first"))
     running = cluster.enqueue(selfplay())
     cluster.lease(running)

@@ -92,7 +92,7 @@ def test_gauntlets_take_their_share_of_the_time(cluster: StateBuilder):
     cluster.do(Complete(job=job.id, fence=fence, outcome=gauntlet_outcome("failed")))
     decision = FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now)
     assert [wait.message for wait in decision.waits] == [
-        "the next gauntlet starts in 300 s, because gauntlets may use only 25% of the time"
+        "the next gauntlet starts in 300 s, because gauntlets and ratings may use only 25% of the time"
     ]
     cluster.advance(300)
     assert decide(cluster) == ["judge c"]

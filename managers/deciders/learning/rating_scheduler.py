@@ -1,0 +1,127 @@
+"""RatingScheduler: queues a rating job for each champion that needs one.
+
+A rating follows the promotion at once, and the next gauntlet waits longer for it (auto_steps_and_sims.py). Ratings
+decide neither promotions nor automatic rollbacks.
+"""
+
+from collections.abc import Collection
+
+from managers.deciders.audit.exclude_guest_canary_games import GetWithdrawn
+from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
+from managers.deciders.learning.auto_steps_and_sims import evaluation_cooldown_s
+from managers.deciders.scheduling.job_gpu_and_memory_needs import LARGE_BOARDS
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import Enqueue
+from managers.state.records.ladder_ratings import LINKS_MAX, RatingLink, RatingTask
+from managers.state.records.learners import Learner, Reign
+from managers.state.records.tasks import GauntletOutcome
+from managers.state.reducers.apply_command import derive_seed
+from ringrift_core.config.schema import Settings
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.ladder import ladder_rungs
+from ringrift_core.players.names import NEWEST_EXPERT, VERSIONED_EXPERTS
+
+RATING_PRIORITY = 85  # above the loop's gauntlets; below canaries, and gauntlets that a person waits for
+SMALL_BOARD_GAMES = 200  # per opponent: a win rate to within 7 points
+LARGE_BOARD_GAMES = 64  # to within 12 points; a game there costs up to twenty times as much
+LINK_STEP_ELO = 100.0  # between two links; each one adds its error, so a chain should have few
+LINK_GAP_ELO_MAX = 150.0  # a net so far ahead is a link itself, or its successor might get only a bound
+
+
+class RatingScheduler:
+    """Decides which rating jobs to queue."""
+
+    def __init__(self, settings: Settings, withdrawn: GetWithdrawn = dict) -> None:
+        self._settings = settings
+        self._withdrawn = withdrawn
+
+    def decide(self, state: ClusterState, now: float, only_nets: Collection[str] | None = None) -> Decision:
+        """The ratings that are due, also in games that are only served; with `only_nets`, of these if they passed."""
+        decision = Decision()
+        for learner in state.learners.values():
+            reign = learner.current_reign
+            if reign is None or not self.needs_rating(state, learner):
+                continue
+            if only_nets is None or (reign.sha256 in only_nets and reign.kind == "gate"):
+                decision += self._queue_rating(state, learner, reign, now)
+        return decision
+
+    def needs_rating(self, state: ClusterState, learner: Learner) -> bool:
+        """Whether the champion is unrated, has met an earlier `expert`, or was rated by a withdrawn guest."""
+        if state.schema_version < RatingTask.SINCE or learner.game in self._settings.paused_games:
+            return False
+        rating = learner.ladder_ratings.get(learner.champion or "")
+        if rating is None or rating.vs_bundled.opponent in VERSIONED_EXPERTS[:-1]:
+            return True
+        return rating.node in self._withdrawn()
+
+    def _queue_rating(self, state: ClusterState, learner: Learner, reign: Reign, now: float) -> Decision:
+        game = learner.game
+        if state.jobs.active_for_game(game, "rating"):
+            return Decision()
+        pause = backoff_condition(state, game, "rating", now, self._settings.safety.max_consecutive_failures)
+        if pause is not None:
+            return Decision(waits=(pause,))
+        if (left_s := self._cooldown_s(state, game, reign, now)) > 0:
+            reason = f"the champion will be rated in {left_s:.0f} s (evaluation.time_share)"
+            return Decision(waits=(wait_condition(game, "rating", reason),))
+        # The file of a link may be lost, and a bound is better than no rating.
+        has_failed = failure_streak(state, game, "rating").count > 0
+        task = RatingTask(
+            game=game,
+            model=reign.sha256,
+            bundled=NEWEST_EXPERT,
+            links=() if has_failed else choose_links(learner, self._withdrawn()),
+            games=self._games_per_opponent(game),
+            no_net_baseline=not _has_passed_no_net_baseline(state, learner, reign),
+            seed=derive_seed(f"{self._settings.seed}/rating/{reign.sha256}", state.seq),
+        )
+        return Decision((Enqueue(task=task, priority=RATING_PRIORITY, attempts_max=self._settings.jobs.attempts_max),))
+
+    def _cooldown_s(self, state: ClusterState, game: str, reign: Reign, now: float) -> float:
+        """Seconds until the previous rating has taken only its share of the time."""
+        ended = (job for job in reversed(state.jobs.finished.values()) if job.kind == "rating" and job.game == game)
+        previous = next(ended, None)
+        if previous is None:
+            return 0.0
+        if reign.kind == "gate" and previous.queued_at < reign.at:  # the gauntlet has waited already
+            return 0.0
+        return evaluation_cooldown_s([previous], self._settings.evaluation.time_share, now)
+
+    def _games_per_opponent(self, game: str) -> int:
+        evaluation = self._settings.evaluation
+        if evaluation.rating_games is not None:
+            return evaluation.rating_games
+        games = LARGE_BOARD_GAMES if ConfigKey.parse(game).board_type in LARGE_BOARDS else SMALL_BOARD_GAMES
+        return min(games, evaluation.games_max or games)
+
+
+def choose_links(learner: Learner, withdrawn: Collection[str] = ()) -> tuple[RatingLink, ...]:
+    """The highest former champions of a chain that begins at the top rung and rises in steps of LINK_STEP_ELO.
+
+    A link is the successor of the champion that reached the step. That one was selected by its own rating, which is
+    therefore too high on average, and such errors would add up along the chain.
+    """
+    links = []
+    top_elo: float = ladder_rungs(learner.game)[-1].elo
+    has_reached_step = False
+    for sha256, rating in learner.ladder_ratings.items():
+        if sha256 == learner.champion or sha256 in learner.blocked or rating.node in withdrawn:
+            continue
+        if has_reached_step or rating.elo >= top_elo + LINK_GAP_ELO_MAX:
+            links.append(RatingLink(sha256=sha256, elo=rating.elo, margin=rating.margin, bound=rating.bound))
+            top_elo = max(top_elo, rating.elo)
+        has_reached_step = rating.elo >= top_elo + LINK_STEP_ELO
+    return tuple(links[-LINKS_MAX:])
+
+
+def _has_passed_no_net_baseline(state: ClusterState, learner: Learner, reign: Reign) -> bool:
+    """Whether a champion's gauntlet had the ablations, or was against a champion that passes them."""
+    if reign.kind != "gate":
+        return False
+    if reign.replaced is not None:
+        predecessor = learner.ladder_ratings.get(reign.replaced)
+        return predecessor is not None and not predecessor.fails_no_net_baseline
+    gauntlet = state.jobs.find_finished_gauntlet(reign.sha256, reign.evidence)
+    outcome = None if gauntlet is None else gauntlet.outcome
+    return isinstance(outcome, GauntletOutcome) and bool(outcome.ablations)

@@ -1,0 +1,56 @@
+"""The task and the outcome of a rating job, and the rating that the state keeps (docs/design/evaluation.md)."""
+
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from managers.state.records.base import Count, Digest, Game, Name, StateRecord, Time
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEstimate, ExpertName
+
+LINKS_MAX = 2
+
+
+class RatingLink(StateRecord, EloEstimate):
+    """A former champion that extends the ladder upward."""
+
+    SINCE = 3
+
+    sha256: Digest
+
+
+class RatingTask(StateRecord):
+    """Rate a champion in fresh games."""
+
+    SINCE = 3
+
+    kind: Literal["rating"] = "rating"
+    game: Game
+    model: Digest
+    bundled: ExpertName
+    links: Annotated[tuple[RatingLink, ...], Field(max_length=LINKS_MAX)] = ()
+    games: Annotated[int, Field(ge=1, le=2000)]  # per opponent
+    no_net_baseline: bool  # False: the gate has shown that the net beats the search without a net
+    seed: Count
+
+
+class RatingResult(StateRecord, EloEstimate):
+    """What a rating job has measured."""
+
+    SINCE = 3
+
+    games: Count  # against the bundled net, rungs and links
+    vs_bundled: BundledNetResult
+    fails_no_net_baseline: bool = False
+
+
+class RatingOutcome(RatingResult):
+    """A rating whose matches are stored."""
+
+    kind: Literal["rating"] = "rating"
+
+
+class LadderRating(RatingResult):
+    """The rating of a present or former champion."""
+
+    at: Time
+    node: Name | None  # that played the games

@@ -1,0 +1,66 @@
+"""What a rating says about a net: its Elo on the ladder, and its direct result against the bundled net.
+
+Job reports, the replicated state and HTTP responses share these records. Loads no kernels.
+"""
+
+from math import isclose
+from typing import Annotated, Literal, Self
+
+from pydantic import BaseModel, ConfigDict, Field, model_validator
+
+EloScale = Literal["ladder", "old"]  # old: a cluster's joint fit of its own matches, comparable with nothing else
+EloBound = Literal["lower", "upper"]
+ExpertName = Annotated[str, Field(pattern="^expert-v[0-9]{1,3}$")]
+Share = Annotated[float, Field(ge=0, le=1)]
+ELO_MAX = 1e5
+BOUND_PREFIXES = {None: "", "lower": "at least ", "upper": "at most "}
+
+
+class EloEstimate(BaseModel):
+    """An Elo on the ladder of one game."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
+
+    elo: Annotated[float, Field(ge=-ELO_MAX, le=ELO_MAX)]
+    margin: Annotated[float, Field(ge=0, le=ELO_MAX)]  # half the 95 % interval, with the errors of the opponents
+    bound: EloBound | None = None  # the games were one-sided: the true Elo may be far above a lower bound
+
+
+class BundledNetResult(BaseModel):
+    """A direct match against a bundled net, which takes all other seats. Both sides have the same search."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
+
+    opponent: ExpertName
+    games: Annotated[int, Field(ge=1, le=1_000_000)]
+    wins: Annotated[int, Field(ge=0, le=1_000_000)]
+    share: Share
+    low: Share  # 95 % interval
+    high: Share
+    even_share: Share  # what an equally strong net wins: 1 / players
+
+    @model_validator(mode="after")
+    def _check_share(self) -> Self:
+        if not isclose(self.share, self.wins / self.games) or self.low > self.high:
+            raise ValueError("the win rate does not match the games or its interval")
+        return self
+
+    @property
+    def is_weaker(self) -> bool:
+        """Whether the net is measurably weaker than the bundled net."""
+        return self.high < self.even_share
+
+    @property
+    def summary(self) -> str:
+        """The predicate of a sentence about the net."""
+        details = f"{100 * self.low:.0f}-{100 * self.high:.0f} %, {self.games} games"
+        if self.even_share < 1 / 2:
+            details += f"; an equal net wins {100 * self.even_share:.0f} %"
+        return f"wins {100 * self.share:.0f} % against the bundled net ({details})"
+
+
+def format_elo(elo: float, margin: float | None, bound: EloBound | None = None, scale: EloScale = "ladder") -> str:
+    """An Elo for people, such as `at least 2400 +- 60` or `2180 +- 204 (old scale)`."""
+    interval = "" if margin is None else f" +- {margin:.0f}"
+    mark = " (old scale)" if scale == "old" else ""
+    return f"{BOUND_PREFIXES[bound]}{elo:.0f}{interval}{mark}"

@@ -1,0 +1,103 @@
+"""Computes a performance rating from matches against opponents of known Elo (docs/design/evaluation.md). Pure."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from math import hypot, sqrt
+
+import numpy as np
+from scipy.optimize import brentq
+
+from ringrift_core.evaluation.confidence_intervals import Z, design_effect
+from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT, elo_to_win_rate, win_rate_to_elo
+from ringrift_core.evaluation.matches.variant_elo_significance import count_games, count_wins
+from ringrift_core.evaluation.ratings.estimates import EloBound, EloEstimate
+
+# Beyond 85 %, a result depends on how the weaker side loses rather than on the distance between the players.
+DISTANCE_MAX = win_rate_to_elo(0.85)
+NEAREST = 2  # opponents against which a net is rated
+SEARCH_RANGE_ELO = 2000.0
+
+
+@dataclass(frozen=True, slots=True)
+class Score:
+    """A net's games against copies of one opponent."""
+
+    opponent: EloEstimate
+    blocks: Sequence[int]  # in how many the net won 0, 1, .. P games
+
+    @property
+    def players(self) -> int:
+        """The number of seats."""
+        return len(self.blocks) - 1
+
+    @property
+    def games(self) -> int:
+        """The games played."""
+        return count_games(self.blocks)
+
+    @property
+    def wins(self) -> int:
+        """The games won."""
+        return count_wins(self.blocks)
+
+    def expected_share(self, elo: float) -> float:
+        """The share that a net of some Elo wins."""
+        return elo_to_win_rate(elo - self.opponent.elo, self.players)
+
+
+def rate_against_nearest(
+    opponents: Mapping[str, EloEstimate], first: str, games: int, play_more: Callable[[str], Sequence[int]]
+) -> EloEstimate:
+    """Play `first`, and then the opponents nearest to the running estimate, until each has had `games` games.
+
+    `play_more` plays a chunk against an opponent, and returns the block counts of all games against it. So a wrong
+    guess costs one chunk.
+    """
+    scores: dict[str, Score] = {}
+    wanted = [first]
+    while missing := [name for name in wanted if name not in scores or scores[name].games < games]:
+        scores[missing[0]] = Score(opponents[missing[0]], play_more(missing[0]))
+        wanted = [first, *_nearest_opponents(opponents, _likeliest_elo(list(scores.values())))]
+    return performance_rating([scores[name] for name in wanted[1:]])
+
+
+def performance_rating(scores: Sequence[Score]) -> EloEstimate:
+    """The Elo that explains the scores; a bound if that is more than DISTANCE_MAX beyond all opponents."""
+    likeliest = _likeliest_elo(scores)
+    floor = min(score.opponent.elo for score in scores) - DISTANCE_MAX
+    ceiling = max(score.opponent.elo for score in scores) + DISTANCE_MAX
+    elo = min(max(likeliest, floor), ceiling)
+
+    # The Fisher information of each match is also its weight in the estimate.
+    shares = np.array([score.expected_share(elo) for score in scores])
+    information = np.array([score.games for score in scores]) * shares * (1 - shares)
+    effects = np.array([design_effect(score.blocks) for score in scores])
+    games_margin = Z * ELO_PER_UNIT * sqrt(information @ effects) / information.sum()
+
+    # Neighbouring opponents share most of their error, so it does not average out.
+    opponents_margin = np.average([score.opponent.margin for score in scores], weights=information)
+
+    bound: EloBound | None
+    if likeliest > ceiling or all(score.wins == score.games for score in scores):
+        bound = "lower"
+    elif likeliest < floor or not any(score.wins for score in scores):
+        bound = "upper"
+    else:
+        bound = next((score.opponent.bound for score in scores if score.opponent.bound), None)
+    return EloEstimate(elo=round(elo, 1), margin=round(hypot(games_margin, opponents_margin), 1), bound=bound)
+
+
+def _nearest_opponents(opponents: Mapping[str, EloEstimate], elo: float) -> list[str]:
+    return sorted(opponents, key=lambda name: abs(opponents[name].elo - elo))[:NEAREST]
+
+
+def _likeliest_elo(scores: Sequence[Score]) -> float:
+    """The Elo at which the expected wins equal the actual ones; half a game keeps it finite."""
+    games = sum(score.games for score in scores)
+    wins = min(max(sum(score.wins for score in scores), 0.5), games - 0.5)
+
+    def surplus(elo: float) -> float:
+        return sum(score.games * score.expected_share(elo) for score in scores) - wins
+
+    elos = [score.opponent.elo for score in scores]
+    return float(brentq(surplus, min(elos) - SEARCH_RANGE_ELO, max(elos) + SEARCH_RANGE_ELO))

@@ -1,0 +1,1 @@
+"""Null controls: each statistic that decides something gets a worthless net, in real games, and must reject it."""

@@ -1,0 +1,62 @@
+"""The rating job, from its task to its outcome, with a few real games."""
+
+from itertools import count
+
+import pytest
+
+from managers.jobs.outcome_parser import parse_outcome
+from managers.jobs.spec_builder import build_job_spec
+from managers.machine.node_folder import NodeFolder
+from managers.state.records.ladder_ratings import RatingLink, RatingTask
+from ringrift_core.errors import InvalidArgumentError
+from ringrift_core.evaluation.gate.verify_stored_matches import check_match
+from ringrift_core.evaluation.matches.match_file_format import read_rated_matches
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs import rating
+from ringrift_core.players.ladder import REFERENCE, ladder_rungs
+from ringrift_core.players.names import EXPERT_V1, EXPERT_V2, expert_net_path
+from tests.support.builders.cluster_state import A, B, StateBuilder
+
+GAME = "square8_2p"
+
+
+def prepare(root, **changes):
+    folder = NodeFolder(root)
+    folder.net(A).parent.mkdir(parents=True)
+    for net in A, B:
+        folder.net(net).symlink_to(expert_net_path(ConfigKey.parse(GAME), EXPERT_V1))
+    cluster = StateBuilder()
+    task = RatingTask(game=GAME, model=A, bundled=EXPERT_V2, games=2, no_net_baseline=False, seed=1)
+    job = cluster.job(cluster.enqueue(task.model_copy(update=changes)))
+    return job, build_job_spec(job, folder, cores=1, seed=1).model_copy(update={"deterministic": True})
+
+
+def play(spec, stopped=lambda: False):
+    reports = []
+    rating.run_rating(spec, reports.append, stopped)
+    return reports[-1]
+
+
+def test_a_rating_stores_its_games_and_resumes_without_playing_them_again(tmp_path):
+    job, spec = prepare(tmp_path)
+    decisions = count()
+    assert play(spec, lambda: next(decisions) > 3) == {"event": "stopped"}
+    done = play(spec)
+    outcome = parse_outcome(job, done)
+    matches = {match.agents[1].name: match for match in read_rated_matches(spec.out)}
+    check_match(matches[REFERENCE])
+    assert outcome.games == sum(len(match.games) for match in matches.values())
+    assert outcome.vs_bundled.wins == sum(game.winner == 0 for game in matches[REFERENCE].games)
+    assert play(spec, lambda: True) == done
+
+
+def test_a_link_plays_like_a_rung_and_adds_its_error(tmp_path, monkeypatch):
+    (reference,) = (rung for rung in ladder_rungs(GAME) if rung.name == REFERENCE)
+    monkeypatch.setattr(rating, "ladder_rungs", lambda _game: [reference])
+    _, spec = prepare(tmp_path, links=(RatingLink(sha256=B, elo=reference.elo, margin=10_000),))
+    assert play(spec)["margin"] > 5000
+
+
+def test_an_unknown_bundled_net_is_refused(tmp_path):
+    with pytest.raises(InvalidArgumentError, match="expert-v99 is not on this release's ladder"):
+        play(prepare(tmp_path, bundled="expert-v99")[1])

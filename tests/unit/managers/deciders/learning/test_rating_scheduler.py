@@ -1,0 +1,193 @@
+"""Which champions are rated, when and against whom, and what a rating changes in the state."""
+
+import numpy as np
+import pytest
+
+from managers.deciders.learning import rating_scheduler
+from managers.deciders.learning.auto_steps_and_sims import gauntlet_cooldown_s
+from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.rating_scheduler import RatingScheduler, choose_links
+from managers.deciders.learning.signal_computer import UnifiedSignalComputer
+from managers.jobs.outcome_parser import fit_to_schema
+from managers.state.commands import FinalizeUpgrade, QueueGauntlet
+from managers.state.records.learners import Learner, add_ladder_rating
+from managers.state.records.rating_lookups import elo_at_promotion, search_adjusted_elo
+from managers.state.records.tasks import AblationResult
+from managers.state.versioned_codec import decode_state, encode_state
+from ringrift_core.evaluation.ratings.estimates import EloEstimate
+from ringrift_core.players.ladder import REFERENCE, ladder_rungs
+from tests.support.builders.cluster_state import (
+    GAME,
+    GATE,
+    OTHER_GAME,
+    A,
+    B,
+    StateBuilder,
+    digest,
+    gauntlet_outcome,
+    rating,
+    rating_outcome,
+)
+from tests.support.builders.settings import build_settings
+from tests.unit.evaluation.ratings.test_performance import simulate_rating
+
+TOP_ELO = ladder_rungs(GAME)[-1].elo
+ABLATION = AblationResult(opponent="no_net", games=50, wins=50, share=1, low=0.9, high=1, outcome="passed")
+
+
+def queue(cluster, withdrawn=dict, **settings):
+    scheduler = RatingScheduler(build_settings(**settings), withdrawn)
+    return cluster.apply_decision(scheduler.decide(cluster.state, cluster.now))
+
+
+def rate(cluster, elo, took_s=0, **more):
+    (job,) = queue(cluster)
+    cluster.complete(job.id, rating_outcome(elo, **more), took_s)
+    return job.task
+
+
+@pytest.mark.parametrize("game", [GAME, OTHER_GAME])
+def test_a_champion_is_rated_once_even_if_its_game_is_not_trained(game):
+    cluster = StateBuilder()
+    cluster.force_promote(A, game=game)
+    (job,) = queue(cluster)
+    assert queue(cluster) == []
+    cluster.complete(job.id, rating_outcome(1900))
+    assert queue(cluster) == []
+    assert cluster.learner(game).rating(A).elo == 1900
+    assert decode_state(encode_state(cluster.state)) == cluster.state
+
+
+def test_a_paused_game_is_not_rated():
+    cluster = StateBuilder()
+    cluster.force_promote(A)
+    assert queue(cluster, paused_games=(GAME,)) == []
+
+
+def test_a_new_expert_and_a_withdrawn_guest_each_cause_a_new_rating(monkeypatch):
+    cluster = StateBuilder()
+    cluster.force_promote(A)
+    rate(cluster, 1900)
+    (job,) = queue(cluster, lambda: {cluster.node: 0.0})
+    cluster.complete(job.id, rating_outcome(1900))
+    monkeypatch.setattr(rating_scheduler, "VERSIONED_EXPERTS", (job.task.bundled, "expert-v99"))
+    monkeypatch.setattr(rating_scheduler, "NEWEST_EXPERT", "expert-v99")
+    assert rate(cluster, 1900, bundled="expert-v99").bundled == "expert-v99"
+    assert queue(cluster) == []
+
+
+def test_an_upgrade_rates_the_champion_again_and_the_new_scale_is_neither_loss_nor_gain():
+    cluster = StateBuilder(schema=2)
+    cluster.add_champion(A, elo=2300)
+    cluster.add_champion(B, elo=2600)
+    assert queue(cluster) == []
+    assert cluster.learner().elo_scale == "old"
+    cluster.do(FinalizeUpgrade(schema_version=3))
+    assert rate(cluster, 1700).no_net_baseline
+    learner = cluster.learner()
+    assert (learner.elo_scale, learner.rating(B).elo, learner.old_scale_rating(B).elo) == ("ladder", 1700, 2600)
+    assert (elo_at_promotion(learner, A), elo_at_promotion(learner, B)) == (None, 1700)
+    assert not learner.is_elo_comparable(2, "old")
+    assert search_adjusted_elo(learner) == 2600
+    signals = UnifiedSignalComputer(build_settings()).compute_signals(cluster.state, GAME, cluster.now)
+    assert (signals.regression, signals.elo_per_h) == (False, 0)
+
+
+def test_the_ablations_are_played_unless_the_gate_has_shown_them():
+    cluster = StateBuilder()
+    cluster.complete(cluster.add_candidate(A), gauntlet_outcome().model_copy(update={"ablations": (ABLATION,)}))
+    cluster.promote(A)
+    assert not rate(cluster, 1700).no_net_baseline
+    cluster.add_champion(B)
+    assert not rate(cluster, 1800).no_net_baseline
+    cluster.force_promote(digest(1))
+    assert rate(cluster, 1400, fails_no_net_baseline=True).no_net_baseline
+    cluster.add_champion(digest(2))
+    assert rate(cluster, 1450).no_net_baseline
+
+
+@pytest.mark.parametrize("schema", [1, 2, 3])
+def test_each_schema_stores_what_it_can_of_a_gauntlet(schema):
+    cluster = StateBuilder(schema=schema)
+    outcome = gauntlet_outcome(ratings=(rating(A),))
+    outcome = outcome.model_copy(update={"ablations": (ABLATION,), "champion_share": 0.5})
+    cluster.complete(cluster.add_candidate(A), fit_to_schema(outcome, schema))
+    assert bool(cluster.learner().ratings) == (schema < 3)
+
+
+@pytest.mark.parametrize(("share", "player"), [(0.1, A), (0.45, B)])
+def test_a_net_that_loses_badly_to_the_champion_leaves_selfplay_without_a_rating(share, player):
+    cluster = StateBuilder()
+    cluster.add_champion(A)
+    cluster.train_net(B)
+    job = cluster.do(QueueGauntlet(game=GAME, candidate=B, seed=1, form=GATE)).job
+    cluster.complete(job, gauntlet_outcome("failed").model_copy(update={"champion_share": share}))
+    assert cluster.learner().player == player
+
+
+def test_a_gauntlet_and_its_rating_take_their_share_of_the_time_together():
+    cluster = StateBuilder()
+    cluster.finish_gauntlet(cluster.add_candidate(A), took_s=100)
+    cluster.promote(A)
+    rate(cluster, 1700, took_s=50)
+    assert gauntlet_cooldown_s(cluster.state, GAME, 0.25, cluster.now) == 450
+
+
+def test_no_gauntlet_begins_during_a_rating():
+    cluster = StateBuilder()
+    cluster.force_promote(A)
+    cluster.train_net(B)
+    feedback = FeedbackLoopController(build_settings())
+    (job,) = queue(cluster)
+    assert feedback.decide(cluster.state, cluster.now).commands
+    cluster.start_job(job.id)
+    assert not feedback.decide(cluster.state, cluster.now).commands
+
+
+def test_ratings_of_untested_champions_keep_to_the_time_share():
+    cluster = StateBuilder()
+    cluster.force_promote(A)
+    rate(cluster, 1700, took_s=50)
+    cluster.force_promote(B)
+    cluster.advance(149)
+    assert queue(cluster) == []
+    cluster.advance(1)
+    assert len(queue(cluster)) == 1
+
+
+def test_a_rating_that_has_failed_is_repeated_without_links():
+    cluster = StateBuilder()
+    cluster.force_promote(A)
+    rate(cluster, TOP_ELO + 250)
+    cluster.force_promote(B)
+    (job,) = queue(cluster)
+    assert [link.sha256 for link in job.task.links] == [A]
+    cluster.fail_job(job.id)
+    assert queue(cluster) == []
+    cluster.advance(60)
+    assert rate(cluster, TOP_ELO + 300).links == ()
+
+
+def rate_series(elos, rng):
+    """Rate champions of these true strengths in turn; the rating of the last."""
+    rungs = {rung.name: EloEstimate(elo=rung.elo, margin=0) for rung in ladder_rungs(GAME)}
+    true_elos = {digest(number): elo for number, elo in enumerate(elos)}
+    learner = Learner(game=GAME)
+    for net, elo in true_elos.items():
+        links = {link.sha256: link for link in choose_links(learner)}
+        estimate, _ = simulate_rating(elo, rng, rungs | links, true_elos, first=REFERENCE)
+        learner = add_ladder_rating(learner, net, rating_outcome(**estimate.model_dump()), None, 0)
+    return estimate
+
+
+@pytest.mark.parametrize(
+    "gains", [range(0, 1001, 25), range(0, 1001, 100), [100] * 40], ids=["small steps", "large steps", "no gain"]
+)
+def test_ratings_above_the_ladder_do_not_drift(gains):
+    rng = np.random.default_rng(1)
+    elos = [TOP_ELO + gain for gain in gains]
+    ratings = [rate_series(elos, rng) for _ in range(100)]
+    errors = np.array([estimate.elo - elos[-1] for estimate in ratings])
+    assert abs(errors.mean()) < 25
+    assert np.mean(abs(errors) <= [estimate.margin for estimate in ratings]) >= 0.9
+    assert sum(estimate.bound is not None for estimate in ratings) <= 10
