@@ -16,7 +16,7 @@ from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.position_encoder import PositionEncoder
-from ringrift_core.players.names import EXPERT, expert_net_path
+from ringrift_core.players.names import EXPERTS, expert_net_path
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.selfplay.build_training_samples import Samples
 from ringrift_core.text_normalization import normalize_keyword
@@ -36,12 +36,12 @@ def new_net(game: str, size: str = "nano") -> Net:
 
 
 def load_net(path: str | Path, game: str | None = None) -> Net:
-    """The net in a checkpoint, or the built-in "expert"; StorageError if the file is invalid or for another game."""
+    """The net in a checkpoint, or "expert" or "expert-vN"; StorageError if it is invalid or for another game."""
     key = None if game is None else ConfigKey.parse_typed(game)
-    if path == EXPERT:
+    if isinstance(path, str) and path in EXPERTS:
         if key is None:
-            raise InvalidArgumentError('each game has its own expert; name one, as in load_net("expert", "hex8_2p")')
-        path = expert_net_path(key)
+            raise InvalidArgumentError(f'each game has its own expert; name one, as in load_net("{path}", "hex8_2p")')
+        path = expert_net_path(key, path)
     return load_checkpoint(Path(path).expanduser(), key).net
 
 

@@ -45,7 +45,7 @@ export interface MoveForm extends PositionForm {
   /** The default is `champion`. */
   level?: Level;
   /** Instead of a level. */
-  player?: 'champion' | 'expert' | 'heuristic';
+  player?: 'champion' | 'expert' | 'expert-v1' | 'expert-v2' | 'heuristic';
   /** Simulations, and milliseconds; the search ends with whichever comes first. */
   sims?: number;
   ms?: number;
@@ -54,11 +54,33 @@ export interface MoveForm extends PositionForm {
   seed?: number;
 }
 
+/** A direct match against a net that comes with RingRift. */
+export interface BundledNetResult {
+  /** Its versioned name, such as "expert-v2". */
+  opponent: string;
+  games: number;
+  wins: number;
+  /** The win rate, and its 95 % interval. */
+  share: number;
+  low: number;
+  high: number;
+  /** The win rate of an equally strong net. */
+  even_share: number;
+}
+
 export interface ServedPlayer {
   name: string;
   sha256: string | null;
   version: number | null;
+  /** On the ladder of the game; null if the player is not rated on it. */
   elo: number | null;
+  /** Set if `elo` is only a bound. Servers before 0.5.0 omit this field and the following ones. */
+  elo_bound?: 'lower' | 'upper' | null;
+  /** Not comparable with any `elo`. */
+  old_scale_elo?: number | null;
+  vs_bundled?: BundledNetResult | null;
+  /** Until a champion is rated, this describes its latest rated predecessor. */
+  weaker_than_bundled?: boolean;
 }
 
 /** A ply as text and as action ids. */

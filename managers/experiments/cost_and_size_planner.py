@@ -14,11 +14,12 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.experiments import ExperimentPlan
 from managers.state.records.tasks import TRIALS_MAX, TrainingTask, TrialDesign
 from managers.state.reducers.apply_command import derive_seed
+from managers.state.schema import require_schema
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.parameter_and_flop_counts import inference_multiplications
-from ringrift_core.players.names import EXPERT, parse_player
+from ringrift_core.players.names import EXPERT, EXPERT_V2, parse_player
 
 CPU_START_S, GPU_START_S = 5.0, 30.0  # to start a process, or a run in it
 DECISIONS = (63.0, NET_GAME[1])  # searched per game, and the power of the number of cells with which they grow
@@ -84,6 +85,8 @@ def plan_experiment(
     key = ConfigKey.parse_typed(request.game or (settings.active_games or settings.games)[0])
     game, learner = str(key), state.learner(str(key))
     arms = plan_training_arms(request, state, settings, game) if request.variants else plan_match_arms(request, learner)
+    if any(arm.player.built_in == EXPERT_V2 for arm in arms):  # a node of 0.4.0 would take the name for a file
+        require_schema(state.schema_version, 3, f"an experiment with {EXPERT_V2}")
     on_gpu = cluster_trial_slots(state, settings, unfit, needs_gpu=True) > 0
     current = learner.nets.get(learner.player or "")
     speed = LearningLoopTuner(settings).learning_speeds(state).get(game)

@@ -6,7 +6,9 @@ may have put it there. Then the champion is installed again, and the unexpected 
 """
 
 import asyncio
+import hashlib
 from collections.abc import Collection, Iterator, Mapping
+from pathlib import Path
 
 from managers.deciders.learning.rental_traffic_budgets import should_install_champions
 from managers.deciders.learning.rollback_manager import get_rollback_history, utc_datetime
@@ -14,12 +16,14 @@ from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_version_resolver import NetVersionResolver, record_numbering_scheme
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.live_settings import LiveSettings
+from managers.serving.champion_ratings import recent_champion_ratings
 from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, read_history, write_history
 from ringrift_core.registry.model_files import file_sha256, write_verified
+from ringrift_core.serving.ratings_file import RATINGS_FILE, encode_ratings
 from ringrift_core.storage import UnreadableError
 
 INSTALL_S = 10.0  # for a champion's net that this node has
@@ -70,7 +74,12 @@ class ModelInstaller:
         """Install the champions that are not installed yet, and enter the state's blocked nets into the registry."""
         found: list[Condition] = []
         is_installing = should_install_champions(state, self._settings.current.node.node_id)
-        for learner in state.learners.values() if is_installing else ():
+        learners = list(state.learners.values()) if is_installing else []
+        try:
+            self._write_ratings(learners)  # first, so that a server never finds a weak champion without its rating
+        except StorageError as error:
+            found.append(champion_file_condition("Failed", str(error), "registry"))
+        for learner in learners:
             try:
                 found += self._install_champion(learner, now, is_alone=len(state.members) < 2)
             except RingriftError as error:
@@ -170,11 +179,28 @@ class ModelInstaller:
                 return path
             await asyncio.sleep(INSTALL_CHECK_S)
 
+    @property
+    def _staging_folder(self) -> Path:
+        return self._settings.current.promotion.staging_dir or self._folder.root / "staging"
+
+    def _write_ratings(self, learners: Collection[Learner]) -> None:
+        """Keep the ratings beside the canonical files, for `ringrift serve --follow FOLDER`."""
+        ratings = recent_champion_ratings(learners)
+        if not ratings:
+            return
+        content = encode_ratings(ratings)
+        folders = [self._folder.models]
+        if self._settings.current.promotion.sync_staging:
+            folders.append(self._staging_folder)
+        for folder in folders:
+            if file_sha256(folder / RATINGS_FILE) != hashlib.sha256(content).hexdigest():
+                write_verified(folder / RATINGS_FILE, content)
+
     def _copy_to_staging(self, key: ConfigKey, sha256: str) -> None:
         if self._staged.get(str(key)) == sha256:
             return
         source = self.registry.files.canonical_path(key)
-        target = (self._settings.current.promotion.staging_dir or self._folder.root / "staging") / source.name
+        target = self._staging_folder / source.name
         if file_sha256(target) != sha256:
             write_verified(target, self.registry.content(sha256))
         self._staged[str(key)] = sha256

@@ -22,7 +22,7 @@ from managers.state.schema import require_schema
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.file_type_detection import needs_conversion, read_net_version
-from ringrift_core.players.names import EXPERT, expert_net_path
+from ringrift_core.players.names import EXPERTS, expert_net_path
 from ringrift_core.registry.import_user_checkpoint import ADAPT, RECHECK, AdmittedNet, register_verified_net
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
 
@@ -200,12 +200,12 @@ def missing_net_digest(folder: NodeFolder, model_path: str) -> str | None:
 
 
 def resolve_model_path(folder: NodeFolder, model_path: str, key: ConfigKey | None = None) -> Path:
-    """The file that a request means: `models/x.pth`, `x.pth` or a whole path; with a `key` also `expert`.
+    """The file that a request means: `models/x.pth`, `x.pth` or a whole path; with a `key` also one of EXPERTS.
 
     InvalidArgumentError when it is not below `models/`.
     """
-    if model_path == EXPERT and key is not None:
-        return expert_net_path(key)
+    if model_path in EXPERTS and key is not None:
+        return expert_net_path(key, model_path)
     if not model_path.strip() or "\0" in model_path:
         raise InvalidArgumentError("model_path is empty; use a file in models/")
     models = folder.models.resolve()

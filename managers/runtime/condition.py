@@ -61,6 +61,8 @@ class ConditionType(StrEnum):
 
     # serving moves
     CHAMPION_CACHE_FAILING = "ChampionCacheFailing"
+    CHAMPION_WEAKER = "ChampionWeaker"
+    CHAMPION_UNMEASURED = "ChampionUnmeasured"
 
     # this process
     SERVICE_DOWN = "ServiceDown"
@@ -110,6 +112,7 @@ class ConditionType(StrEnum):
     CANDIDATES_REJECTED = "CandidatesRejected"
     NO_IMPROVEMENT = "NoImprovement"
     CHAMPION_REGRESSED = "ChampionRegressed"
+    CHAMPION_FAILS_BASELINE = "ChampionFailsBaseline"
     CHAMPION_ROLLED_BACK = "ChampionRolledBack"
     ROLLBACKS_PAUSED = "RollbacksPaused"
     SHARED_TRAINING_DEGRADED = "SharedTrainingDegraded"

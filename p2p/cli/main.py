@@ -73,6 +73,7 @@ def play(
                 "comes with RingRift) or the path of a net; heuristic:64 and PATH:64 search with 64 simulations, "
                 "PATH:2s for two seconds, PATH:0 uses the policy without search. level:beginner, level:novice, "
                 "level:intermediate and level:advanced are easier versions of expert-v1, the expert of 0.3.0. "
+                "expert-v2 is the expert of 0.4.0; unlike expert, these two never change. "
                 "Unspecified seats play as random. Search options go last: expert:64:search=1, PATH:64:c_puct=0.8."
             ),
             show_default="you against beginner",
@@ -164,7 +165,9 @@ def warmup(
         kernel_cache.warmup(typer.echo)
 
 
-EvaluatorOption = Annotated[str, typer.Option(help="Position evaluator: heuristic, random, expert, or a net (.pth).")]
+EvaluatorOption = Annotated[
+    str, typer.Option(help="Position evaluator: heuristic, random, expert, expert-v1, expert-v2, or a net (.pth).")
+]
 SelfplaySimsOption = Annotated[
     int, typer.Option(min=0, help="Simulations per full search; 0 uses the policy without search.")
 ]
@@ -399,7 +402,10 @@ def net_show(
 def net_export(
     path: Annotated[Path, typer.Argument(metavar="FILE", help="The file to write: NAME.onnx or NAME.safetensors.")],
     source: Annotated[
-        Path | None, typer.Option("--from", metavar="NET", help="The checkpoint (default: the expert of --game).")
+        Path | None,
+        typer.Option(
+            "--from", metavar="NET", help="A checkpoint, expert-v1 or expert-v2 (default: the expert of --game)."
+        ),
     ] = None,
     game: GameOption = None,
 ) -> None:

@@ -4,7 +4,7 @@ import { SeatSign } from './board.js';
 import { Refused, ask, useAnswer } from './node.js';
 import { Missing, html, useKept } from './parts.js';
 import { Rules, useLessons } from './rules.js';
-import { isKnown, rating } from './words.js';
+import { isKnown, netRating, percent } from './words.js';
 
 const SEATS = ['first', 'second', 'third', 'fourth'];
 const STRENGTHS = [
@@ -19,6 +19,16 @@ const STRENGTHS = [
 
 /** The part of a request that says how long a player searches, from a value in STRENGTHS. */
 const effortOf = (text) => (text.endsWith('s') ? { seconds: parseFloat(text) } : { sims: Number(text) });
+
+/** An opponent in the menu. An Elo of the old scale is left out: it would be compared with the others. */
+function opponentOption(player) {
+  const prefix = player.who.startsWith('level:') ? 'neural net at ' : '';
+  const role = player.who === 'champion' ? ' (champion)' : '';
+  const parts = [`${prefix}${player.name}${role}`];
+  if (player.vs_bundled) parts.push(`wins ${percent(player.vs_bundled.share)} against the bundled net`);
+  if (isKnown(player.elo)) parts.push(`Elo ${netRating(player)}`);
+  return html`<option value=${player.who}>${parts.join(', ')}</option>`;
+}
 
 const keyOf = (id) => `ringrift.play.${id}`;
 
@@ -48,7 +58,9 @@ function Form({ given, course, trained }) {
   const latest = useRef(null); // the form stays while the players of another board are on their way
   latest.current = players.data ?? latest.current;
   if (!latest.current) return html`<${Missing} what="the players" answer=${players} />`;
-  const known = latest.current.players.toSorted((a, b) => (a.elo ?? 1e6) - (b.elo ?? 1e6));
+  const rated = latest.current.players.filter((player) => isKnown(player.elo)).toSorted((a, b) => a.elo - b.elo);
+  const unrated = latest.current.players.filter((player) => !isKnown(player.elo));
+  const known = [...rated, ...unrated];
   const other = [who, course.opponent].map((name) => known.find((it) => it.who === name)).find(Boolean) ?? known[0];
   const seat = Math.min(wantedSeat, seats);
   const send = async (event) => {
@@ -75,9 +87,8 @@ function Form({ given, course, trained }) {
       </select></label>
     <label>${seats > 2 ? 'Opponents' : 'Opponent'}
       <select value=${other.who} onChange=${(event) => setWho(event.target.value)}>
-        ${known.map((it) => html`<option value=${it.who}>${it.who.startsWith('level:')
-          && 'neural net at '}${it.name}${it.who === 'champion'
-          ? ' (champion)' : ''}${isKnown(it.elo) ? `, Elo ${rating(it.elo)}` : ''}</option>`)}
+        ${unrated.length > 0 && html`<optgroup label="Not rated">${unrated.map(opponentOption)}</optgroup>`}
+        <optgroup label="Rated, weakest first">${rated.map(opponentOption)}</optgroup>
       </select></label>
     ${other.searches && html`<label>Strength
       <select value=${strength} onChange=${(event) => setStrength(event.target.value)}>

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from managers.events.transition_text import describe_transitions
-from managers.jobs.outcome_parser import parse_outcome
+from managers.jobs.outcome_parser import fit_to_schema, parse_outcome
 from managers.jobs.spec_builder import build_job_spec
 from managers.local_node import LocalNode
 from managers.machine.node_folder import NodeFolder
@@ -34,6 +34,7 @@ from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.ports import JobMessage
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
+from managers.state.schema import SCHEMA_NEWEST
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.node_http import NodeHttp
 from p2p.client.promotion_client import PromotionClient, ShowMessage, make_promotion_client
@@ -46,7 +47,7 @@ from p2p.transport.client.unix_socket_client import NodeNotRunningError
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import EXPERT, expert_net_path, normalize_player_name, require_net_file
+from ringrift_core.players.names import EXPERTS, expert_net_path, normalize_player_name, require_net_file
 from ringrift_core.registry.import_user_checkpoint import admit_net, register_verified_net
 from ringrift_core.storage import make_folder
 
@@ -56,9 +57,10 @@ T = TypeVar("T")
 
 def resolve_model_argument(path: Path, key: ConfigKey, http: NodeHttp | None) -> Path:
     """The file that the argument of --model means; a node elsewhere, `http`, has its own file of the expert."""
-    if normalize_player_name(str(path)) != EXPERT:
+    name = normalize_player_name(str(path))
+    if name not in EXPERTS:
         return path
-    return expert_net_path(key) if http is None else Path(EXPERT)
+    return expert_net_path(key, name) if http is None else Path(name)
 
 
 async def promote(
@@ -101,7 +103,7 @@ def dry_run_promotion(settings: Settings, request: PromotionRequest, show_messag
     candidate = Path(request.model_path).absolute()
     run_gauntlet(spec.model_copy(update={"candidate": candidate, "work": work}), emit, lambda: False)
     shutil.rmtree(work, ignore_errors=True)
-    outcome = parse_outcome(job, done[-1])
+    outcome = fit_to_schema(parse_outcome(job, done[-1]), SCHEMA_NEWEST)
     assert isinstance(outcome, GauntletOutcome), "a gauntlet was played"
     assert isinstance(job.task, GauntletTask), "a gauntlet is planned"
     return dry_run_result(job.task, outcome)
@@ -213,7 +215,9 @@ async def _load_stored_state(settings: Settings) -> ClusterState:
 
 
 def _show_gauntlet_progress(show_message: ShowMessage, report: JobMessage) -> None:
-    if report.get("event") == "progress":
+    if "stage" in report:  # of the rating
+        show_message(str(report["stage"]))
+    elif report.get("event") == "progress":
         show_message(f"against {report.get('opponent')}: {report.get('wins')} of {report.get('games')} games won")
 
 
@@ -252,7 +256,7 @@ def _show_champion_changes(
 
 
 def _format_status_line(node: LocalNode) -> str:
-    jobs = [job.id for job in node.consensus.state.jobs.active.values() if job.kind in {"gauntlet", "canary"}]
+    jobs = [job.id for job in node.consensus.state.jobs.active.values() if job.kind in {"gauntlet", "canary", "rating"}]
     waits = [f"{wait.game}: {wait.subject}: {wait.message}" for wait in node.wait_conditions]
     return "; ".join([f"jobs: {', '.join(jobs) or 'none'}", *waits])
 

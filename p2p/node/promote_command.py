@@ -12,6 +12,7 @@ import typer
 from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.request_tickets import PromotionRequest
 from managers.promotion.results_and_gauntlet_plans import PromotionResult
+from managers.state.records.tasks import AblationResult, OpponentResult
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
@@ -30,9 +31,10 @@ from ringrift_core.config.readers.node_env_file import NODE_CONF
 from ringrift_core.config.readers.strict_yaml import Plain
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError, RulesError
+from ringrift_core.evaluation.ratings.estimates import EloScale, format_elo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint_metadata import parse_description, parse_zip_comment
-from ringrift_core.players.names import EXPERT, normalize_player_name
+from ringrift_core.players.names import EXPERTS, normalize_player_name
 from ringrift_core.registry.model_files import SIZE_MAX
 from ringrift_core.storage import read_bounded
 
@@ -90,7 +92,7 @@ def ensure_net_on_remote_node(http: NodeHttp, path: Path, key: ConfigKey, *, any
 
     A file on the node has priority over a local one, as in releases without uploads.
     """
-    if normalize_player_name(str(path)) == EXPERT:
+    if normalize_player_name(str(path)) in EXPERTS:
         return path, key
     with progress_display() as line:
         client, game = NetClient(http, show_progress=line.show), None if any_game else str(key)
@@ -173,11 +175,16 @@ def run_promotion_daemon(settings: Settings, interval_s: float, http: NodeHttp |
 def format_result(result: PromotionResult) -> str:
     """Format the result of a promotion as text."""
     lines = [TABLE_HEADER] if result.met else []
-    for who, matchup in zip(result.win_rates, result.met, strict=True):
+    matchups: dict[str, OpponentResult | AblationResult] = dict(zip(result.win_rates, result.met, strict=True))
+    matchups |= {ablation.opponent: ablation for ablation in result.ablations}
+    for who, matchup in matchups.items():
         bounds = f"{matchup.low:.1%}-{matchup.high:.1%}"
         lines.append(f"{who:22} {matchup.games:6} {matchup.wins:6} {matchup.share:7.1%}  {bounds:15} {matchup.outcome}")
-    if result.elo is not None and result.elo_margin is not None:
-        lines.append(f"Elo {result.elo:.0f} +- {result.elo_margin:.0f}")
+    if result.vs_bundled is not None:
+        lines.append(f"The net {result.vs_bundled.summary}")
+    if result.elo is not None:
+        scale: EloScale = "old" if result.vs_bundled is None else "ladder"
+        lines.append(f"Elo {format_elo(result.elo, result.elo_margin, result.elo_bound, scale)}")
     lines.append(format_result_summary(result.model_copy(update={"win_rates": {}})))
     lines += [text for text in (result.canonical_path, result.remark) if text]
     return "\n".join(lines)

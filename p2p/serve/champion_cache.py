@@ -15,12 +15,15 @@ from typing import Literal
 from pydantic import BaseModel, ValidationError
 
 from managers.runtime.condition import Condition, ConditionType
+from managers.serving.champion_ratings import champion_strength_conditions
 from managers.serving.move_worker_pool import ChampionCheckpoint, MoveWorkerPool
 from p2p.api.public.ai_move_and_analysis import LoadedChampion, unwrap_worker_response
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
+from ringrift_core.play.http_api_models import PlayerRating
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles
+from ringrift_core.serving.ratings_file import RATINGS_FILE, encode_ratings, read_ratings
 from ringrift_core.serving.schemas import ServedPlayer
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
@@ -51,7 +54,7 @@ class ChampionCache:
         self._save_after = 0.0
         self._errors: dict[str, str] = {}  # by game: why its copy was not restored; "": why copies are not saved
         self.cluster_id: str | None = None  # of the champions, if known
-        self.ratings: Mapping[str, float | None] = {}  # by digest; they replace the Elo in the files
+        self.ratings: Mapping[str, PlayerRating] = {}  # by digest; they replace the Elo in the files
 
     @property
     def digests(self) -> dict[str, str]:
@@ -63,7 +66,8 @@ class ChampionCache:
         champion = self._champions.get(game)
         if champion is None:
             return None
-        return champion.player.model_copy(update={"elo": self.ratings.get(champion.file.sha256, champion.player.elo)})
+        rating = self.ratings.get(champion.file.sha256)
+        return champion.player if rating is None else champion.player.model_copy(update=dict(rating))
 
     async def get_loaded_champion(self, game: str) -> LoadedChampion | None:
         """The same with its net."""
@@ -81,6 +85,24 @@ class ChampionCache:
                 game=game,
             )
 
+    def strength_conditions(self) -> Iterator[Condition]:
+        """Champions that are weaker than the bundled net, or have not been measured against it."""
+        for game, sha256 in self.digests.items():
+            yield from champion_strength_conditions(game, self.ratings.get(sha256, PlayerRating()))
+
+    def add_ratings(self, ratings: Mapping[str, PlayerRating]) -> None:
+        """Record ratings by digest. A source that lags behind does not erase a measurement."""
+        merged = dict(self.ratings)
+        for sha256, rating in ratings.items():
+            known = merged.get(sha256)
+            if known is None or known.vs_bundled is None or rating.vs_bundled is not None:
+                merged[sha256] = rating
+        self.ratings = merged
+
+    def prune_ratings(self) -> None:
+        """Forget the ratings of nets that are not playing."""
+        self.ratings = {sha256: self.ratings[sha256] for sha256 in self.digests.values() if sha256 in self.ratings}
+
     async def activate_champion(self, file: ChampionCheckpoint) -> None:
         """Make a net champion; RequestError if it is unusable, BusyError or StorageError if no worker responds."""
         player = ServedPlayer.model_validate_json(unwrap_worker_response(await self._workers.load_champion(file)))
@@ -90,6 +112,10 @@ class ChampionCache:
 
     async def restore(self) -> None:
         """Load the copies that an earlier run has saved."""
+        try:
+            self.ratings = await asyncio.to_thread(read_ratings, self.path)
+        except StorageError as error:
+            logger.warning("the saved champions count as unmeasured until their source responds: %s", error)
         for game in map(str, CONFIG_KEYS):
             path = self._cached_net_path(game)
             try:
@@ -109,7 +135,7 @@ class ChampionCache:
         """Write the copies that are outdated or missing. A failure becomes a condition."""
         if not self._champions or time.monotonic() < self._save_after:
             return
-        files = {}
+        files = {self.path / RATINGS_FILE: encode_ratings(self.ratings)}  # before the nets, in case of a crash
         if self.cluster_id is not None:
             files[self._origin_path] = CachedClusterId(cluster_id=self.cluster_id).model_dump_json().encode()
         files |= {self._cached_net_path(game): champion.file.content for game, champion in self._champions.items()}

@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import logging
 import os
 import ssl
 from collections.abc import Mapping
@@ -24,8 +25,10 @@ from p2p.transport.tls.contexts import create_client_context
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.play.http_api_models import PlayerRating
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles
-from ringrift_core.serving.schemas import ServedPlayersResponse
+from ringrift_core.serving.ratings_file import read_ratings
+from ringrift_core.serving.schemas import ServedPlayer, ServedPlayersResponse
 
 LIST_S = 5.0
 DOWNLOAD_S = 300.0  # for one net
@@ -38,6 +41,8 @@ HINTS = {
 CHECK_FOLDER = "Restore the folder, and check that this user can read it."
 
 Stamp = tuple[int, int, int]  # of a file; it changes whenever the file does
+
+logger = logging.getLogger(__name__)
 
 
 class ChampionUpdateError(StorageError):
@@ -54,7 +59,7 @@ class ChampionListing:
 
     cluster_id: str | None  # None: a plain folder, or a node of 0.3.0
     digests: Mapping[str, str]  # by game; "": the file cannot be read, and `fetch` says why
-    ratings: Mapping[str, float | None] = field(default_factory=dict)  # by digest
+    ratings: Mapping[str, PlayerRating] = field(default_factory=dict)  # by digest
     is_stale: bool = False  # the node is cut off from its cluster
 
 
@@ -84,7 +89,7 @@ class NodeChampionSource:
         """The champions in the node's state."""
         try:
             content = await self._http_get("/players", LIST_S, PLAYERS_BYTES_MAX)
-            response = ServedPlayersResponse.model_validate_json(content)
+            response = ServedPlayersResponse.model_validate_json(content, extra="ignore")  # of later releases
         except ValidationError:
             raise ChampionUpdateError("it did not respond like a RingRift node", "Check the URL in --follow.") from None
         if response.rules != RULES_DIGEST:
@@ -93,7 +98,7 @@ class NodeChampionSource:
         return ChampionListing(
             response.cluster_id,
             {game: player.sha256 for game, player in players.items() if player and player.sha256},
-            {player.sha256: player.elo for player in players.values() if player and player.sha256},
+            {player.sha256: _extract_rating(player) for player in players.values() if player and player.sha256},
             response.stale,
         )
 
@@ -133,6 +138,7 @@ class FolderChampionSource:
         self.name = str(folder)
         self._folder = NodeFolder(folder)
         self._files: dict[str, tuple[Path, Stamp, str]] = {}  # by game, with the digest
+        self._ratings_error = ""  # the latest, so that it is logged once
 
     async def list_champions(self) -> ChampionListing:
         """The files in the folder; only those that have changed are read."""
@@ -158,7 +164,21 @@ class FolderChampionSource:
         path = self._folder.started_settings  # a server may have access to the nets alone
         started = load_last_start_settings(path) if os.access(path, os.R_OK) else None
         digests = {game: sha256 for game, (_, _, sha256) in self._files.items()}
-        return ChampionListing(None if started is None else started.cluster_id, digests)
+        return ChampionListing(None if started is None else started.cluster_id, digests, self._read_ratings())
+
+    def _read_ratings(self) -> dict[str, PlayerRating]:
+        """The ratings beside the nets; an unusable file must not hold up new champions."""
+        ratings: dict[str, PlayerRating] = {}
+        problem = ""
+        for folder in sorted({path.parent for path, _, _ in self._files.values()}):
+            try:
+                ratings |= read_ratings(folder)
+            except StorageError as error:
+                problem = str(error)
+        if problem and problem != self._ratings_error:
+            logger.warning("new champions count as unmeasured: %s", problem)
+        self._ratings_error = problem
+        return ratings
 
     def _find_champion_file(self, key: ConfigKey) -> Path | None:
         plain = ModelFiles(self._folder.root).canonical_path(key)
@@ -174,3 +194,9 @@ class FolderChampionSource:
             return path, stamp, read_champion_file(game, path).sha256
         except StorageError:  # must not hold up the other games
             return path, stamp, ""
+
+
+def _extract_rating(champion: ServedPlayer) -> PlayerRating:
+    if champion.elo is not None and champion.vs_bundled is None:  # from a node before 0.5.0, which has no ladder
+        return PlayerRating(old_scale_elo=champion.elo)
+    return PlayerRating.model_validate(dict(champion))

@@ -81,6 +81,8 @@ class ChampionUpdater:
             errors.append(ChampionUpdateError(f"it no longer has a champion of {', '.join(missing)}", remedy))
         elif listing.cluster_id:
             champions.cluster_id = listing.cluster_id
+        previous_ratings = champions.ratings
+        champions.add_ratings(listing.ratings)  # first, so that no request finds a weak champion without its rating
         for game, sha256 in listing.digests.items():
             current = champions.digests.get(game)
             if current is None or (current != sha256 and not listing.is_stale):
@@ -88,8 +90,9 @@ class ChampionUpdater:
                     await self._replace_champion(source, game, sha256)
                 except ChampionUpdateError as error:
                     errors.append(error)
-        ratings = {**champions.ratings, **listing.ratings}
-        champions.ratings = {sha256: ratings[sha256] for sha256 in champions.digests.values() if sha256 in ratings}
+        champions.prune_ratings()
+        if champions.ratings != previous_ratings:
+            await champions.save()
         return errors
 
     def _require_same_cluster(self, listing: ChampionListing) -> None:

@@ -102,6 +102,7 @@ class MoveServer:
         self._duties = DutyRegistry(self._conditions, self._clock)
         self._champions = ChampionCache(options.cache_folder, self._workers)
         self._conditions.add_source(self._champions.conditions)
+        self._conditions.add_source(self._champions.strength_conditions)
         self.access = ServeCredentials(options, environment)
         self._conditions.add_source(lambda: self.access.conditions(self._clock()))
         sources = _build_champion_sources(options, self.access)
@@ -182,12 +183,13 @@ class MoveServer:
 
     async def _handle_health(self, _request: web.Request) -> web.Response:
         workers = len(self._workers.pids)
+        conditions = self._conditions.refresh()  # a champion may have taken over since the last poll
         health = ServeHealth(
             healthy=workers > 0,
             status="healthy" if workers else "unhealthy",
             workers=workers,
             problems=self._list_problems(),
-            conditions=self._conditions.active,
+            conditions=conditions,
             duties=self._duties.statuses,
         )
         return json_response(health, 200 if health.healthy else 503)
@@ -312,7 +314,8 @@ def _build_notifiers(
 def _log_condition_change(transition: ConditionChange) -> None:
     condition = transition.condition
     if transition.is_active:
-        logger.warning("%s: %s", condition.type, condition.summary)
+        level = logging.WARNING if condition.needs_attention else logging.INFO
+        logger.log(level, "%s: %s", condition.type, condition.summary)
     else:
         logger.info("%s is resolved", condition.type)
 

@@ -26,7 +26,7 @@ from p2p.transport.server.json_io import Handlers, raw_json_response, read_body
 from p2p.transport.server.refusal_log import RateLimitBucket
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.serving.web_game import request_schemas, responses
-from ringrift_core.serving.web_game.difficulty_ladder import EVALUATION_TIER, LADDER, DifficultyTier
+from ringrift_core.serving.web_game.difficulty_ladder import EVALUATION_TIER, LADDER, DifficultyTier, TierNet
 from ringrift_core.serving.web_game.request_schemas import BODY_BYTES_MAX, GameState
 from ringrift_core.serving.web_game.worker_protocol import (
     ChooseMove,
@@ -78,29 +78,30 @@ class WebGameApi:
     async def _handle_move(self, request: web.Request) -> web.Response:
         """An unplayable position gets a null move: five errors in a row would stop the requests of all games."""
         start, body = time.monotonic(), await self._parse_body(request, request_schemas.WebMoveRequest)
-        tier, champion, detail = LADDER[body.difficulty], None, None
+        tier = LADDER[body.difficulty]
+        net = None
+        detail = None
         try:
-            champion = await self._find_champion(tier, body.game_state)
-            task = ChooseMove(champion.file.sha256 if champion else None, start + tier.think_time_ms / 1000, body)
+            net, champion = await self._choose_net(tier, body.game_state)
+            task = ChooseMove(net, start + tier.think_time_ms / 1000, body)
             result = await self._run_on_worker(request, task, body.game_state, champion)
         except RulesError as error:
             result, detail = WebTaskResult(), str(error)
             self._metrics.count_unplayable_position()
             if self._warnings.try_acquire(time.monotonic()):
                 logger.warning("no move for game %r, so the game plays a random one: %r", body.game_state.id, detail)
-        response = responses.build_move_response(body, result, champion and champion.player, time.monotonic() - start)
+        response = responses.build_move_response(body, result, net, time.monotonic() - start)
         return _json_response(response | {"detail": detail})
 
     async def _evaluate_position(self, request: web.Request) -> web.Response:
         state = (await self._parse_body(request, request_schemas.WebPositionRequest)).game_state
-        result, champion = await self._evaluate(request, state)
-        player = champion and champion.player
-        return _json_response(responses.build_evaluation_response(state, result, player, self._now_iso()))
+        result, net = await self._evaluate(request, state)
+        return _json_response(responses.build_evaluation_response(state, result, net, self._now_iso()))
 
     async def _evaluate_seat(self, request: web.Request) -> web.Response:
         body = await self._parse_body(request, request_schemas.SeatScoreRequest)
-        result, _ = await self._evaluate(request, body.game_state)
-        return _json_response(responses.build_score_response(body, result))
+        result, net = await self._evaluate(request, body.game_state)
+        return _json_response(responses.build_score_response(body, result, net))
 
     async def _validate_move(self, request: web.Request) -> web.Response:
         body = await self._parse_body(request, request_schemas.MoveValidationRequest)
@@ -120,14 +121,19 @@ class WebGameApi:
         response = responses.build_ladder_health(query, self._champions.get_champion_info, self._now_iso())
         return _json_response(response)
 
-    async def _evaluate(self, request: web.Request, state: GameState) -> tuple[WebTaskResult, LoadedChampion | None]:
-        champion = await self._find_champion(EVALUATION_TIER, state)
+    async def _evaluate(self, request: web.Request, state: GameState) -> tuple[WebTaskResult, TierNet]:
+        net, champion = await self._choose_net(EVALUATION_TIER, state)
         deadline = time.monotonic() + EVALUATION_TIER.think_time_ms / 1000
-        task = EvaluatePosition(champion.file.sha256 if champion else None, deadline, state)
-        return await self._run_on_worker(request, task, state, champion), champion
+        task = EvaluatePosition(net, deadline, state)
+        return await self._run_on_worker(request, task, state, champion), net
 
-    async def _find_champion(self, tier: DifficultyTier, state: GameState) -> LoadedChampion | None:
-        return await self._champions.get_loaded_champion(str(state.key)) if tier.uses_champion else None
+    async def _choose_net(self, tier: DifficultyTier, state: GameState) -> tuple[TierNet, LoadedChampion | None]:
+        """The net of a tier, and the champion if the worker needs it."""
+        champion = await self._champions.get_loaded_champion(str(state.key)) if tier.uses_champion else None
+        net = tier.choose_net(champion and champion.player)
+        if net.champion_sha256 is None:
+            return net, None
+        return net, champion
 
     async def _run_on_worker(
         self, request: web.Request, task: WebTask, state: GameState, champion: LoadedChampion | None

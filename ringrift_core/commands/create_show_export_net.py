@@ -16,7 +16,7 @@ from ringrift_core.nn.formats.onnx_safetensors_export import export_net
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.parameter_and_flop_counts import count_parameters
 from ringrift_core.nn.weight_transfer import adapt_net_to_game, grow_net, upgrade_net_version
-from ringrift_core.players.names import expert_net_path
+from ringrift_core.players.names import EXPERT, EXPERTS, expert_net_path, normalize_player_name
 from ringrift_core.text_normalization import normalize_keyword
 
 
@@ -73,10 +73,11 @@ def describe_checkpoint(path: Path, *, as_json: bool) -> str:
 def export_net_file(path: Path, source: Path | None, game: str | None) -> str:
     """Export the net in `source`, which must be for `game` if that is given; without a source, the game's expert."""
     key = None if game is None else ConfigKey.parse_typed(game)
-    if source is None:
+    name = EXPERT if source is None else normalize_player_name(str(source))
+    if source is None or (name in EXPERTS and not source.is_file()):
         if key is None:
             raise InvalidArgumentError("choose a net with --from NET.pth, or the expert of a game with --game")
-        source = expert_net_path(key)
+        source = expert_net_path(key, name)
     checkpoint = load_checkpoint(source, key)
     require_finite_outputs(source, checkpoint.net)
     export_net(checkpoint, path)

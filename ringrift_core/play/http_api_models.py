@@ -10,6 +10,8 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound
+
 GameKind = Literal["selfplay", "gauntlet", "person"]
 Phase = Literal["place", "move", "capture", "line", "region"]
 PlyKind = Literal["place", "swap", "move", "capture", "slide", "line", "region", "pay", "pass"]
@@ -175,7 +177,17 @@ class PlayEndResponse(PlayApiModel):
     ended: bool
 
 
-class OpponentRow(PlayApiModel):
+class PlayerRating(PlayApiModel):
+    """How strong a player is with its default search."""
+
+    elo: float | None = None  # on the game's ladder; None: not rated on it
+    elo_bound: EloBound | None = None
+    old_scale_elo: float | None = None  # of a net without `elo`; the two are not comparable
+    vs_bundled: BundledNetResult | None = None  # of a present or former champion
+    weaker_than_bundled: bool = False  # measurably; until a champion is rated, as its latest rated predecessor
+
+
+class OpponentRow(PlayerRating):
     """An opponent."""
 
     who: str  # to be named in `POST /play`

@@ -67,7 +67,7 @@ class EvaluatorCache:
                 self._retired.append(old)
         self._loaded[key, CHAMPION] = NamedEvaluator(CHAMPION, checkpoint.sha256, evaluator, evaluator.batch)
         header = checkpoint.head
-        return ServedPlayer(name=CHAMPION, sha256=checkpoint.sha256, version=header.version, elo=header.elo)
+        return ServedPlayer(name=CHAMPION, sha256=checkpoint.sha256, version=header.version, old_scale_elo=header.elo)
 
     def free_old_champions(self, in_use: InUse) -> None:
         """Free the GPU memory of earlier champions whose searches have ended."""

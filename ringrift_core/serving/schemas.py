@@ -10,7 +10,7 @@ from pydantic import BaseModel, ConfigDict, Field, model_validator
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.record_reader import GameRecord, parse_header
-from ringrift_core.play.http_api_models import BoardShape, LegalPly, Phase, PlayApiModel
+from ringrift_core.play.http_api_models import BoardShape, LegalPly, Phase, PlayApiModel, PlayerRating
 from ringrift_core.players.difficulty_levels import LevelName
 from ringrift_core.search.settings import NEWEST_SEARCH
 
@@ -70,7 +70,7 @@ class MoveRequest(PositionRequest):
     """A position, and who chooses in it with how much effort; by default the level `champion`."""
 
     level: LevelName | None = None
-    player: Literal["champion", "expert", "heuristic"] | None = None
+    player: Literal["champion", "expert", "expert-v1", "expert-v2", "heuristic"] | None = None
     sims: Annotated[int | None, Field(ge=0, le=SIMS_MAX, description="simulations of the search")] = None
     search: Annotated[int | None, Field(ge=1, le=NEWEST_SEARCH, description="version of the search")] = None
     ms: Annotated[int | None, Field(ge=1, le=MS_MAX, description="search time limit in milliseconds")] = None
@@ -89,13 +89,12 @@ class MoveRequest(PositionRequest):
         return self
 
 
-class ServedPlayer(PlayApiModel):
+class ServedPlayer(PlayerRating):
     """A level or a player."""
 
     name: str
     sha256: Annotated[str | None, Field(pattern="^[0-9a-f]{64}$")] = None  # of a champion's file
     version: int | None = None  # of a champion
-    elo: float | None = None  # without `sims` and `ms`; None: not rated
 
 
 class Ply(PlayApiModel):

@@ -4,8 +4,8 @@ import asyncio
 
 from aiohttp import web
 
+from managers.serving.champion_ratings import build_player_rating
 from managers.serving.move_worker_pool import ChampionCheckpoint, MoveWorkerPool
-from managers.state.records.rating_lookups import elo_at_promotion
 from p2p.api.node_facade import NodeFacade
 from p2p.api.public.ai_move_and_analysis import LoadedChampion, ai_move_handlers
 from p2p.transport.server.error_responses import RequestError
@@ -43,9 +43,8 @@ class NodeChampionProvider:
         learner = self._node.state.learner(game)
         if (sha256 := learner.champion) is None:
             return None
-        rating = learner.rating(sha256)
-        elo = elo_at_promotion(learner, sha256) if rating is None else rating.elo
-        return ServedPlayer(name=CHAMPION, sha256=sha256, version=learner.net_version(sha256), elo=elo)
+        rating = build_player_rating(learner, sha256)
+        return ServedPlayer(name=CHAMPION, sha256=sha256, version=learner.net_version(sha256), **dict(rating))
 
     async def get_loaded_champion(self, game: str) -> LoadedChampion | None:
         """The champion with its net; the previous one until the new net has reached this node, else StorageError."""

@@ -18,8 +18,10 @@ from managers.cluster.warnings_in_heartbeats import OBSERVED_TYPES
 from managers.report.cluster_status_builders import build_node_rows
 from managers.report.diagnostics.advice_records import Advice, AdviceRow
 from managers.report.diagnostics.ranked_advice_builder import MEMBER_ROW, build_advice
+from managers.report.status_cache import HEALTH_CONDITIONS_MAX
 from managers.report.status_records import NodeRow, NodeStatus, encode_status
 from managers.runtime.condition import ConditionType
+from managers.serving.champion_ratings import node_strength_conditions
 from managers.state.cluster_state import ClusterState
 from managers.state.replicated_state_machine import StateMachine
 from p2p.api.node_facade import NodeFacade
@@ -98,11 +100,12 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
 
     async def health(_request: web.Request) -> web.Response:
         found = source.board.health()
+        conditions = (*source.board.health_conditions(), *node_strength_conditions(source.state.learners.values()))
         response = HealthResponse(
             **dict(found),
             node_id=source.board.status.node_id,
             uptime_s=source.board.uptime_s,
-            conditions=source.board.health_conditions(),
+            conditions=conditions[:HEALTH_CONDITIONS_MAX],
         )
         return json_response(response, 503 if found.status == "failing" else 200)
 

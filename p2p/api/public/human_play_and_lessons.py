@@ -12,6 +12,7 @@ import orjson
 from aiohttp import web
 
 from managers.report.learning.model_and_elo_listings import ModelRow, list_model_rows
+from managers.serving.champion_ratings import build_player_rating
 from managers.serving.play_subprocess_client import PlayProcessClient
 from p2p.api.node_facade import NodeFacade
 from p2p.api.public.elo_and_config import parse_game_param, run_in_thread
@@ -32,7 +33,8 @@ from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.play.http_api_models import LessonRow, LessonsResponse, OpponentRow, PlayersResponse, SeatInfo
 from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS
 from ringrift_core.players.difficulty_levels import CHAMPION, LEVEL_PREFIX, LEVELS, DifficultyLevel, find_level
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_ELOS, NET_SIMS
+from ringrift_core.players.ladder import EXPERT_ELOS, RATED_PLAYERS
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERTS, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
 
 COURSE = LessonsResponse(
@@ -111,17 +113,22 @@ class HumanPlayApi:
         if len(body.seats) != key.players:
             raise RequestError(f"{key} has {key.players} seats, not {len(body.seats)}")
         agents = [await self._resolve_seat_player(seat, key) for seat in body.seats]
-        champion = self._node.state.learner(str(key)).champion
-        path = None if champion is None else self._node.folder.net(champion)
-        has_champion = path is not None and await asyncio.to_thread(path.exists)
         response = await self._play.request(
             "begin",
             game=str(key),
             agents=agents,
             plies=[] if body.from_ is None else await self._fetch_recorded_prefix(body.from_, key),
-            hints_by=str(path) if has_champion else EXPERT,
+            hints_by=await self._choose_hint_player(key),
         )
         return raw_json_response(json_or_raise(response))
+
+    async def _choose_hint_player(self, key: ConfigKey) -> str:
+        """The champion's file, unless it is missing or the expert is stronger."""
+        learner = self._node.state.learner(str(key))
+        if learner.champion is None or build_player_rating(learner, learner.champion).weaker_than_bundled:
+            return EXPERT
+        path = self._node.folder.net(learner.champion)
+        return str(path) if await asyncio.to_thread(path.exists) else EXPERT
 
     async def _fetch_recorded_prefix(self, start: RecordedPositionRef, key: ConfigKey) -> list[str]:
         """The plies of a recorded game before the position from which to play."""
@@ -147,9 +154,9 @@ class HumanPlayApi:
             name = _level_display_name(find_level(key, seat.who.removeprefix(LEVEL_PREFIX)))
             return {"who": seat.who, "row": SeatInfo(name=name).model_dump()}
         sims = NET_SIMS if seat.sims is None and seat.seconds is None else seat.sims
-        if seat.who == EXPERT:
-            info = SeatInfo(name=EXPERT, sims=sims, seconds=seat.seconds, search=NEWEST_SEARCH)
-            return {"who": EXPERT, "row": info.model_dump()}
+        if seat.who in EXPERTS:
+            info = SeatInfo(name=seat.who, sims=sims, seconds=seat.seconds, search=NEWEST_SEARCH)
+            return {"who": seat.who, "row": info.model_dump()}
         sha256 = self._node.state.learner(str(key)).champion if seat.who == CHAMPION else seat.who
         if sha256 is None:
             raise RequestError(f"{key} has no champion yet; play against {EXPERT} for now", 409)
@@ -179,18 +186,21 @@ class HumanPlayApi:
         if game is None:
             raise RequestError("choose a game, for example ?game=hex8_2p")
         nets = sorted(await self._list_nets(ConfigKey.parse(game)), key=lambda net: net.role != CHAMPION)
+        learner = self._node.state.learner(game)
         rows = [
             OpponentRow(
                 who=CHAMPION if net.role == CHAMPION else net.sha256,
                 name=_net_display_name(net),
                 version=net.generation,
-                elo=net.elo,
+                **dict(build_player_rating(learner, net.sha256)),
             )
             for net in nets[:PLAYERS_MAX]
         ]
         rows.append(OpponentRow(who=EXPERT, name=EXPERT, version=None, elo=EXPERT_ELOS[game]))
         rows += [
-            OpponentRow(who=who, name=known.label, version=None, elo=known.elo, searches=who == SEARCHING)
+            OpponentRow(
+                who=who, name=known.label, version=None, elo=RATED_PLAYERS[game][who].elo, searches=who == SEARCHING
+            )
             for who, known in reversed(BUILT_IN_PLAYERS.items())
         ]
         rows += [

@@ -45,7 +45,7 @@ def promote(
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
     gauntlet: Annotated[bool, typer.Option("--gauntlet", help="Test --model in a gauntlet (the default).")] = False,
-    model: Annotated[Path | None, typer.Option(help="The net to promote: a .pth file, or expert (see play).")] = None,
+    model: Annotated[Path | None, typer.Option(help="The net to promote: a .pth file, expert or expert-vN.")] = None,
     candidate: Annotated[Path | None, typer.Option(help="The same as --gauntlet --model.")] = None,
     games: GamesOption = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Play the gauntlet without promoting the net.")] = False,

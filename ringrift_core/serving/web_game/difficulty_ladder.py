@@ -2,6 +2,23 @@
 
 from dataclasses import dataclass
 
+from ringrift_core.players.difficulty_levels import CHAMPION
+from ringrift_core.players.names import EXPERT_V1, NEWEST_EXPERT
+from ringrift_core.serving.schemas import ServedPlayer
+
+
+@dataclass(frozen=True, slots=True)
+class TierNet:
+    """The net that handles a request."""
+
+    name: str  # CHAMPION, or the versioned name of a bundled net
+    champion_sha256: str | None = None
+
+    @property
+    def model_id(self) -> str:
+        """Its name in responses."""
+        return self.name if self.champion_sha256 is None else f"{self.name}-{self.champion_sha256[:12]}"
+
 
 @dataclass(frozen=True, slots=True)
 class DifficultyTier:
@@ -20,6 +37,14 @@ class DifficultyTier:
         if self.temperature is None:
             return "random"
         return "gumbel_mcts" if self.sims else "policy_only"
+
+    def choose_net(self, champion: ServedPlayer | None) -> TierNet:
+        """The net of this tier in a game with this champion."""
+        if champion is None or not self.uses_champion:
+            return TierNet(EXPERT_V1)
+        if champion.weaker_than_bundled:
+            return TierNet(NEWEST_EXPERT)  # the champion may well be stronger than expert-v1
+        return TierNet(CHAMPION, champion.sha256)
 
 
 LADDER = {

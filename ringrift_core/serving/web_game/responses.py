@@ -8,10 +8,9 @@ from msgspec.structs import asdict
 
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.players.names import EXPERT
 from ringrift_core.serving.schemas import ServedPlayer
 from ringrift_core.serving.web_game import request_schemas
-from ringrift_core.serving.web_game.difficulty_ladder import LADDER
+from ringrift_core.serving.web_game.difficulty_ladder import LADDER, TierNet
 from ringrift_core.serving.web_game.worker_protocol import WebTaskResult
 
 DIGITS = 4
@@ -34,7 +33,7 @@ Response = dict[str, object]
 
 
 def build_move_response(
-    request: request_schemas.WebMoveRequest, result: WebTaskResult, champion: ServedPlayer | None, elapsed_s: float
+    request: request_schemas.WebMoveRequest, result: WebTaskResult, net: TierNet | None, elapsed_s: float
 ) -> Response:
     """The response of `/ai/move`; the move is null if the result is empty."""
     tier = LADDER[request.difficulty]
@@ -46,17 +45,17 @@ def build_move_response(
         "ai_type": tier.ai_type,
         "difficulty": request.difficulty,
         "use_neural_net": uses_net,
-        "nn_model_id": _format_model_id(champion) if uses_net else None,
+        "nn_model_id": net.model_id if net and uses_net else None,
         "simulations": result.sims,
     }
 
 
 def build_evaluation_response(
-    state: request_schemas.GameState, result: WebTaskResult, champion: ServedPlayer | None, now: str
+    state: request_schemas.GameState, result: WebTaskResult, net: TierNet, now: str
 ) -> Response:
     """The response of `/ai/evaluate_position`; `now` is in ISO 8601."""
     return {
-        "engine_profile": _format_model_id(champion),
+        "engine_profile": net.model_id,
         "board_type": state.board_type,
         "game_id": state.id,
         "move_number": len(state.move_history),
@@ -68,10 +67,10 @@ def build_evaluation_response(
     }
 
 
-def build_score_response(request: request_schemas.SeatScoreRequest, result: WebTaskResult) -> Response:
+def build_score_response(request: request_schemas.SeatScoreRequest, result: WebTaskResult, net: TierNet) -> Response:
     """The response of `/ai/evaluate`; InvalidArgumentError if the game does not have the seat."""
     breakdown = _seat_evaluation_dict(request.game_state, result, request.player_number)
-    return {"score": breakdown["totalEval"], "breakdown": breakdown}
+    return {"score": breakdown["totalEval"], "breakdown": breakdown, "nn_model_id": net.model_id}
 
 
 def build_validation_response(result: WebTaskResult) -> Response:
@@ -114,7 +113,7 @@ def _describe_tier(key: ConfigKey, difficulty: int, champion: ServedPlayer | Non
         "use_neural_net": uses_net,
         "randomness": float(not uses_net),
         "think_time_ms": tier.think_time_ms,
-        "model_id": _format_model_id(champion if tier.uses_champion else None) if uses_net else None,
+        "model_id": tier.choose_net(champion).model_id if uses_net else None,
         "heuristic_profile_id": None,
         "overridden": False,
         "artifacts": {},
@@ -137,7 +136,3 @@ def _seat_evaluation_dict(state: request_schemas.GameState, result: WebTaskResul
 def _win_margin_percent(result: WebTaskResult, seat: int) -> float:
     """The seat's win probability above an equal share, in percentage points."""
     return round(100 * (result.chances[seat - 1] - 1 / len(result.chances)), 2)
-
-
-def _format_model_id(champion: ServedPlayer | None) -> str:
-    return EXPERT if champion is None else f"{champion.name}-{(champion.sha256 or '')[:12]}"

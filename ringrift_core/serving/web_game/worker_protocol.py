@@ -2,13 +2,14 @@
 
 from msgspec import Struct
 
+from ringrift_core.serving.web_game.difficulty_ladder import TierNet
 from ringrift_core.serving.web_game.request_schemas import GameState, Move, MoveValidationRequest, WebMoveRequest
 
 
 class SearchTask(Struct, frozen=True, tag=True):
     """A task that needs a net."""
 
-    champion_sha256: str | None  # None: expert-v1
+    net: TierNet
     deadline: float  # by time.monotonic(), which all processes of a machine share
 
 

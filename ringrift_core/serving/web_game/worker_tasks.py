@@ -6,8 +6,6 @@ import msgspec
 import numpy as np
 
 from ringrift_core.errors import RulesError
-from ringrift_core.players.difficulty_levels import CHAMPION
-from ringrift_core.players.names import EXPERT_V1
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.client_safe_move_filter import list_accepted_moves
@@ -67,5 +65,4 @@ def _evaluate_position(task: EvaluatePosition, evaluators: EvaluatorCache) -> _T
 
 
 def _build_player(tier: DifficultyTier, task: SearchTask, state: GameState, evaluators: EvaluatorCache) -> TierPlayer:
-    name = EXPERT_V1 if task.champion_sha256 is None else CHAMPION
-    return TierPlayer(tier, evaluators.get(state.key, name, task.champion_sha256), task.deadline)
+    return TierPlayer(tier, evaluators.get(state.key, task.net.name, task.net.champion_sha256), task.deadline)

@@ -6,24 +6,34 @@ import json
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
+from pathlib import Path
 
 import pytest
 
 from benchmarks.serve_process import ServeProcess
 from benchmarks.web_game_requests import WebGame
+from ringrift_core.commands.create_show_export_net import create_net_file
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import expert_net_path
+from ringrift_core.play.http_api_models import PlayerRating
+from ringrift_core.players.names import NEWEST_EXPERT, expert_net_path
+from ringrift_core.serving.ratings_file import RATINGS_FILE, encode_ratings
 from ringrift_core.serving.web_game.request_schemas import BODY_BYTES_MAX
+from ringrift_core.storage import write_atomic
 from tests.conformance.web_game import RECORDS, accepted_keys, expects_null, move_key
+from tests.support.builders.champion_ratings import bundled_result
 
 NET = expert_net_path(ConfigKey("hex8", 2))
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServeProcess]:
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("web_game")
+
+
+@pytest.fixture(scope="module")
+def server(folder: Path) -> Iterator[ServeProcess]:
     """It has a token file, so the game is admitted only by its network."""
-    folder = tmp_path_factory.mktemp("web_game")
     shutil.copy(NET, folder / "canonical_hex8_2p.pth")
     (folder / "tokens").touch(0o600)
     (folder / "tokens").write_text("bot a-token-of-a-test-0001\n")
@@ -69,10 +79,49 @@ def test_the_game_accepts_the_response(server: ServeProcess, record: dict):
 
 
 def test_the_champion_plays_difficulty_10(server: ServeProcess):
-    expected = ["expert", f"champion-{hashlib.sha256(NET.read_bytes()).hexdigest()[:12]}"]
+    expected = ["expert-v1", f"champion-{hashlib.sha256(NET.read_bytes()).hexdigest()[:12]}"]
     assert [server.ask("/ai/move", build_request(level))[1]["nn_model_id"] for level in (9, 10)] == expected
     tiers = server.ask("/internal/ladder/health?board_type=hex8&num_players=2")[1]["tiers"]
     assert [tier["model_id"] for tier in tiers[8:]] == expected
+
+
+def test_a_weak_champion_serves_moves_but_not_the_web_game(server: ServeProcess, folder: Path):
+    request = build_request(10)
+    create_net_file(folder / "random.pth", "hex8_2p", "nano", 0, None)
+
+    def install(net: Path, wins: int) -> str:
+        sha256 = hashlib.sha256(net.read_bytes()).hexdigest()
+        result = bundled_result(wins)
+        rating = PlayerRating(elo=1500.0, vs_bundled=result, weaker_than_bundled=result.is_weaker)
+        write_atomic(folder / RATINGS_FILE, encode_ratings({sha256: rating}))
+        write_atomic(folder / "canonical_hex8_2p.pth", net.read_bytes())
+        expected = {"sha256": sha256, **rating.model_dump()}.items()
+        server.wait_for(lambda: expected <= server.ask("/move", {"game": "hex8_2p", "sims": 0})[1]["player"].items())
+        return sha256
+
+    def named_nets() -> set[str]:
+        return {
+            server.ask("/ai/move", request)[1]["nn_model_id"],
+            server.ask("/ai/evaluate", request)[1]["nn_model_id"],
+            server.ask("/ai/evaluate_position", request)[1]["engine_profile"],
+            server.ask("/internal/ladder/health?board_type=hex8&num_players=2")[1]["tiers"][-1]["model_id"],
+        }
+
+    def score() -> float:
+        return server.ask("/ai/evaluate", request)[1]["score"]
+
+    expert_score = score()
+    install(folder / "random.pth", wins=8)
+    assert (named_nets(), score()) == ({NEWEST_EXPERT}, expert_score)
+    status, health = server.ask("/health")
+    assert (status, health["status"]) == (200, "healthy")
+    assert [condition["type"] for condition in health["conditions"]] == ["ChampionWeaker"]
+
+    sha256 = install(folder / "random.pth", wins=70)
+    assert named_nets() == {f"champion-{sha256[:12]}"}
+    assert score() != expert_score
+    assert server.ask("/health")[1]["conditions"] == []
+    install(NET, wins=50)
 
 
 @pytest.mark.parametrize("changes", [{"boardType": "torus"}, {"gameStatus": "completed"}, {"currentPlayer": 2}])

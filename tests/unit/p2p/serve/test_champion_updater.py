@@ -17,7 +17,6 @@ from managers.runtime.condition import Condition, ConditionRegistry
 from managers.runtime.overdue_duty_monitor import DutyRegistry
 from managers.serving.move_worker_pool import ChampionCheckpoint
 from managers.serving.play_subprocess_client import WorkerHttpResponse
-from p2p.api.public import champion_provider
 from p2p.auth.token_credentials import Credentials, SecretToken
 from p2p.node.push_settings_to_cluster import LastStartSettings
 from p2p.serve import champion_cache, champion_sources
@@ -29,6 +28,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import ModelFiles
+from tests.support.builders.champion_ratings import bundled_result, rate_champion
 from tests.support.builders.cluster_state import GAME, StateBuilder
 from tests.support.nodes.games_node import games_node
 from tests.support.system.ports import free_ports
@@ -132,9 +132,15 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             assert "has not received its champion's net yet" in follower.problem
             files.add_blob(second, nets[second])
             assert (await playing(), follower.problem) == ((second, second), "")
-            monkeypatch.setattr(champion_provider, "elo_at_promotion", lambda *_: 1234.0)
+            rate_champion(cluster, vs_bundled=bundled_result(8), elo=1234.0)
             await follower.refresh()
             assert champions.get_champion_info(GAME).elo == 1234
+            assert champions.get_champion_info(GAME).weaker_than_bundled
+            player = (await node.request("POST", "/move", MOVE))["player"]
+            assert (player["sha256"], player["vs_bundled"]["wins"]) == (second, 8)
+            health = await node.request("GET", "/health", status=503)  # this node has not started its services
+            condition = health["conditions"][-1]
+            assert (condition["type"], condition["severity"]) == ("ChampionWeaker", "info")
             await node.request("GET", f"/champions/{first}", status=404)
             assert champions.cluster_id == "c1"
             monkeypatch.setattr(LocalConsensus, "write_problem", "no majority")

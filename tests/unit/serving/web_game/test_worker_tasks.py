@@ -13,7 +13,7 @@ from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
 from ringrift_core.serving.web_game.client_safe_move_filter import HangingMoveLookahead, list_accepted_moves
-from ringrift_core.serving.web_game.difficulty_ladder import LADDER
+from ringrift_core.serving.web_game.difficulty_ladder import LADDER, TierNet
 from ringrift_core.serving.web_game.difficulty_tier_player import TierPlayer
 from ringrift_core.serving.web_game.position_decoding import build_position
 from ringrift_core.serving.web_game.request_schemas import Point, WebCallerKind, WebMoveRequest
@@ -30,7 +30,8 @@ def judges() -> EvaluatorCache:
 
 
 def choose(judges: EvaluatorCache, bodies: list[dict], deadline: float = 1e18) -> list[WebTaskResult]:
-    orders = [msgspec.json.encode(ChooseMove(None, deadline, msgspec.convert(body, WebMoveRequest))) for body in bodies]
+    net = TierNet("expert-v1")
+    orders = [msgspec.json.encode(ChooseMove(net, deadline, msgspec.convert(body, WebMoveRequest))) for body in bodies]
     results = run_concurrently([run_web_task(order, judges) for order in orders])
     return [msgspec.json.decode(result, type=WebTaskResult) for result in results]
 

@@ -1,0 +1,86 @@
+"""The ratings of nets as lists of players show them, and the conditions of a weak or unmeasured champion."""
+
+from collections.abc import Iterable, Iterator
+from itertools import dropwhile
+
+from managers.runtime.condition import Condition, ConditionType, Severity
+from managers.state.records.learners import Learner
+from ringrift_core.play.http_api_models import PlayerRating
+
+RECENT_REIGNS = 8  # per game: a canonical file holds a former champion until the new net has arrived
+
+
+def build_player_rating(learner: Learner, sha256: str) -> PlayerRating:
+    """The rating of a net, for a list with the built-in players, which are on the ladder."""
+    if (rating := learner.ladder_ratings.get(sha256)) is not None:
+        result = rating.vs_bundled
+        return PlayerRating(
+            elo=rating.elo, elo_bound=rating.bound, vs_bundled=result, weaker_than_bundled=result.is_weaker
+        )
+    return PlayerRating(
+        old_scale_elo=_find_old_scale_elo(learner, sha256), weaker_than_bundled=_has_weak_predecessor(learner, sha256)
+    )
+
+
+def recent_champion_ratings(learners: Iterable[Learner]) -> dict[str, PlayerRating]:
+    """The ratings of the latest champions by digest, in the games that have a rating on the ladder."""
+    return {
+        reign.sha256: build_player_rating(learner, reign.sha256)
+        for learner in learners
+        if learner.ladder_ratings
+        for reign in learner.reigns[-RECENT_REIGNS:]
+    }
+
+
+def champion_strength_conditions(game: str, rating: PlayerRating) -> Iterator[Condition]:
+    """What callers of `/move` should know about the champion of a game."""
+    if rating.vs_bundled is None:
+        yield Condition(
+            type=ConditionType.CHAMPION_UNMEASURED,
+            severity=Severity.INFO,  # every champion begins like this
+            message=f"The champion of {game} has no result against the bundled net, so it may be weaker.",
+            remedy="A cluster with state schema 3 rates each champion shortly after its promotion.",
+            game=game,
+        )
+    if not rating.weaker_than_bundled:
+        return
+    # One condition covers both cases, so that a promotion does not resolve it and notify again.
+    if rating.vs_bundled is None:
+        reason = "Predecessor"
+        message = f"The latest rated champion of {game} was weaker than the bundled net."
+    else:
+        reason = "Measured"
+        message = f"The champion of {game} {rating.vs_bundled.summary}."
+    yield Condition(
+        type=ConditionType.CHAMPION_WEAKER,
+        reason=reason,
+        message=message,
+        detail="The web game uses the bundled net, but /move and /analysis use the champion.",
+        remedy='Keep training, or send "player": "expert" in those requests.',
+        game=game,
+    )
+
+
+def node_strength_conditions(learners: Iterable[Learner]) -> Iterator[Condition]:
+    """The same for a node's `/health`, as information: weak champions are normal early in training."""
+    for learner in learners:
+        reign = learner.current_reign
+        if reign is None:
+            continue
+        for condition in champion_strength_conditions(learner.game, build_player_rating(learner, reign.sha256)):
+            yield condition.model_copy(update={"severity": Severity.INFO, "since": reign.at})
+
+
+def _has_weak_predecessor(learner: Learner, sha256: str) -> bool:
+    """Whether the latest rated champion before this one was weaker than the bundled net."""
+    for reign in dropwhile(lambda reign: reign.sha256 != sha256, reversed(learner.reigns)):
+        if (rating := learner.ladder_ratings.get(reign.sha256)) is not None:
+            return rating.vs_bundled.is_weaker
+    return False
+
+
+def _find_old_scale_elo(learner: Learner, sha256: str) -> float | None:
+    if (rating := learner.old_scale_rating(sha256)) is not None:
+        return rating.elo
+    reigns = (reign for reign in reversed(learner.reigns) if reign.sha256 == sha256)
+    return next((reign.elo for reign in reigns if reign.elo is not None), None)
