@@ -29,6 +29,7 @@ from managers.events.event_base_classes import (
 from managers.runtime.condition import Condition
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.digest_named_json import Digest, GameName, Label
+from ringrift_core.evaluation.ratings.estimates import EloBound
 
 
 class WorkEvent(Event):
@@ -269,6 +270,24 @@ class EloUpdated(GameConfigEvent):
     games_played: Count | None = None
 
 
+class ChampionRated(GameConfigEvent):
+    """A champion has played the bundled net `opponent` and was rated on the ladder; it may have been replaced since."""
+
+    type = DataEventType.CHAMPION_RATED
+    model_sha256: Digest
+    opponent: Label
+    games_played: Positive
+    win_rate: Share
+    elo: float
+    summary: Reason
+    version: Positive | None = None
+    win_rate_low: Share | None = None
+    win_rate_high: Share | None = None
+    elo_margin: float | None = None
+    elo_bound: EloBound | None = None
+    fails_no_net_baseline: bool = False
+
+
 class CurriculumRebalanced(Event):
     """The configurations' shares of selfplay changed."""
 
@@ -466,6 +485,7 @@ EVENTS: Mapping[DataEventType, type[Event]] = MappingProxyType(
             *(SelfplayComplete, TrainingThresholdReached, TrainingStarted, TrainingProgress, TrainingCompleted),
             *(TrainingFailed, EvaluationStarted, EvaluationProgress, EvaluationCompleted, SelfplayNetChanged),
             *(ModelPromoted, ModelPromotionFailed, ModelRolledBack, RegressionDetected, EloUpdated),
+            ChampionRated,
             SettingsChanged,
             *(CurriculumRebalanced, LoopHalted, LoopResumed, DaemonStarted, DaemonStopped, DaemonStatusChanged),
             *(

@@ -10,10 +10,11 @@ from managers.events.event_base_classes import CustomEvent, Event
 from managers.events.event_base_classes import DataEventType as Type
 from managers.events.transition_text import Importance, short_digest
 from managers.runtime.condition import Severity
+from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS, OpponentRole
 
 OUTCOMES = frozenset(
     {
-        *(Type.MODEL_PROMOTED, Type.MODEL_PROMOTION_FAILED),
+        *(Type.MODEL_PROMOTED, Type.MODEL_PROMOTION_FAILED, Type.CHAMPION_RATED),
         *(Type.LOOP_HALTED, Type.LOOP_RESUMED, Type.SETTINGS_CHANGED, Type.UPGRADE_FINALIZED),
         *(Type.LEADER_CHANGED, Type.CONDITION_CLEARED),
     }
@@ -99,7 +100,10 @@ def _describe_training_progress(event: events.TrainingProgress) -> str:
 
 def _describe_gauntlet_progress(event: events.EvaluationProgress) -> str:
     won = "" if event.win_rate is None else f", {_format_percent(event.win_rate)} won"
-    games = f"{event.games_played or 0} games against {event.opponent or 'its opponents'}"
+    opponent = event.opponent or "its opponents"
+    if opponent in ABLATIONS:
+        opponent = OpponentRole(opponent).label
+    games = f"{event.games_played or 0} games against {opponent}"
     return f"{event.config_key}: testing a candidate, {games}{won}."
 
 
@@ -142,6 +146,7 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         ),
         Type.REGRESSION_DETECTED: lambda it: f"{it.config_key}: the champion has lost {it.elo_drop:.0f} Elo.",
         Type.ELO_UPDATED: lambda it: f"{it.config_key}: {short_digest(it.model_id)} is rated {it.new_elo:.0f} Elo.",
+        Type.CHAMPION_RATED: lambda event: f"{event.config_key}: {event.summary}.",
         Type.CURRICULUM_REBALANCED: lambda _: "Selfplay time was rebalanced among the configurations.",
         Type.SETTINGS_CHANGED: lambda event: f"{event.by} changed the settings: {event.changes}.",
         Type.LOOP_HALTED: lambda it: f"{it.by or 'Someone'} halted all jobs: {it.reason}.",

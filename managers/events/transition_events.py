@@ -10,12 +10,14 @@ from collections.abc import Callable, Iterator, Mapping
 from managers.deciders.learning.signal_computer import elo_with_margin
 from managers.events.builtin_event_classes import EVENTS
 from managers.events.event_base_classes import DataEventType, Event
+from managers.events.transition_text import describe_rating, format_net_name
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.reason_code_messages import describe_job_end_reason
 from managers.state.records import tasks
 from managers.state.records.base import truncate
 from managers.state.records.cluster_settings_revisions import SettingsChangeSource, SettingsRevision
 from managers.state.records.jobs import Job
+from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 
 SOURCE = "cluster"  # replicated facts do not come from a single node
 NO_REASON = "no reason given"
@@ -110,6 +112,41 @@ def _job_succeeded_events(job: Job, before: ClusterState, _after: ClusterState) 
             yield from _elo_events(job, before, gauntlet)
         case tasks.CanaryOutcome() as canary:
             yield from _elo_events(job, before, canary)
+        case RatingOutcome() as rating:
+            yield from _rating_events(job, before, rating)
+
+
+def _rating_events(job: Job, before: ClusterState, rating: RatingOutcome) -> TypedPayloads:
+    """Released clients skip an event with an unknown field, so only CHAMPION_RATED has the result and the bound."""
+    assert isinstance(job.task, RatingTask)
+    sha256 = job.task.model
+    learner = before.learner(job.game)
+    earlier = learner.ladder_ratings.get(sha256)
+    update: Payload = {
+        "config_key": job.game,
+        "model_id": sha256,
+        "new_elo": rating.elo,
+        "previous_elo": None if earlier is None else earlier.elo,
+        "games_played": rating.games,
+    }
+    yield DataEventType.ELO_UPDATED, update
+    result = rating.vs_bundled
+    payload: Payload = {
+        "config_key": job.game,
+        "model_sha256": sha256,
+        "version": learner.net_version(sha256) or None,
+        "opponent": result.opponent,
+        "games_played": result.games,
+        "win_rate": result.share,
+        "win_rate_low": result.low,
+        "win_rate_high": result.high,
+        "elo": rating.elo,
+        "elo_margin": rating.margin,
+        "elo_bound": rating.bound,
+        "fails_no_net_baseline": rating.fails_no_net_baseline,
+        "summary": f"{format_net_name(learner, sha256)} {describe_rating(rating)}",
+    }
+    yield DataEventType.CHAMPION_RATED, payload
 
 
 def _gauntlet_events(job: Job, outcome: tasks.GauntletOutcome) -> TypedPayloads:
@@ -125,12 +162,15 @@ def _gauntlet_events(job: Job, outcome: tasks.GauntletOutcome) -> TypedPayloads:
         "vs_previous_rate": rates.get("champion"),
     }
     passed = outcome.verdict == "passed"
-    games = sum(matchup.games for matchup in outcome.rows)
+    matchups: list[tasks.OpponentResult | tasks.AblationResult] = [*outcome.rows, *outcome.ablations]
+    games = sum(matchup.games for matchup in matchups)
+    shares = {f"{matchup.opponent} {matchup.sha256[:8]}": matchup.share for matchup in outcome.rows}
+    shares.update((ablation.opponent, ablation.share) for ablation in outcome.ablations)
     results: Payload = {
         "job_id": job.id,
         "games_played": games,
-        "win_rate": sum(matchup.wins for matchup in outcome.rows) / games,
-        "opponent_results": {f"{matchup.opponent} {matchup.sha256[:8]}": matchup.share for matchup in outcome.rows},
+        "win_rate": sum(matchup.wins for matchup in matchups) / games,
+        "opponent_results": shares,
         "passed": passed,
         "elo": next((it.elo for it in outcome.ratings if it.sha256 == job.task.candidate), None),
     }
@@ -142,10 +182,10 @@ def _gauntlet_events(job: Job, outcome: tasks.GauntletOutcome) -> TypedPayloads:
 
 
 def _elo_events(job: Job, before: ClusterState, outcome: tasks.GauntletOutcome | tasks.CanaryOutcome) -> TypedPayloads:
-    """An ELO_UPDATED event for each known net whose rating has changed."""
+    """An ELO_UPDATED event for each known net whose rating on the old scale has changed."""
     assert isinstance(job.task, tasks.GauntletTask | tasks.CanaryTask)
     learner = before.learner(job.game)
-    if job.task.search < learner.rated_search:
+    if learner.ladder_ratings or job.task.search < learner.rated_search:
         return
     is_comparable = learner.is_elo_comparable(job.task.search)
     known = {(it.sha256, it.sims): it.elo for it in learner.ratings} if is_comparable else {}

@@ -14,7 +14,10 @@ from managers.state.records import tasks
 from managers.state.records.base import StateRecord, Time
 from managers.state.records.cluster_settings_revisions import SettingsChangeSource, SettingsRevision
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
+from managers.state.records.ladder_ratings import RatingOutcome, RatingResult, RatingTask
 from managers.state.records.learners import Learner
+from ringrift_core.evaluation.gate.required_win_rates import OpponentRole
+from ringrift_core.evaluation.ratings.estimates import format_elo
 
 DIGEST_CHARS = 10  # of a net's digest, in texts for people
 
@@ -96,6 +99,8 @@ def _describe_job_transition(state: ClusterState, what: TransitionKind, job: Job
         case _, tasks.GauntletOutcome() as outcome:
             assert isinstance(job.task, tasks.GauntletTask)
             return "outcome", f"{gauntlet} of {name(job.task.candidate)}: {describe_verdict(outcome)}"
+        case RatingTask(model=model), RatingOutcome() as rating:
+            return "outcome", f"{name(model)} {describe_rating(rating)}"
         case tasks.TrainingTask(size=str(smaller), rival_size=str(larger)), tasks.TrainingOutcome() as outcome:
             return "outcome", _describe_net_growth(smaller, larger, outcome.arch)
         case _, tasks.TrainingOutcome() as outcome:
@@ -121,10 +126,17 @@ def _describe_net_growth(smaller: str, larger: str, winner: str) -> str:
     return f"the net stays {smaller}: a {larger} net was not clearly stronger in the same time"
 
 
+def describe_rating(rating: RatingResult) -> str:
+    """The predicate of a sentence about a rated net: its direct result, then its Elo."""
+    return f"{rating.vs_bundled.summary}, Elo {format_elo(rating.elo, rating.margin, rating.bound)}"
+
+
 def describe_verdict(outcome: tasks.GauntletOutcome) -> str:
     """The verdict of a gauntlet with its reason."""
     if outcome.verdict == "passed":
-        return f"passed against {', '.join(matchup.opponent for matchup in outcome.rows)}"
+        opponents: list[str] = [matchup.opponent for matchup in outcome.rows]
+        opponents += [OpponentRole(ablation.opponent).label for ablation in outcome.ablations]
+        return f"passed against {', '.join(opponents)}"
     return f"{outcome.verdict}: {outcome.reason}"
 
 
@@ -149,7 +161,7 @@ def _describe_selfplay_net(learner: Learner) -> WeightedText:
 def _describe_promotion(learner: Learner) -> WeightedText:
     reign, rating = learner.current_reign, learner.rating(learner.champion)
     assert reign is not None, "a promotion begins a reign"
-    elo = "" if rating is None else f", Elo {rating.elo:.0f} +- {rating.margin:.0f}"
+    elo = "" if rating is None else f", Elo {format_elo(rating.elo, rating.margin, rating.bound, learner.elo_scale)}"
     by_hand = "" if reign.kind == "gate" else ", promoted by hand"
     return "outcome", f"new champion {format_net_name(learner, reign.sha256)}{elo}{by_hand}: {reign.reason}"
 

@@ -13,6 +13,7 @@ from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.promotion.request_tickets import PromotionTicket, list_tickets
 from managers.promotion.results_and_gauntlet_plans import last_evaluation
 from managers.report import status_records
+from managers.report.learning.model_and_elo_listings import rated_digests
 from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState
 from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.rating_lookups import elo_at_promotion
@@ -67,7 +68,14 @@ def build_node_rows(
 def build_champion_rows(games: Iterable[status_records.GameStatus]) -> dict[str, status_records.ChampionRow]:
     """The champions, by configuration."""
     return {
-        game.game: status_records.ChampionRow(sha256=it.sha256, version=it.version, elo=it.elo, since=it.since)
+        game.game: status_records.ChampionRow(
+            sha256=it.sha256,
+            version=it.version,
+            elo=it.elo,
+            since=it.since,
+            elo_scale=it.elo_scale,
+            elo_bound=it.elo_bound,
+        )
         for game in games
         if (it := game.champion) is not None
     }
@@ -77,9 +85,9 @@ def build_elo_status(learner: Learner) -> status_records.EloStatus:
     """The champion's Elo, and the best of all nets, each with the gate's search."""
     rating = learner.rating(learner.champion)
     champion = elo_at_promotion(learner, learner.champion) if rating is None else rating.elo
-    ratings = (learner.rating(sha256) for sha256 in {it.sha256 for it in learner.ratings} & learner.nets.keys())
+    ratings = (learner.rating(sha256) for sha256 in rated_digests(learner) & learner.nets.keys())
     known = [it.elo for it in ratings if it is not None] + ([] if champion is None else [champion])
-    return status_records.EloStatus(champion=champion, best=max(known, default=None))
+    return status_records.EloStatus(champion=champion, best=max(known, default=None), elo_scale=learner.elo_scale)
 
 
 def champion_install_statuses(

@@ -10,7 +10,7 @@ from managers.deciders.scheduling.job_dispatcher import Dispatcher, describe_uns
 from managers.deciders.scheduling.node_free_capacity import ReportedCapacity
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import EventRow, JournalEntry
-from managers.events.transition_text import describe_verdict
+from managers.events.transition_text import describe_rating, describe_verdict
 from managers.report import node_status_builder
 from managers.report.learning.next_champion_eta import EtaEstimator
 from managers.report.node_status_builder import JobActivity, build_eta_estimator, build_job_row, job_net_digest
@@ -20,6 +20,7 @@ from managers.state.printable_line import Line
 from managers.state.reason_code_messages import describe_job_end_reason
 from managers.state.records import tasks
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
+from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from ringrift_core.config.schema import Settings
 
 HISTORY_MAX = 100  # events of a job, the latest
@@ -52,6 +53,7 @@ class DispatchContext:
     machines: Mapping[str, ReportedCapacity] = field(default_factory=dict)  # by their latest heartbeats
     settings: Settings = field(default_factory=Settings)
     doubted: Mapping[str, str] = field(default_factory=dict)  # members that may neither train nor evaluate for now
+    node_schemas: Mapping[str, int] = field(default_factory=dict)  # the newest that each node supports
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +112,8 @@ def explain_job_status(job: Job, around: DispatchContext) -> str:
         case JobStatus.SUCCEEDED:
             if isinstance(job.outcome, tasks.GauntletOutcome):
                 return f"{describe_verdict(job.outcome)}{_describe_gauntlet_helpers(job, around.state)}"
+            if isinstance(job.outcome, RatingOutcome):
+                return f"the net {describe_rating(job.outcome)}"
             return "finished successfully"
         case _:
             return f"{job.status}: {describe_job_end_reason(job) or 'no reason given'}"
@@ -151,7 +155,9 @@ def _explain_queued(job: Job, context: DispatchContext) -> str:
         return f"halted by {state.halt.by}: {state.halt.reason}"
     if later := describe_retry(job, now):
         return later
-    dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: context.doubted)
+    dispatcher = Dispatcher(
+        settings, SelfplayScheduler(settings), lambda: context.doubted, lambda: context.node_schemas
+    )
     back = f"; returned to the queue: {describe_job_end_reason(job)}" if describe_job_end_reason(job) else ""
     reasons = dispatcher.unschedulable_reasons(job, state, now, context.unfit, context.machines)
     return describe_unschedulable_job(reasons) + back
@@ -174,6 +180,8 @@ def _describe_task(job: Job) -> str:
             return f"{task.training.steps} steps for the {task.training.size} net that will compete in the next contest"
         case tasks.TrialTask() as task:
             return f"trial {task.number + 1} of {task.trials} in experiment {task.experiment}"
+        case RatingTask() as task:
+            return f"rating of {task.model[:16]} against the bundled net and the ladder"
         case task:
             return f"canary {task.number} of the champion {task.model[:16]}"
 

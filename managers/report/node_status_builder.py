@@ -15,6 +15,7 @@ from managers.cluster.join_and_heartbeat_builders import build_gpu_reports
 from managers.cluster.leader_heartbeat_table import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.cluster.rented_gpu_waste_meter import GpuEfficiency
 from managers.deciders.learning.auto_steps_and_sims import LearningLoopTuner
+from managers.deciders.learning.measured_gains import find_gains
 from managers.deciders.learning.signal_computer import UnifiedSignalComputer
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import JournalEntry
@@ -31,7 +32,9 @@ from managers.report.conditions_as_status_lists import NOTE_TYPES, render_findin
 from managers.report.diagnostics.cluster_gpu_problems import find_gpu_conditions
 from managers.report.diagnostics.problems_from_status import derive_conditions, escalate_severity
 from managers.report.gpu_and_pace_sentences import describe_gpu_efficiency, describe_learning_settings
+from managers.report.learning.champion_strength import explain_missing_rating
 from managers.report.learning.job_duration_estimates import UNKNOWN, FallbackDurationModel
+from managers.report.learning.model_and_elo_listings import superseded_elo
 from managers.report.learning.next_champion_eta import EtaEstimator, SelfplayRate, candidate_stage, predict_milestones
 from managers.runtime.condition import Condition, ConditionKey, ConditionType, dedupe_conditions, pick_top_conditions
 from managers.runtime.health import Health
@@ -43,11 +46,13 @@ from managers.state.printable_line import one_line
 from managers.state.reason_code_messages import describe_job_end_reason, net_status_reason
 from managers.state.records import tasks
 from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.ladder_ratings import RatingTask
 from managers.state.records.learners import Learner, Reign
 from managers.state.records.members import LEADER, RoleLease
 from managers.state.records.rating_lookups import elo_at_promotion
 from managers.state.reducers.lifetime_event_counters import count_promotions
 from ringrift_core.config.schema import Settings
+from ringrift_core.players.ladder import EXPERT_ELOS
 
 HEALTHY = Health(status="ok")
 LOOPS = {  # documented loop: the service that does its work; EloSyncLoop needs none
@@ -152,8 +157,10 @@ def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.No
         "findings": tuple(islice(render_findings(own), status_records.FINDINGS_MAX)),
         "notes": (*(one_line(condition.summary) for condition in own if condition.type in NOTE_TYPES), *status.notes),
     }
+    games = tuple(explain_missing_rating(inputs.state, status, game) for game in status.games)
     if any(condition.type is ConditionType.NO_COMPUTE for condition in own):  # no forecast holds
-        update["games"] = tuple(game.model_copy(update={"milestones": ()}) for game in status.games)
+        games = tuple(game.model_copy(update={"milestones": ()}) for game in games)
+    update["games"] = games
     return status.model_copy(update=update), derived
 
 
@@ -290,6 +297,7 @@ class _GameStatusBuilder:
             blocked=len(learner.blocked),
             milestones=predict_milestones(eta, game, missing, rate, held=not signals.should_train) if active else (),
             paused=paused,
+            bundled_elo=EXPERT_ELOS.get(game) if learner.elo_scale == "ladder" else None,
             resumed_at=inputs.resumed_at.get(game),
             step=None if paused else candidate_stage(eta, game, played, signals.games_wanted, self._progress),
             tally=dict(learner.tally),
@@ -320,6 +328,10 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> status_reco
     if reign is None:
         return None
     rating, net = learner.rating(reign.sha256), learner.nets.get(reign.sha256)
+    gauntlet = _find_champion_gauntlet(state, learner.game, reign)
+    on_ladder = learner.ladder_ratings.get(reign.sha256)
+    old_elo_at_start = reign.elo if learner.is_elo_comparable(reign.search) else None
+    improved_at = max((gain.at for gain in find_gains(learner)), default=None)
     return status_records.ChampionStatus(
         sha256=reign.sha256,
         version=0 if net is None else net.version,
@@ -328,19 +340,28 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> status_reco
         reason=reign.reason,
         elo=elo_at_promotion(learner, reign.sha256) if rating is None else rating.elo,
         elo_margin=None if rating is None else rating.margin,
-        elo_at_start=reign.elo if learner.is_elo_comparable(reign.search) else None,
-        win_rates=_champion_gauntlet_results(state, learner.game, reign),
+        elo_at_start=old_elo_at_start if on_ladder is None else on_ladder.elo,
+        win_rates=() if gauntlet is None else opponent_results(gauntlet),
+        ablations=() if gauntlet is None else gauntlet.ablations,
         previous=learner.rollback_target,
+        vs_bundled=None if on_ladder is None else on_ladder.vs_bundled,
+        rated_at=None if on_ladder is None else on_ladder.at,
+        elo_scale=learner.elo_scale,
+        elo_bound=None if rating is None else rating.bound,
+        old_scale_elo=superseded_elo(learner, reign.sha256),
+        fails_no_net_baseline=on_ladder is not None and on_ladder.fails_no_net_baseline,
+        improved_at=improved_at,
+        plateau_since=improved_at or learner.reigns[0].at,
     )
 
 
-def _champion_gauntlet_results(state: ClusterState, game: str, reign: Reign) -> tuple[tasks.OpponentResult, ...]:
+def _find_champion_gauntlet(state: ClusterState, game: str, reign: Reign) -> tasks.GauntletOutcome | None:
     """The results of the gauntlet by which the champion was promoted, while the state keeps that job."""
     for job in reversed(state.jobs.finished.values()):
         outcome = job.outcome
         if job.game == game and isinstance(outcome, tasks.GauntletOutcome) and outcome.result == reign.evidence:
-            return opponent_results(outcome)
-    return ()
+            return outcome
+    return None
 
 
 def _latest_training_losses(state: ClusterState, game: str) -> dict[str, float]:
@@ -411,6 +432,7 @@ def job_net_digest(job: Job) -> str | None:
             tasks.GauntletTask(candidate=net)
             | tasks.GauntletPartTask(of=tasks.GauntletTask(candidate=net))
             | tasks.CanaryTask(model=net)
+            | RatingTask(model=net)
         ):
             return net
         case tasks.SelfplayTask(model=net):

@@ -22,7 +22,8 @@ from managers.runtime.overdue_duty_monitor import DutyStatus
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
 from managers.state.records.members import Halt
-from managers.state.records.tasks import OpponentResult
+from managers.state.records.tasks import AblationResult, OpponentResult
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound, EloScale
 
 STATUS_FORMAT = "ringrift.status/2"
 STATUS_BYTES_MAX = 256 << 10
@@ -51,6 +52,17 @@ class ChampionStatus(StateRecord):
     elo_at_start: float | None  # the estimate when it became champion; None if the search version has changed since
     win_rates: tuple[OpponentResult, ...]  # in the gauntlet that it was promoted by, while the state keeps that
     previous: str | None  # what a rollback would install
+    ablations: tuple[AblationResult, ...] = ()  # what a first champion played after `win_rates`
+    vs_bundled: BundledNetResult | None = None
+    unrated_reason: str = ""  # why `vs_bundled` is missing (learning/champion_strength.py)
+    unrated_text: Line = ""  # the same for people, to follow the champion's name
+    rated_at: float | None = None  # on the ladder
+    elo_scale: EloScale = "old"  # of every Elo of this game; nodes of 0.4.0 send none
+    elo_bound: EloBound | None = None
+    old_scale_elo: float | None = None  # once the ladder has taken over
+    fails_no_net_baseline: bool = False
+    improved_at: float | None = None  # the latest promotion with a measured gain (learning/measured_gains.py)
+    plateau_since: float | None = None  # `improved_at`, or else the first promotion; nodes of 0.4.0 send none
 
 
 class CandidateStatus(StateRecord):
@@ -118,6 +130,7 @@ class GameStatus(StateRecord):
     milestones: tuple[PredictedMilestone, ...]
     step: CandidateStage | None = None
     paused: bool = False
+    bundled_elo: float | None = None  # of the bundled net; None on the old scale
     resumed_at: float | None = None  # when it was last added or resumed, as far as this node knows
     tally: dict[
         str, int
@@ -211,6 +224,7 @@ class EloStatus(StateRecord):
 
     champion: float | None
     best: float | None  # of all nets of the configuration
+    elo_scale: EloScale = "old"
 
 
 class ChampionRow(StateRecord):
@@ -220,6 +234,8 @@ class ChampionRow(StateRecord):
     version: int
     elo: float | None
     since: float
+    elo_scale: EloScale = "old"
+    elo_bound: EloBound | None = None
 
 
 class NodeRow(StateRecord):

@@ -16,6 +16,7 @@ from managers.cluster.rented_gpu_waste_meter import WasteCause
 from managers.report.conditions_as_status_lists import CANONICAL
 from managers.report.diagnostics.problems_from_status import has_majority, unschedulable_nodes
 from managers.report.diagnostics.ranked_advice_builder import MEMBER_ROW, build_advice_rows
+from managers.report.learning.model_and_elo_listings import rated_digests
 from managers.report.status_records import GameStatus, NodeStatus
 from managers.runtime.health import HEALTHY_STATES
 from managers.state.cluster_state import ClusterState
@@ -28,7 +29,7 @@ GAMES = tuple(f"{board}_{players}p" for board in BOARD_TYPES for players in (2, 
 RUN_OUTCOMES = ("succeeded", "failed", "cancelled", "lost")  # of training runs
 ROLLBACK_TRIGGERS = ("manual", "auto_elo", "auto_error")
 DIGEST_CHARS = 16  # of a net, in labels
-JOB_KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial")
+JOB_KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial", "rating")
 JOB_STAGES = {JobStatus.QUEUED: "waiting", JobStatus.LEASED: "assigned", JobStatus.RUNNING: "running"}
 PROBLEM_KINDS = (  # how the ids of managers/report/diagnostics/ranked_advice_builder.py begin
     *("halted", "majority", "failing", "machines", "services", "danger", "gpus"),
@@ -102,7 +103,7 @@ class NodeMetricsCollector:
         ratings = GaugeMetricFamily("ringrift_elo_rating", meaning, labels=("model", "config"))
         best = []
         for game, learner in self._state.learners.items():
-            known = {it.sha256: learner.rating(it.sha256) for it in learner.ratings}
+            known = {sha256: learner.rating(sha256) for sha256 in sorted(rated_digests(learner))}
             for sha256, rating in known.items():
                 if rating is not None:
                     ratings.add_metric([sha256[:DIGEST_CHARS], game], rating.elo)
@@ -110,6 +111,9 @@ class NodeMetricsCollector:
         yield ratings
         yield labeled_gauge("best_elo", "Highest current Elo of any net or player.", "config", best)
         champions = [(it.game, it.champion) for it in self._status.games if it.champion is not None]
+        shares = ((game, champion.vs_bundled.share) for game, champion in champions if champion.vs_bundled is not None)
+        meaning = "Share of games that the champion wins against the bundled net."
+        yield labeled_gauge("production_model_bundled_win_ratio", meaning, "model_id", shares)
         now = ((game, champion.elo) for game, champion in champions)
         yield labeled_gauge("production_model_elo", "Current Elo of the champion.", "model_id", now)
         margins = ((game, champion.elo_margin) for game, champion in champions)

@@ -2,22 +2,26 @@
 import { now } from './node.js';
 import { html, useWidth } from './parts.js';
 import { Level, Plot, through, ticks } from './plot.js';
-import { clock, isKnown, modelName, num, percent, rating, span } from './words.js';
+import { clock, isKnown, modelName, netRating, num, percent, span } from './words.js';
 
-export const HEURISTIC_ELO = 1200;
+const HEURISTIC_ELO = 1200; // on the old scale
 const LEAST_S = 600; // that the Elo chart covers
 const STEPS = { ticks, text: num };
 
 export const Diamond = ({ x, y }) => html`<path d="M${x} ${y - 4.5}l4.5 4.5-4.5 4.5-4.5-4.5z" class="champion" />`;
 
+/** The player whose Elo is a horizontal line in the chart of a game of /status. */
+export const referencePlayer = (game) => (isKnown(game.bundled_elo) ? { name: 'bundled net', elo: game.bundled_elo }
+  : { name: 'heuristic', elo: HEURISTIC_ELO });
+
 const ratedPoint = (net, x, what) => ({ x, y: net.elo, low: net.elo - (net.elo_margin ?? 0),
-  high: net.elo + (net.elo_margin ?? 0), text: `${modelName(net)} · ${rating(net.elo, net.elo_margin)} Elo · ${what}` });
+  high: net.elo + (net.elo_margin ?? 0), text: `${modelName(net)} · ${netRating(net)} Elo · ${what}` });
 
 /**
  * Champions as steps with their 95 %, candidates that did not pass as hollow rings, the next verdict as a band.
  * All boards get the same `heightElo`, so that 20 Elo look like 20 Elo. With an infinite `sinceS` it fits all nets.
  */
-export function EloChart({ game, reigns, failed, next, sinceS, heightElo, empty, height = 176 }) {
+export function EloChart({ game, reference, reigns, failed, next, sinceS, heightElo, empty, height = 176 }) {
   const end = now();
   const shown = reigns.filter((it) => (it.until ?? end) > end - sinceS);
   const rejected = failed.filter((it) => it.at > end - sinceS && isKnown(it.elo));
@@ -31,10 +35,11 @@ export function EloChart({ game, reigns, failed, next, sinceS, heightElo, empty,
     ...rejected.map((it) => ratedPoint(it, it.at, 'did not pass')),
   ].sort((a, b) => a.x - b.x);
   const label = `Elo of ${game} in the last ${span(end - from)}: ${shown
-    .map((it) => `v${it.version} ${rating(it.elo, it.elo_margin)} from ${clock(it.from)}`)
-    .join('; ')}. ${num(rejected.length)} candidates did not pass.`;
+    .map((it) => `v${it.version} ${netRating(it)} from ${clock(it.from)}`)
+    .join('; ')}. ${num(failed.filter((net) => net.at > end - sinceS).length)} candidates did not pass.`;
   const draw = ({ x, y, top, bottom, right }) => html`
-    <${Level} value=${HEURISTIC_ELO} name="heuristic" y=${y} right=${right} isRight />
+    <${Level} value=${reference.elo} name=${reference.name} y=${y} right=${right}
+      isRight=${points[0].y > reference.elo} />
     <path d="M${x(end)} ${top}V${bottom}" class="now" />
     ${next && html`<rect x=${x(end + next.from)} y=${top} height=${bottom - top} rx="2" class="ahead"
       width=${Math.max(5, x(end + next.until) - x(end + next.from))} />`}
@@ -48,7 +53,7 @@ export function EloChart({ game, reigns, failed, next, sinceS, heightElo, empty,
       d=${shown.map((it, index) => `${index ? 'V' : `M${x(it.from)} `}${y(it.elo)}H${x(it.until ?? end)}`).join('')} />
     ${shown.map((it) => html`<${Diamond} x=${x(it.from)} y=${y(it.elo)} />`)}`;
   return html`<${Plot} key=${sinceS} points=${points} whole=${[from, from + 1.125 * lengthS]} label=${label} draw=${draw}
-    also=${isAll ? [HEURISTIC_ELO] : []} tall=${heightElo} height=${height} />`;
+    also=${isAll ? [reference.elo] : []} tall=${heightElo} height=${height} />`;
 }
 
 /** The Elo between the lowest and the highest value of a board, with their margins. */

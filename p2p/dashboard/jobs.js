@@ -10,7 +10,7 @@ import { capital, clock, count, isKnown, listed, netName, num, percent, span } f
 const LOG_MS = 2000;
 const LINES_MAX = 2000; // of a log that are kept
 const ENDED = 10;
-const KINDS = ['selfplay', 'training', 'gauntlet', 'part', 'canary', 'helper', 'rival'];
+const KINDS = ['selfplay', 'training', 'gauntlet', 'part', 'canary', 'rating', 'helper', 'rival'];
 
 const HALT = {
   title: 'Halt all jobs',

@@ -10,7 +10,8 @@ import { now, useAnswer } from './node.js';
 import { Ago, Head, Lead, Missing, html } from './parts.js';
 import { stateAt } from './record.js';
 import { record } from './recorded.js';
-import { capital, clock, digits, isKnown, modelName, netName, num, percent, plural, rating, span } from './words.js';
+import { againstBundled, capital, clock, digits, elo, isKnown, modelName, netName, netRating, num, percent, plural,
+  span } from './words.js';
 
 const SHOWN = 12;
 const AWAITED_SHOWN = 3; // machines without the champion that are named
@@ -29,9 +30,8 @@ function rollbackOf(net, champion) {
     title: `Roll back to ${name}`,
     verb: 'Roll back',
     typed: net.game,
-    text: `${capital(netName(net))} (Elo ${rating(net.elo,
-      net.elo_margin)}) becomes champion again on all machines. ${capital(netName(champion))} (Elo ${rating(champion.elo,
-        champion.elo_margin)}) will not be installed again. All games and nets are kept.`,
+    text: `${capital(netName(net))} (Elo ${netRating(net)}) becomes champion again on all machines. ${
+      capital(netName(champion))} (Elo ${netRating(champion)}) will not be installed again. All games and nets are kept.`,
     path: 'admin/rollback',
     body: { board_type: board, num_players: Number(players), to_sha256: net.sha256,
       reason: 'rolled back on the dashboard' },
@@ -64,17 +64,19 @@ function Positions({ net, old }) {
     <div class="three">${positions.map((it) => html`<${Decided} key=${it.id + it.ply} position=${it} />`)}</div>`;
 }
 
+const allMatchups = (report) => [...(report?.rows ?? []), ...(report?.ablations ?? [])];
+
 function Gate({ gate, nets }) {
   if (!gate.data) return html`<section class="panel pad"><h2>Gauntlet</h2><p
     class="s">${gate.error ? gate.error.message : 'Loading…'}</p></section>`;
   const nameOf = (row) => (row.sha256 && nets.has(row.sha256) ? `${row.opponent} ${netName(nets.get(row.sha256))}`
-    : row.opponent);
+    : (row.label ?? row.opponent));
   return html`<section class="panel pad">
     <div class="head"><h2>Gauntlet</h2><span
       class="t f">win rate with 95% interval; the line is the minimum to pass</span></div>
     <table class="gate"><tbody>
-      ${gate.data.rows.map((row) => html`<tr key=${row.opponent + row.sha256}>
-        <td class="nw">${nameOf(row)}<br /><span class="t f">${num(row.games)} games</span></td>
+      ${allMatchups(gate.data).map((row) => html`<tr key=${row.opponent + row.sha256}>
+        <td class=${row.label ? '' : 'nw'}>${nameOf(row)}<br /><span class="t f">${num(row.games)} games</span></td>
         <td class="wide"><${GateBar} row=${row} /></td>
         <td class="r"><b>${percent(row.share)}</b></td></tr>`)}
     </tbody></table>
@@ -129,15 +131,17 @@ function Versions({ nets, champion, shown, distribution, pace, upload }) {
   return html`<${Head} title="Nets">${upload}<//>
     ${pace && html`<p class="s pace">${pace}</p>`}
     <section class="panel rows"><table>
-      <thead><tr><th>Net</th><th class="hid">Digest</th><th class="r">Elo</th><th class="r hid">Champion for</th><th
+      <thead><tr><th>Net</th><th class="hid">Digest</th><th class="r">Wins vs bundled net</th><th
+        class="r">Elo</th><th class="r hid">Champion for</th><th
         class="r hid">Installed on</th><th><span class="vh">What to do</span></th></tr></thead>
       <tbody>
         ${rows.map((net) => html`<tr key=${net.sha256}
           class=${net.sha256 === shown.sha256 ? 'shown' : ''}>
           <td class="net-name"><a href="#models/${net.sha256}"><b>${distinctName(net, nets)}</b></a> <span class="s">${standing(net)}</span></td>
           <td class="mono s hid">${digits(net.sha256)}</td>
-          <td class="r nw">${isKnown(net.elo) ? rating(net.elo, net.elo_margin) : html`<span
-            class="f">not rated yet</span>`}</td>
+          <td class="r">${net.vs_bundled ? percent(net.vs_bundled.share) : '–'}</td>
+          <td class="r">${isKnown(net.elo) ? netRating(net) : html`<span
+            class="f">not rated</span>`}</td>
           <td class="r s hid">${net.reigns?.length ? span(reignedS(net)) : '–'}</td>
           <td class="r hid">${machines(distribution[net.sha256]?.nodes.length)}</td>
           <td class="r act">${champion && net.reigns?.length > 0 && net.role !== 'champion' && net.role !== 'blocked'
@@ -159,18 +163,28 @@ function awaited(installed) {
 
 /** The match that decided: the one that a net did not pass, else the one against its strongest opponent. */
 const decisiveOf = (rows) => rows.find((it) => it.outcome === 'failed')
-  ?? ['champion', 'heuristic'].map((who) => rows.find((it) => it.opponent === who)).find(Boolean) ?? rows.at(-1);
+  ?? ['champion', 'no_net', 'no_solver', 'heuristic'].map((who) => rows.find((it) => it.opponent === who)).find(Boolean) ?? rows.at(-1);
 
 /** The sentence about a net: the match that decided, or why there is none. */
 function sentence(net, gate, decisive, old) {
   const name = `${net.game} ${quotedName(net)}`;
   if (decisive) {
-    const against = old ? quotedName(old) : (OPPONENTS[decisive.opponent] ?? decisive.opponent);
+    const against = old ? quotedName(old) : (OPPONENTS[decisive.opponent] ?? decisive.label ?? decisive.opponent);
     const verb = decisive.outcome === 'passed' || decisive.share > decisive.threshold ? 'beat' : 'did not beat';
     return `${name} ${verb} ${against}: ${percent(decisive.share)} of ${num(decisive.games)} games.`;
   }
   if (net.role === 'champion') return `${name} is champion.`;
   return `${name}: ${standing(net)}.`;
+}
+
+/** What follows the headline: why the champion has no result yet, the net's ratings, and the match that decided. */
+function Strength({ net, champion, verdict }) {
+  const sentences = [];
+  if (champion?.sha256 === net.sha256 && champion.unrated_text) sentences.push(`It ${champion.unrated_text}.`);
+  if (isKnown(net.elo)) sentences.push(`Its Elo is ${netRating(net)}.`);
+  if (isKnown(net.old_scale_elo)) sentences.push(`It had ${elo(net.old_scale_elo)} Elo on the old scale, which is not comparable.`);
+  if (net.vs_bundled) sentences.push(verdict);
+  return sentences.length > 0 && html`<p>${sentences.join(' ')}</p>`;
 }
 
 export function Models({ place, status, session, say }) {
@@ -207,14 +221,14 @@ export function Models({ place, status, session, say }) {
     const thresholds = Object.entries(status.data?.promotion_status.games[game]?.thresholds ?? {}).filter(([who]) =>
       who !== 'previous');
     return html`${tabs}<${Lead} text="No champion yet for ${game}."
-      second="A net becomes champion when it passes the gauntlet." />
+      second="A net becomes champion when it passes the gauntlet. The first one must also beat the heuristic with the solver off, and the search without a net." />
       ${thresholds.length > 0 && html`<${Head} title="Gauntlet" /><section
         class="panel rows"><table><tbody>${thresholds.map(([who, share]) => html`<tr><td><b>${who}</b></td><td
         class="s">must win more than ${percent(share)} of its games</td></tr>`)}</tbody></table></section>`}
       <${Versions} nets=${nets} shown=${{}} distribution=${{}} pace=${pace} upload=${upload} />`;
   }
   const byDigest = new Map(nets.map((it) => [it.sha256, it]));
-  const rows = gate.data?.rows ?? [];
+  const rows = allMatchups(gate.data);
   const decisive = decisiveOf(rows);
   const old = decisive?.sha256 ? byDigest.get(decisive.sha256) : null;
   const distribution = status.data?.model_distribution ?? {};
@@ -226,8 +240,12 @@ export function Models({ place, status, session, say }) {
     installed && `${since ? 'is'
       : 'It is'} installed on ${num(installed.nodes.length)} of ${num(installed.nodes.length + installed.missing.length)} machines`,
   ].filter(Boolean).join(' and ');
+  const verdict = sentence(net, gate.data, decisive, old);
+  const result = net.vs_bundled;
+  const headline = result ? `${game} ${quotedName(net)} wins ${percent(result.share)} ${againstBundled(result)}.` : verdict;
   return html`${tabs}
-    <${Lead} text=${sentence(net, gate.data, decisive, old)} second=${second && `${second}.${awaited(installed)}`} />
+    <${Lead} text=${headline} second=${second && `${second}.${awaited(installed)}`} />
+    <${Strength} net=${net} champion=${games.find((row) => row.game === game)?.champion} verdict=${verdict} />
     ${net.note && html`<p class="net-note">${net.note}</p>`}
     ${old && html`<${Positions} net=${net} old=${old} />`}
     <div class="two lower"><div class="stack"><${Gate} gate=${gate} nets=${byDigest} />

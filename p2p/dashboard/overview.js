@@ -2,7 +2,7 @@
 import { useEffect, useState } from './vendor/hooks.mjs';
 import { Duties, RecentEvents } from './activity.js';
 import { Board } from './board.js';
-import { EloChart, HEURISTIC_ELO, eloNeeded } from './charts.js';
+import { EloChart, eloNeeded, referencePlayer } from './charts.js';
 import { Curves } from './curves.js';
 import { Remedy, Resume } from './dialog.js';
 import { Money } from './money.js';
@@ -10,11 +10,11 @@ import { now, useAnswer } from './node.js';
 import { Ago, Lead, Missing, Sign, html } from './parts.js';
 import { didSomething, seatNames, stateAt, useGrowing } from './record.js';
 import { record } from './recorded.js';
-import { capital, clock, count, elo, isKnown, listed, num, percent, rating, span } from './words.js';
+import { againstBundled, capital, clock, count, isKnown, listed, netRating, num, percent, span } from './words.js';
 
 const STEPS = ['Games', 'Training', 'Gauntlet', 'Champion'];
 const SHOWN = 3; // troubles; the others on request
-const STILL_S = 6 * 3600; // without a new champion
+const STILL_S = 6 * 3600; // without a measured gain
 const MANY = 5; // boards, from which on the charts are small
 const PLY_MS = 700; // of a game that is replayed
 const RANGES = [
@@ -60,10 +60,14 @@ function historyOf(game, models) {
 
 /** What came of the latest champion: a gain, or none for long. */
 function Gain({ champion, reigns }) {
-  const ageS = now() - champion.since;
+  const ageS = now() - (champion.plateau_since ?? champion.since);
   if (ageS > STILL_S) return html`<span class="t bad">no gain for ${span(ageS)}</span>`;
-  const gain = reigns.length > 1 ? Math.round(reigns.at(-1).elo - reigns.at(-2).elo) : null;
-  return html`<span class="t s">${gain === null ? '' : `${gain < 0 ? '−' : '+'}${Math.abs(gain)}, `}<${Ago}
+  // Unrated champions are missing from `reigns`, and the distance from a bound is unknown.
+  const isMeasured = reigns.length > 1 && reigns.at(-1).sha256 === champion.sha256
+    && reigns.at(-2).until === reigns.at(-1).from && !reigns.slice(-2).some((reign) => reign.elo_bound);
+  const isNoise = champion.kind !== 'gate' && champion.improved_at !== champion.since;
+  const gain = isMeasured && !isNoise ? Math.round(reigns.at(-1).elo - reigns.at(-2).elo) : null;
+  return html`<span class="t s">${gain === null ? '' : `${gain < 0 ? '−' : '+'}${Math.abs(gain)} Elo, `}<${Ago}
     at=${champion.since} /></span>`;
 }
 
@@ -95,6 +99,14 @@ function forecast(game) {
   return `${when}${isKnown(chance) ? `, ${percent(chance)} likely to pass` : ''}.`.replace(/\.\.$/, '.');
 }
 
+function strengthDetails(champion) {
+  const parts = [];
+  if (champion.vs_bundled) parts.push(againstBundled(champion.vs_bundled));
+  if (champion.unrated_text) parts.push(`v${champion.version} ${champion.unrated_text}`);
+  if (isKnown(champion.elo)) parts.push(`Elo ${netRating(champion)}`);
+  return parts.join(', ');
+}
+
 function GameCard({ game, history, sinceS, heightElo, isSmall }) {
   const { champion } = game;
   const verdict = game.milestones.find((it) => it.what === 'verdict' && isKnown(it.in_s_low));
@@ -103,15 +115,15 @@ function GameCard({ game, history, sinceS, heightElo, isSmall }) {
     <div class="head"><h3><a href="#models/${game.game}">${game.game}</a></h3>${champion && html`<${Gain}
       champion=${champion} reigns=${history.reigns} />`}</div>
     ${champion
-      ? html`<div class="big"><strong>${isKnown(champion.elo) ? elo(champion.elo) : 'Not rated yet'}</strong>
-            ${isKnown(champion.elo) && html`<span
-              class="s">${isKnown(champion.elo_margin) ? `± ${num(champion.elo_margin)} ` : ''}Elo</span>`}
+      ? html`<div class="big"><strong>${champion.vs_bundled ? `Wins ${percent(champion.vs_bundled.share)}` : 'No result yet'}</strong>
             <a class="f" href="#models/${champion.sha256}">v${champion.version}</a>
             ${!isSmall && html`<a class="b" href="#games/new/against/${game.game}/champion"
               aria-label="Play against ${game.game} v${champion.version}">Play</a>`}</div>
-          <${EloChart} game=${game.game} ...${history} next=${next} sinceS=${sinceS} heightElo=${heightElo}
+          <p class="s">${strengthDetails(champion)}</p>
+          <${EloChart} game=${game.game} reference=${referencePlayer(game)}
+            ...${history} next=${next} sinceS=${sinceS} heightElo=${heightElo}
             height=${isSmall ? 112 : 176} empty=${isKnown(champion.elo) ? 'No rating in this period'
-              : `v${champion.version} is champion. Its rating appears after some more test games.`} />`
+              : 'Appears when a champion is rated'} />`
       : html`<div class="big"><strong class="f">No champion yet</strong></div>`}
     ${game.step && html`<${Steps} step=${game.step} />`}
     <p class="next"><${Doing} game=${game} />${!isSmall && html`<br /><span
@@ -175,7 +187,7 @@ const FirstMinutes = ({ games, mayStop }) => html`<div class="two lower start">
     ${games.map((game) => html`<div class="first"><h3>${game.game}</h3>${game.step && html`<${Steps} step=${game.step}
       />`}<p class="next"><${Doing} game=${game} /></p>
       <ul class="s">${game.milestones.map((it) => html`<li>${capital(it.text)}</li>`)}</ul></div>`)}
-    <p>The machines play against themselves and learn from these games. Then a new net has to beat the heuristic in a gauntlet. The first net that wins becomes champion.</p>
+    <p>The machines play against themselves and learn from these games. Then a new net has to beat the heuristic, and the search without a net, in a gauntlet. The first net that wins becomes champion.</p>
     ${!record && html`<p class="s">${mayStop ? 'You can close this page and stop the node at any time. It continues where it left off.'
       : 'You can close this page, but keep this node running: the cluster needs its vote.'}</p>
       <div class="acts"><a class="b p" href="#games/learn">Learn the game while you wait</a><a class="b"
@@ -190,7 +202,7 @@ function ownHeadline(games) {
   const champions = games.filter((it) => it.champion).sort((a, b) => b.champion.since - a.champion.since);
   if (champions.length === 0) return `No champion yet. ${capital(count(games.length, 'board'))} in training.`;
   const { game, champion } = champions[0];
-  return `Newest champion: ${game} v${champion.version}, Elo ${rating(champion.elo, champion.elo_margin)}.`;
+  return `Newest champion: ${game} v${champion.version}, Elo ${netRating(champion)}.`;
 }
 
 export function Overview({ status, advice }) {
@@ -206,12 +218,13 @@ export function Overview({ status, advice }) {
   const histories = Object.fromEntries(data.games.map((it) => [it.game, historyOf(it.game,
     models.data?.models ?? [])]));
   const inRange = (game) => {
-    const { reigns, failed } = histories[game];
+    const { reigns, failed } = histories[game.game];
     const from = now() - sinceS;
     return [...reigns.filter((it) => (it.until ?? Infinity) > from), ...failed.filter((it) => it.at > from),
-      ...(range === Infinity ? [{ elo: HEURISTIC_ELO }] : [])];
+      ...(range === Infinity ? [referencePlayer(game)] : [])];
   };
-  const heightElo = Math.max(120, ...data.games.map((it) => eloNeeded(inRange(it.game)) * 1.08));
+  const heightElo = Math.max(120, ...data.games.map((it) => eloNeeded(inRange(it)) * 1.08));
+  const hasRatedRejects = Object.values(histories).some(({ failed }) => failed.some((net) => isKnown(net.elo)));
   const activity = html`<${RecentEvents} status=${data} /><${Duties} status=${data} />`;
   const isSmall = data.games.length >= MANY;
   const games = isSmall ? [...data.games].sort((a, b) => (a.champion?.since ?? 0) - (b.champion?.since ?? 0))
@@ -229,7 +242,7 @@ export function Overview({ status, advice }) {
       : html`<div class="head">
             <h2>Strength</h2>
             <span class="t f legend"><span><b
-              class="accent">◆</b> champion</span> <span>○ did not pass</span> <span>▮ next result</span> <span>bands and bars: 95% interval</span></span>
+              class="accent">◆</b> champion</span> ${hasRatedRejects && html`<span>○ did not pass</span>`} <span>▮ next result</span> <span>bands and bars: 95% interval</span></span>
             <select class="b" aria-label="Time shown" value=${range}
               onChange=${(event) => setRange(Number(event.target.value))}>
               ${RANGES.map(([hours, name]) => html`<option value=${hours}>${name}</option>`)}

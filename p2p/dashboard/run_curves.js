@@ -4,7 +4,7 @@ import { useAnswer } from './node.js';
 import { Head, Lead, Missing, html } from './parts.js';
 import { Plot, TIME, through, ticks } from './plot.js';
 import { record } from './recorded.js';
-import { clock, isKnown, num, plural, rating } from './words.js';
+import { clock, isKnown, netRating, num, plural, rating } from './words.js';
 
 const COMPACT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
 const CHANGES_SHOWN = 20;
@@ -63,13 +63,14 @@ function Charts({ runs, axis }) {
   const positions = [...steps, ...ends].map(axis.position).filter(isKnown);
   const shared = { axis, range: [axis === AXES.time ? runs[0].started_at : 0, Math.max(...positions)],
     empty: 'Not recorded for these runs' };
-  const elo = buildSeries(ends, axis, (run) => run.elo, (value, run) => `${rating(value, run.elo_margin)} Elo`)
+  const elo = buildSeries(ends, axis, (run) => run.elo, (value, run) => `${netRating(run)} Elo`)
     .map((point) => ({ ...point, low: point.y - point.row.elo_margin, high: point.y + point.row.elo_margin }));
   const lossChart = (title, name) => html`<${Chart} ...${shared} title=${title} format=${formatLoss}
     line=${buildSeries(steps, axis, (point) => point[name], (loss) => `training ${formatLoss(loss)}`)}
     marks=${buildSeries(ends, axis, (run) => run.validation[name], (loss) => `validation ${formatLoss(loss)}`)} />`;
   return html`<div class="learning-curves">
-    <${Chart} ...${shared} title="Elo" empty="Appears when a net is rated" line=${elo} marks=${elo} format=${rating} />
+    <${Chart} ...${shared} title=${runs[0].elo_scale === 'old' ? 'Elo (old scale)' : 'Elo'}
+      empty="Appears when a champion is rated" line=${elo} marks=${elo} format=${rating} />
     ${lossChart('Policy loss', 'policy')}${lossChart('Value loss', 'value')}${lossChart('Total loss', 'total')}
     <${Chart} ...${shared} title="Learning rate" format=${formatRate} tickText=${formatRate} marks=${[]}
       line=${buildSeries(steps, axis, (point) => point.learning_rate, formatRate)} />

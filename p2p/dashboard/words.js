@@ -14,6 +14,18 @@ export const percent = (share) => (isKnown(share) ? `${Math.round(share * 100)}%
 /** Elo, without a thousands separator. */
 export const elo = (value) => (isKnown(value) ? String(Math.round(value)) : 'unknown');
 export const rating = (value, margin) => `${elo(value)}${isKnown(margin) ? `\u00a0±\u00a0${num(margin)}` : ''}`;
+const BOUND_PREFIXES = { lower: 'at least ', upper: 'at most ' };
+/** The Elo of a champion, a net or a training run, with its bound and its scale. */
+export function netRating(net) {
+  const mark = isKnown(net.elo) && net.elo_scale === 'old' ? ' (old scale)' : '';
+  return `${BOUND_PREFIXES[net.elo_bound] ?? ''}${rating(net.elo, net.elo_margin)}${mark}`;
+}
+/** What follows a win rate against the bundled net. */
+export function againstBundled(result) {
+  const even = result.even_share < 0.5 ? `; an equal net wins ${percent(result.even_share)}` : '';
+  const interval = `${num(100 * result.low)}–${percent(result.high)}`;
+  return `against the bundled net (${interval}, ${num(result.games)} games${even})`;
+}
 /** Begins a sentence; names such as hex8_2p and v14 stay as they are. */
 export const capital = (text) => (/^[a-z]+(?![\w-])/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text);
 export const plural = (count, one, many = `${one}s`) => (count === 1 ? one : many);

@@ -18,6 +18,7 @@ from typing import Protocol
 import numpy as np
 
 from managers.events.transition_text import ActivityLine
+from managers.report.learning.champion_strength import RatingWait, describe_champions
 from managers.runtime.every import every
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus
 from managers.runtime.supervisor import Supervisor
@@ -109,6 +110,7 @@ class LocalCluster:
         self._reached = asyncio.Event()
         self._all_failed = asyncio.Event()
         self._has_started = False
+        self._rating_wait: RatingWait | None = None  # begins when every node has the champions
         self._outcomes = ActivityLineDeduplicator()
         self._given_up: set[str] = set()
         self._supervisor: Supervisor | None = None
@@ -122,8 +124,10 @@ class LocalCluster:
         services, rng = list(self._build_services()), np.random.default_rng()
         async with Supervisor(services, rng, on_change=self._report_node_failures) as self._supervisor:
             await self._wait_for_any_event(stop.requested, self._reached, self._all_failed, minutes=self._spec.minutes)
+            if self._rating_wait is not None:  # a missing rating is not a failure
+                self._reached.set()
             if self._spec.stays and self._reached.is_set() and not stop.requested.is_set():
-                self._display.show_message(self._champion_ready_text)
+                self._announce_champions()
                 await self._wait_for_any_event(stop.requested, self._all_failed)
             view, reached = self.build_snapshot(), self._reached.is_set()
             if not stop.requested.is_set():
@@ -144,7 +148,7 @@ class LocalCluster:
             nodes=tuple(self._build_node_view(plan, states.get(plan.name)) for plan in self._spec.plans),
             games=self._spec.games,
             uptime_s=time.monotonic() - self._began,
-            goal="a champion on every node" if self._spec.until_champion and not is_ready else "",
+            goal="a rated champion on every node" if self._spec.until_champion and not is_ready else "",
             ready=self._champion_ready_text if is_ready else "",
             kernels="compiling the rules of the game, only once on this machine" if compiling else "",
             has_started=self._has_started,
@@ -189,8 +193,8 @@ class LocalCluster:
             for outcome in self._outcomes.filter_new(view.leader_status):
                 self._display.show_outcome(outcome)
             self._display.show_status(view)
-            if self._spec.until_champion and self._has_started and next(describe_missing_champions(view), None) is None:
-                self._reached.set()
+            if self._spec.until_champion and self._has_started:
+                self._check_goal(view)
 
         await every(POLL_S, draw, timeout_s=POLL_S, beat=beat)
 
@@ -200,6 +204,21 @@ class LocalCluster:
             raise ProcessExitedError(f"compiling ended with {describe_exit_code(code)}: {child.last_output_line}")
 
     # ---- ends ----
+
+    def _check_goal(self, view: LocalClusterSnapshot) -> None:
+        status = view.leader_status
+        if status is None or any(describe_missing_champions(view)):
+            return
+        if self._rating_wait is None:
+            self._rating_wait = RatingWait(status)
+        if self._rating_wait.is_over(status):
+            self._reached.set()
+
+    def _announce_champions(self) -> None:
+        if (status := self.build_snapshot().leader_status) is not None:
+            for line in describe_champions(status):
+                self._display.show_message(line)
+        self._display.show_message(self._champion_ready_text)
 
     @property
     def _champion_ready_text(self) -> str:

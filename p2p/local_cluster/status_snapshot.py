@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from managers.events.transition_text import ActivityLine, short_digest
 from managers.report.status_records import JobStatusRow, NodeStatus
 from p2p.local_cluster.node_launch_plan import NodeLaunchPlan
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
 STARTUP_S = 60.0  # for all nodes to start and elect a leader, on a busy machine
 
@@ -54,6 +55,12 @@ class LocalClusterSnapshot:
         """The status of the leader, or without one of any node that responds; None if none does."""
         statuses = [node.status for node in self.nodes if node.status is not None]
         return max(statuses, key=lambda it: (it.role == "leader", it.epoch), default=None)
+
+    @property
+    def bundled_results(self) -> dict[str, BundledNetResult]:
+        """The results of the rated champions against the bundled net, by game."""
+        games = () if self.leader_status is None else self.leader_status.games
+        return {game.game: game.champion.vs_bundled for game in games if game.champion and game.champion.vs_bundled}
 
     @property
     def cluster_ids(self) -> tuple[str, ...]:

@@ -16,6 +16,8 @@ from typing import TypeVar
 
 from managers.local_node import LocalNode
 from managers.pipeline import EVERYTHING, Pipeline
+from managers.report.learning.champion_strength import RatingWait, describe_champions
+from managers.report.status_cache import StatusCache
 from managers.state.commands import Join
 from managers.state.ports import JobProcess
 from managers.state.reducers.lifetime_event_counters import count_promotions
@@ -47,6 +49,7 @@ Record = Callable[[int], Awaitable[Join]]
 CHANGE_S = 30.0  # for one wait for a change of the state
 INSTALL_CHECK_S = 1.0  # between two checks whether the last champion is installed
 INSTALL_CHECKS_MAX = 60
+RATING_CHECK_S = 1.0  # between two checks whether it is rated
 NO_PORTS = {"port": 0, "metrics_port": 0, "health_port": 0}  # only the Unix socket is open
 
 
@@ -127,6 +130,10 @@ async def _run_until_stopped(
                     stop.kill_now = make_job_killer(node.local)
                     server = NodeHttpServer(node, access, display, sources)
                     restart = await serve_until_stopped(server, limits.after(time.monotonic() - began_s), stop)
+                    if limits.champions is not None and not restart:
+                        display.show_status(server.board.status)  # a live display leaves its last status on screen
+                        for line in describe_champions(server.board.status):
+                            display.show_message(line)
 
 
 @asynccontextmanager
@@ -150,13 +157,13 @@ async def serve_until_stopped(server: NodeHttpServer, limits: NodeRunOptions, st
     """Serve a running node until it should stop; True if it should only restart."""
     node, settings = server.node, server.node.local.settings.node
     async with server.serving(settings, must_listen=limits.must_listen):
-        restart = await _wait_for_stop(node, limits, stop)
+        restart = await _wait_for_stop(node, server.board, limits, stop)
         if stop.is_preempted(spot=settings.spot):
             await node.lifecycle.hand_over_on_preemption(stop.at_once)
         return restart
 
 
-async def _wait_for_stop(node: Node, limits: NodeRunOptions, stop: ShutdownState) -> bool:
+async def _wait_for_stop(node: Node, board: StatusCache, limits: NodeRunOptions, stop: ShutdownState) -> bool:
     """Wait until the node should stop; True if it should only restart because its address has changed.
 
     It stops on a signal, when time is up, after the last champion, when a critical service has failed, when its
@@ -170,7 +177,7 @@ async def _wait_for_stop(node: Node, limits: NodeRunOptions, stop: ShutdownState
         raise_when_folder_lost(node.local.folder),
     ]
     if limits.champions is not None:
-        ends.append(_wait_for_champion_goal(node.local, limits.champions))
+        ends.append(_wait_for_rated_champions(node.local, board, limits.champions))
     tasks = [asyncio.ensure_future(end) for end in ends]
     moving = asyncio.ensure_future(node.addresses.moved.wait())
     try:
@@ -183,6 +190,17 @@ async def _wait_for_stop(node: Node, limits: NodeRunOptions, stop: ShutdownState
         for task in (*tasks, moving):
             task.cancel()
         await asyncio.gather(*tasks, moving, return_exceptions=True)
+
+
+async def _wait_for_rated_champions(node: LocalNode, board: StatusCache, champions: int) -> None:
+    """Wait for the champions, and then for those of their ratings that can be expected."""
+    await _wait_for_champion_goal(node, champions)
+    await board.refresh()
+    wait = RatingWait(board.status)
+    while not wait.is_over(board.status):
+        await asyncio.sleep(RATING_CHECK_S)
+        await board.refresh(RATING_CHECK_S)
+    await _wait_for_champion_goal(node, champions)  # a champion that was promoted meanwhile must be installed too
 
 
 async def _wait_for_champion_goal(node: LocalNode, champions: int) -> None:

@@ -20,7 +20,7 @@ from managers.report.conditions_as_status_lists import SlowdownCause, WaitReason
 from managers.report.diagnostics.advice_records import Advice, AdviceRow, Headline, RemedyButton
 from managers.report.diagnostics.advice_records import RemedyButton as Button
 from managers.report.gpu_and_pace_sentences import describe_gpu_efficiency
-from managers.report.learning.gate_results_and_lineage import GateMatchup, NetAncestor
+from managers.report.learning.gate_results_and_lineage import GateAblation, GateMatchup, NetAncestor
 from managers.report.learning.live_progress_curves import CurveSample, HeuristicWinRatePoint, LiveCurves, TrainingPoint
 from managers.report.learning.model_and_elo_listings import ChampionPeriodRow, ModelRow
 from managers.report.status_records import (
@@ -51,6 +51,7 @@ from p2p.api.schemas.responses import (
     WhoAmIResponse,
 )  # fmt: skip
 from ringrift_core.config.rental_section import RentalPlan
+from tests.support.builders.champion_ratings import RESULT
 from tests.support.builders.run_history import build_example_curves
 from tests.support.nodes.fake_facade import FakeFacade
 
@@ -76,6 +77,10 @@ CAUSES = {  # by number of the machine in each 50: kind, text, share of its spee
     41: ("quota", "may use 8 of its 16 cores", 0.51),
     49: ("clock", "its clock is 94 seconds behind the leader's: correct it (timedatectl set-ntp true)", 0.97),
 }
+NO_NET = GateAblation(
+    opponent="no_net", label="the search without a net", games=50, wins=40, share=0.8, low=0.67, high=0.89,
+    threshold=0.6, outcome="passed",
+)  # fmt: skip
 CHAMPIONS = {  # hours before, Elo, margin
     "hex8_2p": (
         (22.6, 1301, 29), (17.9, 1348, 27), (13.2, 1391, 26), (8.8, 1422, 24), (3.9, 1455, 23), (0.33, 1482, 21),
@@ -218,6 +223,7 @@ class FakeCluster:
         champion = ChampionStatus(
             sha256=digest(like, number), version=number, kind="gate", since=self.now - hours * HOUR_S, reason="passed",
             elo=elo, elo_margin=margin, elo_at_start=elo, win_rates=(), previous=digest(like, number - 1),
+            elo_scale="ladder", vs_bundled=RESULT,
         )  # fmt: skip
         milestones = ()
         if like in VERDICTS:
@@ -230,6 +236,7 @@ class FakeCluster:
             )  # fmt: skip
         return base.model_copy(
             update={
+                "bundled_elo": elo + 85,
                 "game": game, "champion": None if self.is_empty else champion, "games_per_h": 12900.0,
                 "step": STEPS[like], "milestones": milestones, "games": 2000, "unsaved_games": 100,
             }
@@ -440,7 +447,7 @@ class FakeCluster:
         )  # fmt: skip
         return GauntletReportResponse(
             sha256=found.sha256, game=found.game, version=found.version, outcome="passed", at=found.at, rows=rows,
-            reason="passed all four opponents",
+            reason="passed all four opponents", ablations=(NO_NET,) if found.version == 1 else (),
         )  # fmt: skip
 
     def on_models_lineage(self, name: str, _query: Query) -> BaseModel | None:
@@ -512,4 +519,5 @@ def net(game: str, number: int, at: float, elo: Sequence[float], reign: Champion
         game=game, version=number if reign else None, sha256=digest(game, number), reason="", at=at - 900,
         status="promoted" if reign else "not passed", role="champion" if is_champion else None, elo=elo[0],
         elo_margin=elo[1], size_bytes=9 << 20, arch="res8x96", parent=None, path=None, reigns=(reign,) if reign else (),
+        elo_scale="ladder", vs_bundled=RESULT if reign else None,
     )  # fmt: skip

@@ -56,13 +56,14 @@ async def all_is_linked(page: Page) -> None:
     links = "[...document.querySelectorAll('.beside .links a')].map(it => it.hash.split('/')[0])"
     await page.until(f"{links}.includes('#models') && {links}.includes('#machines')")
     await go(page, f"models/{digest('hex8_2p', 1)}")
-    await shows(page, "hex8_2p v1 beat the heuristic: 79% of 242 games.")
+    await shows(page, "hex8_2p v1 beat the search without a net: 80% of 50 games.")
+    await shows(page, "hex8_2p v1 wins 38% against the bundled net")
 
 
 async def charts_answer(page: Page) -> None:
     await page.look(1280, 2000)  # nothing has to be scrolled
     await go(page, "overview")
-    await page.until("document.querySelector('.game .plot')?.textContent.includes('heuristic')")
+    await page.until("document.querySelector('.game .plot')?.textContent.includes('bundled net')")
     svg = f"{PLOT}?.querySelector('svg')"
     found = await page.until(f"{svg}?.clientWidth <= {PLOT}?.clientWidth + 1 && {svg}.getBoundingClientRect().toJSON()")
     middle = found["top"] + found["height"] / 2

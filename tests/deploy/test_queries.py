@@ -3,7 +3,7 @@
 It scrapes `recorded/`: `/metrics` of the three nodes of a `ringrift-p2p up --profile demo` with a champion. After a
 change of a metric that a query uses, record them again with curl. That cluster rents nothing, so the metrics of
 rented GPUs come from a simulated fleet. A healthy cluster has no series of conditions, so some are added with a
-count of 0.
+count of 0. The recorded champion has no result against the bundled net, so one is added.
 """
 
 import json
@@ -41,6 +41,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
     with (scraped / "node-1.txt").open("a") as file:
         file.writelines(line for line in lines if re.search('ringrift_gpu_|"waste"', line))
         file.writelines(line.replace(" 1.0", " 0") for line in lines if line.startswith("ringrift_conditions"))
+        file.write('ringrift_production_model_bundled_win_ratio{model_id="square8_2p"} 0.38\n')
     with (
         recorded_targets(scraped) as targets,
         prometheus(folder, targets, GRAFANA / "ringrift-alerts.yaml") as found,

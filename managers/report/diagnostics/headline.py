@@ -7,7 +7,8 @@ from typing import Literal
 from managers.cluster.learning_loop_watchdog import DUTY_OF_JOB
 from managers.report import text_format
 from managers.report.diagnostics.advice_records import AdviceRow, Headline
-from managers.report.diagnostics.problems_from_status import RECENT_S, champion_label, unpaused_games
+from managers.report.diagnostics.problems_from_status import RECENT_S, plateau_start, unpaused_games
+from managers.report.learning.champion_strength import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.report.text_format import DAY_S, MINUTE_S, as_sentence, count_with_noun, format_duration, join_names
 from managers.runtime.condition import Condition, ConditionType
@@ -24,13 +25,12 @@ def choose_headline(status: NodeStatus, problems: Sequence[AdviceRow]) -> Headli
 
 def format_elo(champion: ChampionStatus) -> str:
     """The Elo of a champion with its 95 % margin."""
-    margin = "" if champion.elo_margin is None else f" ± {champion.elo_margin:.0f}"
-    return "not rated yet" if champion.elo is None else f"Elo {champion.elo:.0f}{margin}"
+    return "not rated yet" if champion.elo is None else f"Elo {format_champion_elo(champion)}"
 
 
 def describe_new_champion(game: str, champion: ChampionStatus) -> str:
     """The sentence about a promotion."""
-    return f"{game} has a new champion: {champion_label(champion)}, {format_elo(champion)}."
+    return f"{game} has a new champion: {describe_strength(champion)}."
 
 
 # ---- the rules ----
@@ -89,15 +89,18 @@ def _plateau_headline(status: NodeStatus, problems: Sequence[AdviceRow]) -> Head
 
 def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline | None:
     """Which games improved recently, if several are trained."""
-    new = [game for game, champion in _champions_newest_first(status) if _is_recent_champion(champion, status.at)]
+    new = [game for game, champion in _champions_newest_first(status) if _has_improved_recently(champion, status.at)]
     if len(status.games) < 2 or not new:
         return None
     old = [(game, champion) for game, champion in _champions_newest_first(status) if game not in new]
     parts = [f"{join_names([game for game, _ in old])} {'has' if len(old) == 1 else 'have'} not"] if old else []
     if len(old) == 1:
-        parts[0] += f" {text_format.format_since(old[0][1].since, status.at)}"
+        parts[0] += f" {text_format.format_since(plateau_start(old[0][1]), status.at)}"
     first = [it.game for it in status.games if it.champion is None]
     parts += [f"{join_names(first)} {'has' if len(first) == 1 else 'have'} no champion yet"] if first else []
+    game, newest = _champions_newest_first(status)[0]
+    if newest.vs_bundled is not None:
+        parts.append(f"Latest champion: {game} {describe_strength(newest)}")
     text = f"{join_names(new)} improved in the last {format_duration(RECENT_S)}."
     return Headline(id="stronger", level="news", text=text, second=" ".join(f"{part}." for part in parts))
 
@@ -110,12 +113,12 @@ def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> He
     game, champion = champions[0]
     age_s, distribution = status.at - champion.since, status.model_distribution.get(champion.sha256)
     age = f"{format_duration(age_s)} old" if age_s < DAY_S else f"since {text_format.format_date(champion.since)}"
-    parts = [format_elo(champion), age]
+    parts = [describe_strength(champion), age]
     if distribution is not None:
         installed = len(distribution.nodes)
         parts.append(f"on {installed} of {count_with_noun(installed + len(distribution.missing), 'machine')}")
     level: Literal["news", "quiet"] = "news" if _is_recent_champion(champion, status.at) else "quiet"
-    latest = f"{champion_label(champion)}, {', '.join(parts)}"
+    latest = ", ".join(parts)
     if len(status.games) == 1:
         return Headline(id="training", level=level, text=f"Training {game}: champion {latest}.")
     text = f"Training {join_names([it.game for it in status.games])}."
@@ -171,10 +174,19 @@ def _is_recent_champion(champion: ChampionStatus, now: float) -> bool:
     return champion.kind != "rollback" and now - champion.since < RECENT_S
 
 
+def _has_improved_recently(champion: ChampionStatus, now: float) -> bool:
+    if champion.plateau_since is None:  # nodes of 0.4.0 do not report gains
+        return champion.kind == "gate" and _is_recent_champion(champion, now)
+    return champion.improved_at is not None and now - champion.improved_at < RECENT_S
+
+
 def _explain_plateau(status: NodeStatus, problems: Sequence[AdviceRow]) -> str:
     """The likeliest cause of a plateau: the most costly problem, else the verdict on the latest candidate."""
     if problems:
         return f"{problems[0].text} {problems[0].why}".strip()
+    for game, champion in _champions_newest_first(status):
+        if champion.kind == "manual" and champion.since > plateau_start(champion):
+            return f"The champion of {game} was promoted without a gauntlet, and no rating shows a gain."
     latest = max((it for it in status.games if it.candidates), key=lambda it: it.candidates[0].at, default=None)
     if latest is None or not latest.candidates[0].reason:
         return "No cause was found."

@@ -35,6 +35,7 @@ def derive_conditions(status: NodeStatus) -> tuple[Condition, ...]:
         *(_check_halt, _check_quorum, _check_node_failing, _check_no_workers),
         *(_check_rejected_candidates, _check_regressions, _check_plateau, _check_stuck_work, _check_gpu_waste),
         *(_check_offline_shards, _check_paused_rollbacks, _check_services, _check_pending_upgrade),
+        _check_no_net_baseline,
     )
     return tuple(condition for check in checks for condition in check(status))
 
@@ -79,6 +80,11 @@ def cluster_up_since(status: NodeStatus) -> float:
 def champion_label(champion: ChampionStatus) -> str:
     """A champion by its version, or by its digest if it has none."""
     return f"v{champion.version}" if champion.version else short_digest(champion.sha256)
+
+
+def plateau_start(champion: ChampionStatus) -> float:
+    """Since when a game has had no measured gain."""
+    return champion.plateau_since or champion.since
 
 
 def unschedulable_nodes(status: NodeStatus) -> dict[str, str]:
@@ -243,9 +249,22 @@ def _check_regressions(status: NodeStatus) -> Iterator[Condition]:
             )
 
 
+def _check_no_net_baseline(status: NodeStatus) -> Iterator[Condition]:
+    for game in status.games:
+        if game.champion is not None and game.champion.fails_no_net_baseline:
+            label = champion_label(game.champion)
+            yield Condition(
+                type=ConditionType.CHAMPION_FAILS_BASELINE,
+                message=f"The champion of {game.game}, {label}, fails the tests for a first champion.",
+                detail="It must clearly beat the search without a net, and the heuristic with the solver off.",
+                remedy="Keep training until a candidate replaces it, or promote a stronger net (`ringrift promote`).",
+                game=game.game,
+            )
+
+
 def _check_plateau(status: NodeStatus) -> Iterator[Condition]:
     games = unpaused_games(status)
-    latest = max((game.champion.since for game in games if game.champion is not None), default=status.at)
+    latest = max((plateau_start(game.champion) for game in games if game.champion is not None), default=status.at)
     stalled = [game for game in games if _unpaused_training_s(status, game) >= RECENT_S]
     if status.at - latest >= RECENT_S and stalled:
         when, names = format_since(latest, status.at), join_names([game.game for game in stalled])

@@ -57,6 +57,7 @@ STYLES = {  # the ids are released. Types without a style are shown if they need
     ConditionType.SHARED_TRAINING_DEGRADED: AdviceStyle("helpers {node}"),
     ConditionType.CANDIDATES_REJECTED: AdviceStyle("stuck", "bad", MODELS, "{count} boards are not improving."),
     ConditionType.CHAMPION_REGRESSED: AdviceStyle("regression {game}", "bad", MODELS),
+    ConditionType.CHAMPION_FAILS_BASELINE: AdviceStyle("danger baseline {game}", "warn", MODELS),
     ConditionType.SELFPLAY_STALLED: AdviceStyle("waits selfplay", "bad", JOBS),
     ConditionType.TRAINING_STALLED: AdviceStyle("waits training", "bad", JOBS),
     ConditionType.EVALUATION_STALLED: AdviceStyle("waits gauntlet", "bad", JOBS),

@@ -13,18 +13,26 @@ from managers.state.records.jobs import Job
 from managers.state.records.learners import NetRecord
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet
-from ringrift_core.evaluation.gate.required_win_rates import GateThresholds, OpponentRole, matchup_rules
+from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS, GateThresholds, OpponentRole, matchup_rules
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.record_types import ModelVersion
 
 ANCESTORS_MAX = 500
+RESULT_FIELDS = {"opponent", "games", "wins", "share", "low", "high", "outcome"}  # the same in files and in reports
 
 
 class GateMatchup(tasks.OpponentResult):
     """The games of a candidate against one opponent, and the share of first places that it had to exceed."""
 
     threshold: float | None  # None: the gauntlet was played with settings that are not a valid gate
+
+
+class GateAblation(tasks.AblationResult):
+    """A matchup that isolates a first net, and the share of first places that the net had to exceed."""
+
+    label: Line  # the opponent, for people
+    threshold: float | None
 
 
 class GateReport(StateRecord):
@@ -37,6 +45,7 @@ class GateReport(StateRecord):
     reason: Line
     at: float  # when it ended, unix seconds
     rows: tuple[GateMatchup, ...]
+    ablations: tuple[GateAblation, ...] = ()  # played after `rows`, where released clients reject further opponents
 
 
 class NetAncestor(StateRecord):
@@ -67,6 +76,14 @@ def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateR
                 GateMatchup(threshold=limits.get(it.opponent), **it.model_dump(exclude={"blocks"}))
                 for it in outcome.rows
             )
+            ablations = tuple(
+                GateAblation(
+                    label=OpponentRole(ablation.opponent).label,
+                    threshold=limits.get(ablation.opponent),
+                    **dict(ablation),
+                )
+                for ablation in outcome.ablations
+            )
             return GateReport(
                 sha256=sha256,
                 game=game,
@@ -75,6 +92,7 @@ def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateR
                 reason=outcome.reason,
                 at=job.ended_at or job.queued_at,
                 rows=matchups,
+                ablations=ablations,
             )
     return None
 
@@ -84,13 +102,17 @@ def gate_report_from_file(folder: NodeFolder, game: str, stem: str) -> GateRepor
     result: GauntletResult = read_gauntlet(folder.gauntlet(game, stem))
     matchups = (
         GateMatchup(
-            opponent=matchup.opponent.value,
-            sha256=matchup.agent.sha256,
-            threshold=matchup.h0,
-            outcome=matchup.outcome.value,
-            **matchup.model_dump(include={"games", "wins", "share", "low", "high"}),
+            sha256=matchup.agent.sha256, threshold=matchup.h0, **matchup.model_dump(mode="json", include=RESULT_FIELDS)
         )
         for matchup in result.rows
+        if matchup.opponent not in ABLATIONS
+    )
+    ablations = (
+        GateAblation(
+            label=matchup.opponent.label, threshold=matchup.h0, **matchup.model_dump(mode="json", include=RESULT_FIELDS)
+        )
+        for matchup in result.rows
+        if matchup.opponent in ABLATIONS
     )
     return GateReport(
         sha256=result.candidate.sha256,
@@ -100,6 +122,7 @@ def gate_report_from_file(folder: NodeFolder, game: str, stem: str) -> GateRepor
         reason=result.reason,
         at=result.created_at.timestamp(),
         rows=tuple(matchups),
+        ablations=tuple(ablations),
     )
 
 

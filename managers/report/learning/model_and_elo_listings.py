@@ -11,9 +11,11 @@ from managers.state.cluster_state import ClusterState
 from managers.state.reason_code_messages import net_status_reason
 from managers.state.records.base import StateRecord
 from managers.state.records.learners import Learner
-from managers.state.records.rating_lookups import elo_at_promotion
+from managers.state.records.rating_lookups import elo_at_promotion, result_against_bundled
 from managers.state.records.tasks import CanaryOutcome, GauntletOutcome
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound, EloScale
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.names import NET_SIMS
 from ringrift_core.registry import ModelRegistry
 
 MODELS_MAX = 5000  # in a response
@@ -49,6 +51,10 @@ class ModelRow(StateRecord):
     registry_version: int | None = None  # its number in this node's ModelRegistry
     name: str = ""  # given by a user, and unique in the cluster
     note: str = ""
+    vs_bundled: BundledNetResult | None = None
+    elo_scale: EloScale = "old"  # the same for all nets of a game; nodes of 0.4.0 send none
+    elo_bound: EloBound | None = None
+    old_scale_elo: float | None = None  # once the ladder has taken over
 
     @property
     def filename(self) -> str:
@@ -63,9 +69,13 @@ class EloRow(StateRecord):
     sims: int | None
     elo: float
     margin: float  # 95 %
-    games: int  # in the gauntlets and shadow tournaments that the state keeps
+    games: int  # of its rating; on the old scale, of the gauntlets and shadow tournaments that the state keeps
     version: int | None  # of a net
     role: str | None
+    vs_bundled: BundledNetResult | None = None  # this and the following as in ModelRow
+    elo_scale: EloScale = "old"
+    elo_bound: EloBound | None = None
+    old_scale_elo: float | None = None
 
 
 def list_model_rows(state: ClusterState, registry: ModelRegistry, games: tuple[str, ...]) -> tuple[ModelRow, ...]:
@@ -79,9 +89,49 @@ def list_model_rows(state: ClusterState, registry: ModelRegistry, games: tuple[s
 
 
 def list_elo_rows(state: ClusterState, game: str) -> tuple[EloRow, ...]:
-    """The latest ratings of a configuration, best first."""
-    learner, games = state.learner(game), _count_games_by_agent(state, game)
-    rows = [
+    """The latest ratings of a configuration, best first, all on one scale."""
+    learner = state.learner(game)
+    rows = _list_ladder_rows(learner) or _list_old_scale_rows(state, learner)
+    return tuple(sorted(rows, key=lambda row: -row.elo))
+
+
+def rated_digests(learner: Learner) -> set[str]:
+    """The nets and players that have a rating on the game's scale."""
+    return set(learner.ladder_ratings) or {rating.sha256 for rating in learner.ratings}
+
+
+def superseded_elo(learner: Learner, sha256: str) -> float | None:
+    """A net's last Elo on the old scale; None while that scale is in use."""
+    if learner.elo_scale == "old":
+        return None
+    if (rating := learner.old_scale_rating(sha256)) is not None:
+        return rating.elo
+    reigns = (reign for reign in reversed(learner.reigns) if reign.sha256 == sha256)
+    return next((reign.elo for reign in reigns if reign.elo is not None), None)
+
+
+def _list_ladder_rows(learner: Learner) -> list[EloRow]:
+    return [
+        EloRow(
+            sha256=sha256,
+            sims=NET_SIMS,
+            elo=rating.elo,
+            margin=rating.margin,
+            games=rating.games,
+            version=learner.net_version(sha256),
+            role=net_role(learner, sha256),
+            vs_bundled=rating.vs_bundled,
+            elo_scale="ladder",
+            elo_bound=rating.bound,
+            old_scale_elo=superseded_elo(learner, sha256),
+        )
+        for sha256, rating in learner.ladder_ratings.items()
+    ]
+
+
+def _list_old_scale_rows(state: ClusterState, learner: Learner) -> list[EloRow]:
+    games = _count_games_by_agent(state, learner.game)
+    return [
         EloRow(
             sha256=it.sha256,
             sims=it.sims,
@@ -93,7 +143,6 @@ def list_elo_rows(state: ClusterState, game: str) -> tuple[EloRow, ...]:
         )
         for it in learner.ratings
     ]
-    return tuple(sorted(rows, key=lambda row: -row.elo))
 
 
 def net_role(learner: Learner, sha256: str) -> str | None:
@@ -135,6 +184,10 @@ def _build_model_row(learner: Learner, sha256: str, numbers: NetVersionResolver)
         reigns=list_champion_periods(learner, sha256),
         name="" if net is None else net.name,
         note="" if net is None else net.note,
+        vs_bundled=result_against_bundled(learner, sha256),
+        elo_scale=learner.elo_scale,
+        elo_bound=None if rating is None else rating.bound,
+        old_scale_elo=superseded_elo(learner, sha256),
     )
 
 

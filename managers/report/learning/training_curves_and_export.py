@@ -8,13 +8,16 @@ from datetime import UTC, datetime
 from managers.rental.spending_history import SpendingHistory
 from managers.state.cluster_state import ClusterState
 from managers.state.records.base import StateRecord
+from managers.state.records.ladder_ratings import LadderRating
 from managers.state.records.training_run_history import LOSSES, LossSample, RunRecord, RunSummary, rebuild_history
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound, EloScale
 
 CSV_COLUMNS = (
     "run", "step", "samples", "time", "dollars", *(f"train_{name}" for name in LOSSES), "learning_rate",
     *(f"validation_{name}" for name in LOSSES), "elo", "elo_margin", "games", "job", "version", "sha256", "arch",
     "batch",
 )  # fmt: skip
+LADDER_COLUMNS = ("vs_bundled", "elo_scale", "elo_bound", "old_scale_elo")  # last, so that no released column moves
 Scalars = tuple[int, float, Mapping[str, object]]  # TensorBoard's step, unix seconds, values by tag
 
 
@@ -31,6 +34,10 @@ class TrainingRunRow(RunSummary):
 
     dollars: float | None  # spent on rented machines until its end, for all games; null: none, or unknown
     curve: tuple[LossPoint, ...]
+    vs_bundled: BundledNetResult | None = None
+    elo_scale: EloScale = "old"  # the same for all runs of a game; nodes of 0.4.0 send none
+    elo_bound: EloBound | None = None
+    old_scale_elo: float | None = None  # once the ladder has taken over
 
 
 class LearningCurves(StateRecord):
@@ -42,8 +49,20 @@ class LearningCurves(StateRecord):
 
 def build_learning_curves(state: ClusterState, game: str, spending: SpendingHistory) -> LearningCurves:
     """May read all finished jobs, so call it in a thread."""
-    history = state.learner(game).history or rebuild_history(state.jobs.finished.values(), game)
-    return LearningCurves(game=game, runs=tuple(_build_run_row(run, spending) for run in history))
+    learner = state.learner(game)
+    history = learner.history or rebuild_history(state.jobs.finished.values(), game)
+    runs = [_build_run_row(run, spending) for run in history]
+    if learner.elo_scale == "ladder":
+        runs = [_move_to_ladder(run, learner.ladder_ratings.get(run.sha256)) for run in runs]
+    return LearningCurves(game=game, runs=tuple(runs))
+
+
+def _move_to_ladder(run: TrainingRunRow, rating: LadderRating | None) -> TrainingRunRow:
+    """The history stores only Elo of the old scale, which must not share a curve with the ladder's."""
+    changes: dict[str, object] = {"elo_scale": "ladder", "old_scale_elo": run.elo, "elo": None, "elo_margin": None}
+    if rating is not None:
+        changes.update(elo=rating.elo, elo_margin=rating.margin, elo_bound=rating.bound, vs_bundled=rating.vs_bundled)
+    return run.model_copy(update=changes)
 
 
 def _build_run_row(run: RunRecord, spending: SpendingHistory) -> TrainingRunRow:
@@ -61,7 +80,8 @@ def encode_csv(curves: LearningCurves) -> bytes:
     """A row for each point; the last row of a run also has its validation losses and its Elo."""
     rows = [row for run in curves.runs for row in _list_csv_rows(run)]
     text = io.StringIO()
-    writer = csv.DictWriter(text, list(dict.fromkeys([*CSV_COLUMNS, *(name for row in rows for name in row)])))
+    used_columns = (name for row in rows for name in row if name not in LADDER_COLUMNS)
+    writer = csv.DictWriter(text, list(dict.fromkeys([*CSV_COLUMNS, *used_columns, *LADDER_COLUMNS])))
     writer.writeheader()
     writer.writerows(rows)
     return text.getvalue().encode()
@@ -77,7 +97,13 @@ def _list_csv_rows(run: TrainingRunRow) -> Iterator[dict[str, object]]:
         for point in run.curve
     }
     by_step.setdefault(run.steps, _axis_columns(run.samples, run.ended_at, run.dollars)).update(
-        _prefix_keys("validation_", run.validation), elo=run.elo, elo_margin=run.elo_margin
+        _prefix_keys("validation_", run.validation),
+        elo=run.elo,
+        elo_margin=run.elo_margin,
+        vs_bundled=None if run.vs_bundled is None else run.vs_bundled.share,
+        elo_scale=None if run.elo is None else run.elo_scale,
+        elo_bound=run.elo_bound,
+        old_scale_elo=run.old_scale_elo,
     )
     shared = run.model_dump(include={"games", "job", "version", "sha256", "arch", "batch"})
     for step, values in by_step.items():
@@ -115,6 +141,8 @@ def _tensorboard_scalars(run: TrainingRunRow) -> Iterator[Scalars]:
         values = {**_get_losses(point), "learning_rate": point.learning_rate}
         yield point.samples, point.at, _prefix_keys("train/", values)
     results = {"elo/by_samples": run.elo, "elo/margin": run.elo_margin, "cost/dollars": run.dollars, "games": run.games}
+    if run.vs_bundled is not None:
+        results["win_rate/vs_bundled"] = run.vs_bundled.share
     settings = _prefix_keys("hyperparameters/", {**run.hyperparameters, "batch": run.batch, "steps": run.steps})
     yield run.samples, run.ended_at, {**_prefix_keys("validation/", run.validation), **results, **settings}
     if run.dollars is not None and run.elo is not None:

@@ -46,7 +46,7 @@ def loop(
     cores: Annotated[int | None, typer.Option(min=1, help="Cores that jobs may use (default: all).")] = None,
     minutes: Annotated[float | None, typer.Option(min=0, help="Stop after this many minutes.")] = None,
     champions: Annotated[
-        int | None, typer.Option(min=1, help="Stop once every game has had this many champions.")
+        int | None, typer.Option(min=1, help="Stop once every game has had this many champions, and the last is rated.")
     ] = None,
     watch: Annotated[
         bool, typer.Option("--watch", help="Watch the loop that is running in the folder, without starting one.")

@@ -67,11 +67,15 @@ def _write_export_file(path: Path, content: bytes) -> None:
 
 def _print_runs_table(history: "LearningCurves") -> None:
     from p2p.cli.views.responsive_table import TerminalTable
+    from p2p.cli.views.status import format_bundled_result
+    from ringrift_core.evaluation.ratings.estimates import format_elo
 
     losses = ("policy (validation)", "value (validation)")
-    table = TerminalTable("run", "net", "size", "samples", "dollars", *losses, "Elo")
+    table = TerminalTable("run", "net", "size", "samples", "dollars", *losses, "vs bundled", "Elo")
     for run in history.runs:
-        figures = ((run.dollars, 2), (run.validation.get("policy"), 3), (run.validation.get("value"), 3), (run.elo, 0))
+        figures = ((run.dollars, 2), (run.validation.get("policy"), 3), (run.validation.get("value"), 3))
         cells = (None if value is None else f"{value:.{digits}f}" for value, digits in figures)
-        table.add_row(run.number, f"v{run.version}", run.arch, f"{run.samples:,}", *cells)
+        result = format_bundled_result(run.vs_bundled)
+        elo = None if run.elo is None else format_elo(run.elo, None, run.elo_bound, run.elo_scale)
+        table.add_row(run.number, f"v{run.version}", run.arch, f"{run.samples:,}", *cells, result, elo)
     make_console().print(table)

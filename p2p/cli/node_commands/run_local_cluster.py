@@ -28,7 +28,7 @@ def up(
     nodes: Annotated[int, typer.Option(min=1, max=64, help="Number of nodes; they share this machine's cores.")] = 3,
     profile: ProfileOption = None,
     until_champion: Annotated[
-        bool, typer.Option("--until-champion", help="Stop when every node has installed a champion of every game.")
+        bool, typer.Option("--until-champion", help="Stop when every node has a rated champion of every game.")
     ] = False,
     stay: Annotated[
         bool,
@@ -217,7 +217,14 @@ def run_and_display_cluster(spec: "LocalClusterSpec", folder: Path, *, plain: bo
     files = list_champion_files(spec, result)
     cpu_s = used.ru_utime + used.ru_stime
     if as_json:
-        line = FinalJsonLine(code=result.code, reached=result.reached, seconds=result.seconds, cpu_s=cpu_s, files=files)
+        line = FinalJsonLine(
+            code=result.code,
+            reached=result.reached,
+            seconds=result.seconds,
+            cpu_s=cpu_s,
+            files=files,
+            vs_bundled=result.view.bundled_results,
+        )
         typer.echo(line.model_dump_json())
     else:
         typer.echo("\n".join(format_final_summary(result, cpu_s, files)))
@@ -237,7 +244,8 @@ def list_champion_files(spec: "LocalClusterSpec", result: "LocalClusterResult") 
 
 
 def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
-    """The final lines: how long it took, where the champions are, and how to play against one."""
+    """The final lines: how long it took, where the champions are, how to play against them, and their strength."""
+    from managers.report.learning.champion_strength import describe_champions
     from managers.report.learning.next_champion_eta import format_short_duration
 
     wall, cpu = format_short_duration(result.seconds), format_short_duration(cpu_s)
@@ -246,4 +254,6 @@ def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapp
         lines += [f"champion of {game}: {path}" for path in paths]
     for game, paths in files.items():
         lines.append(f"play against it: ringrift play --game {game} --agents human,{paths[0]}:{PLAY_SIMS}")
+    if (status := result.view.leader_status) is not None:
+        lines += describe_champions(status)
     return lines

@@ -14,7 +14,9 @@ from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, Nod
 from managers.state.printable_line import one_line
 from p2p.api.schemas.responses import NodeUsageRow
 from p2p.cli.views.responsive_table import TerminalTable
+from p2p.cli.views.status import format_bundled_result
 from p2p.membership.voters.status_reports import VoterRow, VotersResponse
+from ringrift_core.evaluation.ratings.estimates import format_elo
 
 UNKNOWN = "unknown"
 DIGEST_CHARS = 10
@@ -174,12 +176,13 @@ def voters_table(voters: Iterable[VoterRow]) -> TerminalTable:
 
 def models_table(models: Iterable[ModelRow]) -> TerminalTable:
     """Versions of nets, a line each."""
-    table = TerminalTable("game", "version", "sha256", "role", "status", "Elo", "made", "MiB", "name")
+    table = TerminalTable("game", "version", "sha256", "role", "status", "vs bundled", "Elo", "made", "MiB", "name")
     for model in models:
-        elo = None if model.elo is None else f"{model.elo:.0f}"
+        elo = None if model.elo is None else format_elo(model.elo, None, model.elo_bound, model.elo_scale)
+        result = format_bundled_result(model.vs_bundled)
         digest, size = model.sha256[:DIGEST_CHARS], f"{model.size_bytes / MIB:.1f}"
         made = _to_local_datetime(model.at).strftime("%Y-%m-%d %H:%M")
-        table.add_row(model.game, model.version, digest, model.role, model.status, elo, made, size, model.name)
+        table.add_row(model.game, model.version, digest, model.role, model.status, result, elo, made, size, model.name)
     return table
 
 

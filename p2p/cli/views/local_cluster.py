@@ -3,6 +3,7 @@
 from collections.abc import Callable, Hashable, Iterator
 from typing import TextIO
 
+from pydantic import Field
 from rich.console import Group, RenderableType
 from rich.text import Text
 
@@ -31,6 +32,7 @@ from p2p.local_cluster.status_snapshot import (
     installed_champion,
     running_jobs,
 )
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
 COLUMNS = ("node", "role", "address", "alive", "cores", "jobs", "games/h", "installed", "restarts")
 NUMERIC_COLUMNS = frozenset({"cores", "jobs", "games/h", "restarts"})
@@ -216,6 +218,7 @@ class FinalJsonLine(StateRecord):
     seconds: float
     cpu_s: float  # of all processes that were started
     files: dict[str, tuple[str, ...]]  # canonical nets by game
+    vs_bundled: dict[str, BundledNetResult] = Field(default_factory=dict)  # of the rated champions, by game
 
 
 def build_cluster_json_line(view: LocalClusterSnapshot, at: float) -> ClusterJsonLine:

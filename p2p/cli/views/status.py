@@ -12,11 +12,15 @@ from rich.text import Text
 
 from managers.events.transition_text import ActivityLine, short_digest
 from managers.report.diagnostics.ranked_advice_builder import build_advice
+from managers.report.learning.champion_strength import describe_strength, format_champion_elo
 from managers.report.learning.next_champion_eta import format_short_duration
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
 from managers.state.printable_line import one_line
+from managers.state.records.tasks import AblationResult, OpponentResult
 from p2p.cli.views.responsive_table import DASH, TerminalTable
 from p2p.local_cluster.status_snapshot import LocalClusterSnapshot
+from ringrift_core.evaluation.gate.required_win_rates import OpponentRole
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
 RECENT_MAX = 8  # outcomes that are shown
 JOBS_SHOWN_MAX = 20
@@ -77,7 +81,7 @@ def _summary_dedup_key(game: GameStatus) -> Hashable:
 
 def _summarize_game_config(game: GameStatus) -> str:
     champion = game.champion
-    parts = [] if champion is None else [f"champion {short_digest(champion.sha256)} Elo {format_elo(champion)}"]
+    parts = [] if champion is None else [f"champion {describe_strength(champion, short_digest(champion.sha256))}"]
     parts.append(game.training if game.step is None else game.step.text)
     if game.games_per_h:
         parts.append(f"{game.games_per_h:,.0f} games/h")
@@ -87,10 +91,12 @@ def _summarize_game_config(game: GameStatus) -> str:
 
 def format_elo(champion: ChampionStatus) -> str:
     """Format the Elo of a champion with its 95 % margin."""
-    if champion.elo is None:
-        return "unknown"
-    margin = "" if champion.elo_margin is None else f" ± {champion.elo_margin:.0f}"
-    return f"{champion.elo:.0f}{margin}"
+    return format_champion_elo(champion)
+
+
+def format_bundled_result(result: BundledNetResult | None) -> str:
+    """A table cell: the share of games won against the bundled net, with its bounds at 95 %."""
+    return DASH if result is None else _format_share(result)
 
 
 def render_header(status: NodeStatus) -> Text:
@@ -122,12 +128,13 @@ def render_advice(status: NodeStatus) -> Iterator[Text]:
 
 def game_configs_table(status: NodeStatus) -> TerminalTable:
     """A table with a row per configuration."""
-    table = TerminalTable("game", "champion", "Elo", "won against", "games", "per h", "newest", "reuse")
+    table = TerminalTable("game", "champion", "vs bundled", "Elo", "won against", "games", "per h", "newest", "reuse")
     for game in status.games:
         champion = game.champion
         table.add_row(
             f"{game.game} (paused)" if game.paused else game.game,
             f"none ({game.phase})" if champion is None else _format_champion(champion),
+            DASH if champion is None else format_bundled_result(champion.vs_bundled),
             DASH if champion is None else format_elo(champion),
             DASH if champion is None else _format_win_rates(champion),
             f"{game.games + game.unsaved_games}",
@@ -146,8 +153,12 @@ def _format_champion(champion: ChampionStatus) -> str:
 
 def _format_win_rates(champion: ChampionStatus) -> list[str]:
     """Share of games won, with its bounds at 95 %, by opponent."""
-    rates = champion.win_rates
-    return [f"{it.opponent} {100 * it.share:.0f} % ({100 * it.low:.0f}-{100 * it.high:.0f})" for it in rates]
+    matchups: list[OpponentResult | AblationResult] = [*champion.win_rates, *champion.ablations]
+    return [f"{OpponentRole(matchup.opponent).label} {_format_share(matchup)}" for matchup in matchups]
+
+
+def _format_share(result: OpponentResult | AblationResult | BundledNetResult) -> str:
+    return f"{100 * result.share:.0f} % ({100 * result.low:.0f}-{100 * result.high:.0f})"
 
 
 def format_next_milestones(status: NodeStatus) -> list[str]:

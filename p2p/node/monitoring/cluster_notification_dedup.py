@@ -15,6 +15,7 @@ from managers.local_node import LocalNode
 from managers.report.diagnostics.headline import describe_new_champion
 from managers.report.diagnostics.notification_planning import NOTIFY_AFTER_S, Notification, NotificationLogEntry
 from managers.report.diagnostics.outages import RESTART_S, OutageDetector
+from managers.report.learning.champion_strength import describe_strength
 from managers.report.status_cache import StatusCache
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
@@ -63,12 +64,17 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         return RESTART_S if self._outages.is_any_node_restarting else NOTIFY_AFTER_S
 
     def announcements(self) -> Iterator[Notification]:
-        """The champions that were promoted since this node started, unless an old leader has announced them."""
+        """The champions that were promoted or rated since this node started, unless an old leader announced them."""
         for game in self._board.status.games:
             champion = game.champion
-            if champion is not None and champion.kind != "rollback" and champion.since > self._announced_until:
+            if champion is None:
+                continue
+            if champion.kind != "rollback" and champion.since > self._announced_until:
                 entries = {f"champion {game.game}": NotificationLogEntry(at=champion.since)}
                 yield Notification("champion", describe_new_champion(game.game, champion), entries)
+            if champion.rated_at is not None and champion.rated_at > self._announced_until:
+                entries = {f"rating {game.game}": NotificationLogEntry(at=champion.rated_at)}
+                yield Notification("champion", f"{game.game}: champion {describe_strength(champion)}.", entries)
 
     async def sync_sent_logs(self, notifier: Notifier, /) -> Collection[str]:
         """Exchange logs with the other senders; returns the receivers of those with a higher rank."""

@@ -18,6 +18,7 @@ def champion_status(hours: float, **more: object) -> ChampionStatus:
     fields: dict[str, object] = {
         "sha256": digest(4), "version": 4, "kind": "gate", "since": NOW - hours * HOUR_S, "reason": "it passed",
         "elo": 1312.4, "elo_margin": 24.0, "elo_at_start": 1300.0, "win_rates": (), "previous": digest(3),
+        "elo_scale": "ladder",
     }  # fmt: skip
     return ChampionStatus.model_validate({**fields, **more})
 

@@ -8,6 +8,7 @@ from managers.state.records.jobs import SoloTrainingTime
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import GauntletOptions
 from managers.state.schema import SCHEMA_NEWEST
+from tests.support.builders.champion_ratings import rate_champion
 from tests.support.builders.cluster_state import (
     GAME,
     StateBuilder,
@@ -98,6 +99,7 @@ def everything() -> EventRecorder:
     cluster.do(asked.Cancel(job=cluster.enqueue(training(gate=GauntletOptions())), reason=""))
     cluster.do(asked.AddNet(game=GAME, sha256=D, size_bytes=1, version=0, parent=None))
     cluster.do(promotion(D, expected=A, how="manual"))
+    rate_champion(cluster)
     cluster.do(asked.HaltAll(by="me", reason="smoke"))
     cluster.do(asked.ResumeAll(by="me"))
     cluster.do(asked.Drain(node="n1"))

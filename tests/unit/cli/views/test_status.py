@@ -24,6 +24,7 @@ from p2p.cli.views.live_plain_json_displays import (
 from p2p.cli.views.status import LOOP_RENDERER, render_status
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
+from tests.support.builders.champion_ratings import rate_champion
 from tests.support.builders.cluster_state import GAME, StateBuilder, digest, single_node
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
@@ -51,6 +52,7 @@ def status(loop: StateBuilder, **more: object) -> NodeStatus:
 
 def test_outcomes_stand_first():
     loop = learning()
+    rate_champion(loop, 1410)
     job = loop.start_selfplay()
     text = shown(
         status(
@@ -63,10 +65,10 @@ def test_outcomes_stand_first():
     )
     lines = [line.rstrip() for line in text.splitlines()]
     assert lines[0].startswith("RingRift loop here  process 77, up 3 min, seq ")
-    assert lines[1].startswith(f"Training {GAME}: champion v1, Elo 1410, ")
-    assert lines[2].split() == ["game", "champion", "Elo", "won", "against", "games", "per", "h", "newest", "reuse"]
-    assert lines[3].split()[:4] == [GAME, "v1", "(0000000000)", "1410"]
-    assert "heuristic 75 % (60-90)" in lines[3]
+    assert lines[1].startswith(f"Training {GAME}: champion v1 wins 38 % against the bundled net")
+    assert " ".join(lines[3].split()) == "game champion vs bundled Elo won against games per h newest reuse"
+    assert lines[4].split()[:7] == [GAME, "v1", "(0000000000)", "38", "%", "(31-45)", "1410"]
+    assert "heuristic 75 % (60-90)" in lines[4]
     assert any(line.startswith("expected  hex8_2p: next training starts in") for line in lines)
     assert f"waiting   hex8_2p: training: {status(loop).games[0].step.text}" in lines, "the same count everywhere"
     assert any("31 games" in line and line.split()[-2:] == ["12", "300"] for line in lines)
@@ -124,7 +126,7 @@ def test_plain_lines_leave_out_steps_and_repeat_nothing():
             screen.show_status(status(learning(), uptime_s=uptime_s))
     lines = out.getvalue().splitlines()
     assert lines[0].endswith(f" {GAME}: a new champion")
-    assert [line.startswith(f"{GAME}: champion 0000000000 Elo") for line in lines[1:]] == [True]
+    assert [line.startswith(f"{GAME}: champion 0000000000 is waiting") for line in lines[1:]] == [True]
 
 
 def test_json_lines_hold_everything_that_happened():

@@ -304,7 +304,7 @@ def test_what_the_loop_is_for_is_told_as_an_outcome():
     loop = single_node()
     loop.add_champion(digest(1), elo=1400)
     outcomes = [(event, text) for event, weight, text in told(loop) if weight == "outcome"]
-    assert ("champion_promoted", "new champion v1 (0000000000), Elo 1400 +- 30: it won") in outcomes
+    assert ("champion_promoted", "new champion v1 (0000000000), Elo 1400 +- 30 (old scale): it won") in outcomes
     assert ("candidate_added", "candidate v1 (0000000000) is ready") in outcomes
     assert ("job_succeeded", "gauntlet of v1 (0000000000): passed against heuristic") in outcomes
 

@@ -13,6 +13,7 @@ from p2p.api.prometheus_collector import GAMES, PROBLEM_KINDS, ROLLBACK_TRIGGERS
 from p2p.api.request_metrics import RequestCounts
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
+from tests.support.builders.champion_ratings import rate_champion
 from tests.support.builders.cluster_state import GAME, NODE, StateBuilder, digest, rollback, single_node
 from tests.support.builders.rented_fleet import MeteredFleet
 from tests.support.builders.statuses import game_status, node_row, status
@@ -35,6 +36,7 @@ DOCUMENTED = {
     "ringrift_promotion": ("counter", {"config"}),
     "ringrift_promotion_decisions": ("counter", {"outcome"}),
     "ringrift_model_rollbacks": ("counter", {"model_id", "trigger"}),
+    "ringrift_production_model_bundled_win_ratio": ("gauge", {"model_id"}),
     "ringrift_production_model_elo": ("gauge", {"model_id"}),
     "ringrift_production_model_elo_margin": ("gauge", {"model_id"}),
     "ringrift_production_model_baseline_elo": ("gauge", {"model_id"}),
@@ -90,6 +92,7 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
     loop = single_node()
     loop.count_games(100, 1000)
     loop.add_champion(digest(1), elo=1400)
+    rate_champion(loop)
     sight = StatusInputs(
         loop.state, SETTINGS, loop.now, (GAME,), services=(SERVICE,), resources=RESOURCES, games_per_h={GAME: 1.0},
         gpu_efficiency=MeteredFleet().run(1)[-1], can_finalize=True,

@@ -128,7 +128,8 @@ def test_ratings_are_told_best_first_with_the_games_that_are_remembered():
             GAME: [
                 {
                     "sha256": digest(1), "sims": 64, "elo": 1410.0, "margin": 30.0, "games": 40, "version": 1,
-                    "role": "champion",
+                    "role": "champion", "vs_bundled": None, "elo_scale": "old", "elo_bound": None,
+                    "old_scale_elo": None,
                 }
             ]
         }  # fmt: skip

@@ -1,0 +1,101 @@
+"""How strong a champion is, for people: its result against the bundled net or why it has none, then its Elo; pure."""
+
+from collections.abc import Iterator
+
+from managers.deciders.decision import failure_streak
+from managers.report.diagnostics.problems_from_status import champion_label, has_schedulable_workers
+from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
+from managers.runtime.service import ServiceState
+from managers.state.cluster_state import ClusterState
+from managers.state.records.jobs import JobStatus
+from managers.state.records.ladder_ratings import RatingTask
+from ringrift_core.evaluation.ratings.estimates import format_elo
+
+RATING_WAIT_MAX_S = 1800.0  # for which a command that has its champions waits for their ratings
+UNRATED_TEXTS = {  # by `unrated_reason`; each is the predicate of a sentence about the champion
+    "UpgradePending": "will be rated against the bundled net once the upgrade is finalized",
+    "Paused": "will be rated once its game is resumed",
+    "Halted": "will be rated once jobs are resumed",
+    "NotRunning": "will be rated once the node is running",
+    "ServiceStopped": "will be rated once the service RATINGS is started",
+    "Failed": "is waiting for another rating job after one failed",
+    "Running": "is being rated against the bundled net",
+    "NoCompute": "will be rated once a machine can take the job",
+    "Waiting": "is waiting to be rated against the bundled net",
+}
+PENDING_REASONS = frozenset({"Running", "Waiting"})  # the rating is expected without anyone's help
+
+
+def explain_missing_rating(state: ClusterState, status: NodeStatus, game: GameStatus) -> GameStatus:
+    """Add to a game's status why its champion has no result against the bundled net."""
+    champion = game.champion
+    if champion is None or champion.vs_bundled is not None:
+        return game
+    reason = next(_find_unrated_reasons(state, status, game), "Waiting")
+    explained = champion.model_copy(update={"unrated_reason": reason, "unrated_text": UNRATED_TEXTS[reason]})
+    return game.model_copy(update={"champion": explained})
+
+
+def _find_unrated_reasons(state: ClusterState, status: NodeStatus, game: GameStatus) -> Iterator[str]:
+    if state.schema_version < RatingTask.SINCE:
+        yield "UpgradePending"
+    if game.paused:
+        yield "Paused"
+    if state.halt is not None:
+        yield "Halted"
+    if not status.running:
+        yield "NotRunning"
+    if failure_streak(state, game.game, "rating").count:
+        yield "Failed"
+    champion = state.learner(game.game).champion
+    for job in state.jobs.active_for_game(game.game, "rating"):
+        if job.status is JobStatus.RUNNING and isinstance(job.task, RatingTask) and job.task.model == champion:
+            yield "Running"
+    service = status.daemons.get("RATINGS")
+    if status.role == "leader" and service is not None and service.state == ServiceState.STOPPED.value:
+        yield "ServiceStopped"
+    is_stuck = any(wait.is_trouble and (wait.game, wait.what) == (game.game, "rating") for wait in status.waits)
+    if is_stuck or not has_schedulable_workers(status):
+        yield "NoCompute"
+
+
+def format_champion_elo(champion: ChampionStatus) -> str:
+    """The Elo of a champion with its 95 % margin, its bound and its scale."""
+    if champion.elo is None:
+        return "unknown"
+    return format_elo(champion.elo, champion.elo_margin, champion.elo_bound, champion.elo_scale).replace("+-", "±")
+
+
+def describe_strength(champion: ChampionStatus, name: str = "") -> str:
+    """A clause such as `v4 wins 38 % against the bundled net (31-45 %, 200 games), Elo 1890 ± 40`."""
+    result = champion.unrated_text if champion.vs_bundled is None else champion.vs_bundled.summary
+    clause = f"{name or champion_label(champion)} {result}".rstrip()
+    if champion.elo is not None:
+        return f"{clause}, Elo {format_champion_elo(champion)}"
+    return clause if result else f"{clause}, not rated yet"  # nodes of 0.4.0 give no reason
+
+
+def describe_champions(status: NodeStatus) -> Iterator[str]:
+    """A line about the strength of each game's champion."""
+    for game in status.games:
+        if game.champion is not None:
+            yield f"{game.game}: champion {describe_strength(game.champion)}"
+
+
+class RatingWait:
+    """Decides whether a command that has its champions keeps running until they are rated."""
+
+    def __init__(self, status: NodeStatus) -> None:
+        """`status` is the first one with all champions."""
+        self._deadline = status.at + RATING_WAIT_MAX_S
+        self._awaited = {champion.sha256 for champion in status.champions.values()}
+
+    def is_over(self, status: NodeStatus) -> bool:
+        """Whether every rating has arrived or is no longer expected."""
+        champions = (game.champion for game in status.games if game.champion is not None)
+        return status.at >= self._deadline or not any(map(self._is_pending, champions))
+
+    def _is_pending(self, champion: ChampionStatus) -> bool:
+        # With promotion.skip_gauntlet, every champion may be replaced before its rating ends.
+        is_awaited = champion.kind == "gate" or champion.sha256 in self._awaited
+        return is_awaited and champion.unrated_reason in PENDING_REASONS
