@@ -10,4 +10,4 @@ training:
 evaluation:
   shadow_interval_seconds: 120
   time_share: 1
-  rating_games: 64
+  rating_games: 40
