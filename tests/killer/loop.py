@@ -235,8 +235,9 @@ class LoopKiller:
             signal_process(child, signal.SIGSTOP if victim == "frozen" else signal.SIGKILL)
         if child is not None and victim == "frozen":
             # Until the stop takes effect, the signal for its parent's death would still end the job.
+            deadline = time.monotonic() + END_S
             with suppress(psutil.Error):
-                while child.status() not in {psutil.STATUS_STOPPED, psutil.STATUS_ZOMBIE}:
+                while child.status() != psutil.STATUS_STOPPED and time.monotonic() < deadline:
                     time.sleep(0.01)
             # The kernel ends a stopped group once it is orphaned. Our child in it leaves that to the sweep.
             with suppress(OSError):  # the job has just ended
