@@ -183,8 +183,7 @@ class ModelReplicator:
             else:
                 await self._fetch_result_file(file, others)
         except (FetchError, StorageError) as error:
-            pause = EPHEMERAL_PAUSE_PASSES if self._uses_ephemeral_strategy(file.game, file.name) else PAUSE_PASSES
-            self._paused[file] = ARCHIVE_PAUSE_PASSES if file.is_archival and file in self._problems else pause
+            self._paused[file] = self._pause_passes(file)
             self._problems[file] = str(error)
             if file.kind == "net" and isinstance(error, FetchError):  # else the fault is this node's
                 self._record_failure(file.name)
@@ -193,6 +192,14 @@ class ModelReplicator:
             return False
         logger.info("MODEL_SYNC: received %s %s of %s from another node", file.kind, file.name[:16], file.game)
         return True
+
+    def _pause_passes(self, file: MissingFile) -> int:
+        is_repeated = file in self._problems
+        if file.kind != "net" and not is_repeated:
+            return 1  # a node lists a result a moment after it has reported it, and a promotion is waiting
+        if file.is_archival and is_repeated:
+            return ARCHIVE_PAUSE_PASSES
+        return EPHEMERAL_PAUSE_PASSES if self._uses_ephemeral_strategy(file.game, file.name) else PAUSE_PASSES
 
     async def _fetch_net(self, file: MissingFile) -> None:
         """Fetch a net; after a failure the leader polls all nodes for it, so that others can get it from there."""

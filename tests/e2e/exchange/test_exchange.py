@@ -265,6 +265,16 @@ def test_a_gauntlet_that_was_played_elsewhere_comes_to_whoever_decides(tmp_path:
     run(tmp_path, test)
 
 
+def test_a_gauntlet_that_is_not_listed_yet_is_requested_again_in_the_next_pass(tmp_path, caplog):
+    async def test(world):
+        world.mesh.cluster.train_and_gate(digest(7), result="a" * 16)
+        for _ in range(3):
+            await world["n2"].exchange.models.fetch_missing()
+        assert caplog.text.count(f"gauntlet {'a' * 16} of") == 2
+
+    run(tmp_path, test)
+
+
 def test_a_job_waits_for_its_net_and_a_net_that_nobody_has_hinders_it(tmp_path: Path):
     async def test(world: ExchangeCluster) -> None:
         sha256, cluster = world["n1"].put_net(b"a net"), world.mesh.cluster
