@@ -18,6 +18,9 @@ from p2p.cli.node_commands.status_and_probe import make_console
 if TYPE_CHECKING:
     from managers.report.learning.training_curves_and_export import LearningCurves
 
+EXPORT_DIGITS = 8
+EMPTIED_FILES = 10  # kept, because TensorBoard without its data server stops at a file that was deleted
+
 
 def curves(
     game: Annotated[str | None, typer.Option(help="Config key (default: the cluster's first game).")] = None,
@@ -47,11 +50,31 @@ def curves(
     elif csv is not None:
         _write_export_file(csv, export.encode_csv(history))
     if tensorboard is not None:
-        _write_export_file(tensorboard / game / export.tensorboard_filename(game), export.encode_tensorboard(history))
+        export_tensorboard(tensorboard, game, history)
     if as_json:
         typer.echo(content)
     elif history.runs and csv is None and tensorboard is None:
         _print_runs_table(history)
+
+
+def export_tensorboard(logdir: Path, game: str, history: "LearningCurves") -> None:
+    """Replace a game's events. An open TensorBoard never rereads a file, but moves on to one that sorts later."""
+    from managers.report.learning.training_curves_and_export import encode_tensorboard, tensorboard_filename
+    from ringrift_core.errors import StorageError
+
+    first = logdir / game / tensorboard_filename(game)
+    numbered = sorted(first.parent.glob(f"{first.name}.{'[0-9]' * EXPORT_DIGITS}"))
+    earlier = [*first.parent.glob(first.name), *numbered]
+    number = int(numbered[-1].suffix[1:]) + 1 if numbered else 1
+    path = first.with_name(f"{first.name}.{number:0{EXPORT_DIGITS}}") if earlier else first
+    _write_export_file(path, encode_tensorboard(history))
+    try:
+        for outdated in earlier[-EMPTIED_FILES:]:
+            outdated.write_bytes(b"")
+        for outdated in earlier[:-EMPTIED_FILES]:
+            outdated.unlink()
+    except OSError as error:
+        raise StorageError(f"{error.filename}: cannot be replaced: {error.strerror}") from error
 
 
 def _write_export_file(path: Path, content: bytes) -> None:

@@ -19,6 +19,7 @@ from managers.report.learning.training_curves_and_export import (
 )
 from managers.state.commands import FinalizeUpgrade
 from managers.state.records.training_run_history import RUNS_MAX, SAMPLES_MAX
+from p2p.cli.node_commands.learning_curves import export_tensorboard
 from p2p.rental.spending_sync import SpendingSync
 from tests.support.builders.cluster_state import GAME, StateBuilder
 from tests.support.builders.run_history import BATCH, STEPS, build_example_curves, compute_losses, train_with_curve
@@ -102,3 +103,13 @@ def test_a_node_that_takes_over_the_renting_continues_the_spending(tmp_path):
     cluster.join("b")
     assert [sync("a", None, 0), sync("a", None, 2), sync("b", "a", 1)] == [[0], [0, 2], [0, 2]]
     assert [sync("b", None, 1), sync("b", None, 5), sync("guest.1", "b", 0)] == [[0, 2], [0, 2, 5], []]
+
+
+def test_an_open_tensorboard_follows_repeated_exports(tmp_path):
+    events = EventAccumulator(str(tmp_path / GAME))
+    for runs in (2, 3, 4):
+        curves = build_example_curves(runs)
+        unrated = curves.runs[-1].model_copy(update={"elo": None})
+        export_tensorboard(tmp_path, GAME, curves.model_copy(update={"runs": (*curves.runs[:-1], unrated)}))
+        assert len({event.step for event in events.Reload().Scalars("validation/policy")}) == runs
+    assert len(EventAccumulator(str(tmp_path / GAME)).Reload().Scalars("validation/policy")) == 4
