@@ -58,3 +58,8 @@ def redact_lines(lines: Iterable[str], secrets: Iterable[str]) -> tuple[str, ...
         return line
 
     return tuple(map(redact, lines))
+
+
+def redact_text(text: str, secrets: Iterable[str] = ()) -> str:
+    """As `redact_lines`, joined into one line. Shorten it only afterwards, since half a secret is not recognized."""
+    return " ".join(redact_lines(text.expandtabs(1).splitlines(), secrets))

@@ -2,15 +2,21 @@
 
 import asyncio
 import hashlib
+import re
 from collections.abc import Mapping
+from contextlib import suppress
+from urllib.parse import unquote
 
 import aiohttp
 
+from managers.runtime.redaction import redact_text
 from p2p.notify.schemas import WebhookDeliveryResult
 from p2p.transport.client.errors import describe_connect_error
 from p2p.transport.tls.contexts import create_client_context
 
 TIMEOUT_S = 10.0
+REASON_BYTES_MAX = 8192
+SECRET_CHARS_MIN = 6  # of a part of the URL; shorter ones, such as `api`, also occur in ordinary words
 SUCCESS = range(200, 300)
 
 
@@ -32,13 +38,29 @@ class Webhook:
                 aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=TIMEOUT_S)) as session,
                 session.post(self._url, json=payload, allow_redirects=False, ssl=tls) as response,
             ):
-                delivered, detail = response.status in SUCCESS, f"responded with status {response.status}"
+                delivered = response.status in SUCCESS
+                detail = f"responded with status {response.status}"
+                if not delivered and (reason := await self._read_reason(response)):
+                    detail += f": {reason}"
         except TimeoutError:
             detail = f"has not responded within {TIMEOUT_S:g} s"
-        except aiohttp.ClientSSLError:
-            detail = "failed the TLS handshake, or has a certificate that this machine does not trust"
+        except aiohttp.ClientSSLError as error:
+            detail = f"failed the TLS handshake: {self._redact(describe_connect_error(error.os_error))}"
         except aiohttp.ClientConnectorError as error:
             detail = f"cannot be reached: {describe_connect_error(error.os_error)}"
         except (aiohttp.ClientError, OSError, ValueError) as error:  # their messages may quote the URL
             detail = f"did not send a valid HTTP response ({type(error).__name__})"
         return WebhookDeliveryResult(receiver=self.name, delivered=delivered, detail=detail)
+
+    async def _read_reason(self, response: aiohttp.ClientResponse) -> str:
+        """The beginning of a refusal's body, as far as it arrives."""
+        body = b""
+        with suppress(aiohttp.ClientError, TimeoutError):
+            while part := await response.content.read(REASON_BYTES_MAX - len(body)):
+                body += part
+        return self._redact(body.decode(errors="replace")).strip()
+
+    def _redact(self, text: str) -> str:
+        """Error pages quote the URL, of which any part may be the secret."""
+        parts = [part for part in re.split("[/?&=:@#]", self._url) if len(part) >= SECRET_CHARS_MIN]
+        return redact_text(text, [self._url, *parts, *map(unquote, parts)])

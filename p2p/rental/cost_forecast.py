@@ -21,9 +21,9 @@ from managers.runtime.monotonic_wall_clock import SteadyClock
 from managers.state.records.base import StateRecord
 from p2p.auth.token_credentials import SecretToken
 from p2p.exchange.audits.guest_shard_fetching import ARCHIVE_BYTES_S
+from p2p.rental.offers import explain_no_offers, fetch_offers
 from p2p.rental.providers import runpod, vast
 from p2p.rental.providers.provider_factory import open_provider_client
-from p2p.rental.rent_and_destroy_machines import fetch_offers
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 
 OFFERS_S = 20.0  # for the offers of one entry
@@ -74,7 +74,10 @@ async def forecast_at_live_prices(
                 async with open_provider_client(name, keys[name], SteadyClock(), urls[name]) as provider:
                     while pending:
                         async with asyncio.timeout(OFFERS_S):
-                            choices += await fetch_offers(provider, pending[0])
+                            offers = await fetch_offers(provider, pending[0])
+                        if not offers and (cause := await explain_no_offers(provider, pending[0])):
+                            notes.append(cause)
+                        choices += offers
                         pending.pop(0)
             except (ProviderError, TimeoutError) as error:
                 reason = str(error) or f"no response within {OFFERS_S:g} s"

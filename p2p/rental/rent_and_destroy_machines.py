@@ -12,7 +12,7 @@ from functools import partial
 from typing import Protocol
 
 from managers.rental import due_machine_actions, ledger_updates
-from managers.rental.auto_scaling import CLOSED_S, AutoScaler, MatchedOffer, count_useful_machines
+from managers.rental.auto_scaling import CLOSED_S, NO_OFFERS, AutoScaler, MatchedOffer, count_useful_machines
 from managers.rental.cluster_view import ClusterView
 from managers.rental.failed_or_idle_machines import extend_deadlines_after_pause, update_rental_phases
 from managers.rental.over_budget_release import release_over_limits
@@ -20,7 +20,6 @@ from managers.rental.provider import (
     AccountBlockedError,
     BulkDestroyer,
     MachineLaunchSpec,
-    OfferSearchCriteria,
     OrderRefusedError,
     Provider,
     ProviderError,
@@ -29,6 +28,7 @@ from managers.rental.rented_machine_ledger import Ledger, Rental
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.printable_line import one_line
 from p2p.rental.bounded_concurrent_calls import run_concurrently
+from p2p.rental.offers import explain_no_offers, fetch_offers
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import RingriftError, StorageError
 
@@ -71,12 +71,6 @@ class RenterClusterProtocol(Protocol):
 def poll_interval_s(settings: RentalSettings) -> float:
     """The time between two calls of `Renter.manage_machines`."""
     return min(POLL_S, settings.proof_seconds / 2)
-
-
-async def fetch_offers(provider: Provider, request: MachineRequest) -> list[MatchedOffer]:
-    """The offers for an entry of the plan; ProviderError if they cannot be read."""
-    search = OfferSearchCriteria(request.gpu, request.gpus, request.disk_gb, request.spot, request.max_dollars_per_hour)
-    return [MatchedOffer(request, offer) for offer in await provider.search_offers(search)]
 
 
 class Renter:
@@ -170,10 +164,18 @@ class Renter:
                 self.would_rent = tuple(self._scaling.preview_offers(self.ledger, choices, count, self._clock()))
                 self.waits = "no budget is set, so this is a dry run"
                 return
+            if not choices and not self._error:
+                self.waits = await self._explain_no_offers()
+                return
             ordered = await self._rent_batch(choices, min(count, BATCH), deadline)
             if not ordered:
                 return
             count -= ordered
+
+    async def _explain_no_offers(self) -> str:
+        requests = [request for request in self.ledger.plan.machines if request.provider in self._providers]
+        causes = [await explain_no_offers(self._providers[request.provider], request) for request in requests]
+        return "; ".join(filter(None, (NO_OFFERS, *causes)))
 
     async def _rent_batch(self, choices: list[MatchedOffer], count: int, deadline: float) -> int:
         """Order up to `count` machines; returns how many. The limits may change while an order is under way."""

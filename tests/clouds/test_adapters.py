@@ -24,6 +24,7 @@ from managers.rental.traffic_costs import TrafficPrice
 from p2p.auth.token_credentials import SecretToken
 from p2p.rental import own_machine
 from p2p.rental.container_launch_spec import build_launch_spec
+from p2p.rental.offers import explain_no_offers
 from p2p.rental.providers.api_client import ProviderClient
 from p2p.rental.providers.runpod import RunpodProvider
 from p2p.rental.providers.vast import VastProvider
@@ -349,3 +350,23 @@ def test_a_hundred_machines_are_destroyed_with_two_calls():
     kept, *others = (cloud.market.rent(host, ORDER) for host in cloud.market.hosts)
     cloud.use(lambda provider: provider.destroy_many([machine.machine_id for machine in others]))
     assert (cloud.market.existing(), len(cloud.server.calls)) == ([kept], 2)
+
+
+@pytest.mark.parametrize("gpu", ["RTX4090", "rtx 4090", "NVIDIA GeForce RTX 4090", "rtx-4090", " RTX_4090"])
+def test_common_spellings_of_a_gpu_find_it(cloud: Cloud, gpu):
+    async def work(provider: Provider) -> None:
+        assert len(await provider.search_offers(OfferSearchCriteria(gpu=gpu))) == 2
+        assert not await provider.search_offers(OfferSearchCriteria(gpu=f"{gpu} Ti"))
+
+    cloud.use(work)
+
+
+@pytest.mark.parametrize(
+    ("gpu", "price", "cause"), [("RTX 4900", 1, "it offers RTX 4090"), ("RTX 4090", 0.1, "costs 0.4")]
+)
+def test_an_entry_without_offers_says_what_is_offered(cloud: Cloud, gpu, price, cause):
+    async def work(provider: Provider) -> None:
+        request = MachineRequest(provider=cloud.name, gpu=gpu, max_dollars_per_hour=price)
+        assert cause in await explain_no_offers(provider, request)
+
+    cloud.use(work)

@@ -24,6 +24,7 @@ import numpy as np
 from pydantic import BaseModel, ValidationError
 
 from managers.rental.provider import OrderRefusedError, ProviderError
+from managers.runtime.redaction import redact_text
 from managers.state.printable_line import one_line
 from p2p.auth.token_credentials import SecretToken
 from p2p.transport.client.errors import describe_connect_error
@@ -75,7 +76,7 @@ class ApiResponse:
     @property
     def excerpt(self) -> str:
         """The beginning of the content, in one line."""
-        return one_line(self.content[:1000].decode(errors="replace"), 200)
+        return one_line(redact_text(self.content[:1000].decode(errors="replace")), 200)
 
 
 @dataclass(slots=True)

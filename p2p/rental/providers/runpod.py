@@ -16,7 +16,9 @@ from datetime import UTC, datetime
 from pydantic import AliasPath, BaseModel, ConfigDict, Field, ValidationError
 
 from managers.rental import provider
+from managers.rental.gpu_names import is_same_gpu
 from managers.rental.provider import ListedMachine, MachineLaunchSpec, MachineOffer, MachineStatus, ProviderError
+from managers.runtime.redaction import redact_text
 from managers.state.printable_line import one_line
 from p2p.rental.container_launch_spec import CUDA_MIN, HOME
 from p2p.rental.own_machine import URLS
@@ -203,8 +205,7 @@ def _require_last_page(page: _PodListPage) -> None:
 def _parse_offers(gpu: _GpuType, cloud: str, search: provider.OfferSearchCriteria) -> Iterator[MachineOffer]:
     """An offer for each data center that has enough of these GPUs; one for the cloud if it names no data center."""
     price, most = gpu.price.get(cloud.lower()), gpu.most.get(cloud.lower())
-    wanted = search.gpu.replace("_", " ").casefold()
-    is_wanted = wanted in {"", gpu.id.casefold(), gpu.name.casefold()}
+    is_wanted = not search.gpu or any(is_same_gpu(search.gpu, name) for name in (gpu.id, gpu.name))
     if not price or (most is not None and most < search.gpus) or not is_wanted:
         return
     dollars = price * search.gpus + (SYSTEM_GB + search.disk_gb) * DISK_DOLLARS
@@ -290,7 +291,7 @@ def _require_status(response: ApiResponse, status: int = 200) -> ApiResponse:
         return response
     problem = _parse_error_body(response) or _ErrorBody()
     message = " ".join(map(str, filter(None, (problem.title, problem.detail, *problem.errors))))
-    text = f"{NAME} responded with status {response.status}: {one_line(message) or response.excerpt}"
+    text = f"{NAME} responded with status {response.status}: {one_line(redact_text(message)) or response.excerpt}"
     if response.status in {401, 402, 403}:
         raise provider.AccountBlockedError(text)
     if response.status == 400:  # no capacity is available; the same status as for some mistakes

@@ -12,8 +12,10 @@ from collections.abc import Mapping, Sequence
 from pydantic import BaseModel, Field, ValidationError
 
 from managers.rental import provider
+from managers.rental.gpu_names import normalize_gpu_name
 from managers.rental.provider import ListedMachine, MachineLaunchSpec, MachineOffer, MachineStatus, ProviderError
 from managers.rental.traffic_costs import FREE, TrafficPrice
+from managers.runtime.redaction import redact_text
 from managers.state.printable_line import one_line
 from p2p.rental.container_launch_spec import CUDA_MIN
 from p2p.rental.own_machine import URLS
@@ -124,7 +126,7 @@ class _OrderResponse(BaseModel):
     @property
     def error_text(self) -> str:
         """The code and the text of a refusal."""
-        return " ".join(filter(None, (self.error, self.msg, self.detail)))
+        return redact_text(" ".join(filter(None, (self.error, self.msg, self.detail))))
 
 
 class VastProvider:
@@ -160,7 +162,7 @@ class VastProvider:
             filters["compute_cap"] = {"gte": round(CAPABILITY_SCALE * provider.COMPUTE_CAPABILITY_MIN)}
             filters["gpu_ram"] = {"gte": round(MB_PER_GB * provider.GPU_MEMORY_GB_MIN)}
         if search.gpu:
-            filters["gpu_name"] = {"eq": search.gpu.replace("_", " ")}
+            filters["gpu_name"] = _gpu_name_filter(search.gpu)
         listed = _require_ok(await self._calls.request(OFFERS, body=filters)).parse(_OfferList).offers
         offers = [_parse_offer(it, spot=search.spot) for it in listed if not search.spot or it.min_bid is not None]
         price_max, bid_max = search.dollars_per_hour_max, BID_DOLLARS[1]
@@ -225,6 +227,12 @@ class VastProvider:
 
     async def schedule_shutdown(self, machine_id: str, until: float) -> None:
         """Do nothing: this provider never terminates a machine on its own."""
+
+
+def _gpu_name_filter(gpu: str) -> Mapping[str, object]:
+    """The provider compares exactly, and a few of its names, such as `RTX 6000Ada`, follow no rule."""
+    names = sorted({gpu.replace("_", " "), normalize_gpu_name(gpu)})
+    return {"eq": names[0]} if len(names) == 1 else {"in": names}
 
 
 def _parse_offer(offer: _Offer, *, spot: bool) -> MachineOffer:
@@ -295,7 +303,7 @@ def _parse_machine(instance: _Instance) -> ListedMachine:
         spot=bool(instance.is_bid),
         host="" if instance.machine_id is None else str(instance.machine_id),
         addresses={int(inner): f"{named}:{outer}" for inner, outer in mappings.items() if host and inner.isdecimal()},
-        status_message=one_line(instance.status_msg or instance.actual_status or ""),
+        status_message=one_line(redact_text(instance.status_msg or instance.actual_status or "")),
         traffic_price=FREE if instance.inet_down_cost is None else instance.traffic_price,  # FREE: keep the offer's
     )
 

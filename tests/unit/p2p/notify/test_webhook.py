@@ -41,3 +41,11 @@ def test_a_closed_port_is_reported():
     with running_receiver() as receiver:
         pass
     assert post(receiver.url).detail.startswith("cannot be reached")
+
+
+def test_a_refusal_is_passed_on_without_the_secret_url():
+    body = f"channel_is_archived\n\x1b[31mCannot POST /{SECRET}?key=abc%2Fdefghi (abc/defghi) {'x' * 100_000}"
+    with running_receiver(f"HTTP/1.0 410 Gone\r\n\r\n{body}".encode()) as receiver:
+        detail = post(f"{receiver.url}?key=abc%2Fdefghi").detail
+    assert detail.startswith("responded with status 410: channel_is_archived Cannot POST")
+    assert "defghi" not in detail

@@ -222,3 +222,9 @@ def test_offers_are_sorted_and_spot_offers_have_a_bid():
         ("2", 0.21, pytest.approx(0.41), True)
     ]
     assert (body["min_bid"], body["type"]) == ({"lte": 0.6}, "bid")
+
+
+def test_a_refusal_that_quotes_a_join_token_is_masked():
+    calls = ScriptedCalls((OFFERS, 400, {"msg": "invalid env: rr1.abcdefghijklmnopqrstuvwxyz"}))
+    with pytest.raises(ProviderError, match=r"invalid env: rr1\.\*\*\*$"):
+        asyncio.run(VastProvider(calls).search_offers(OfferSearchCriteria()))

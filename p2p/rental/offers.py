@@ -1,0 +1,42 @@
+"""Finds the offers for an entry of the plan, or says what its provider offers instead."""
+
+import asyncio
+from difflib import get_close_matches
+
+from managers.rental.auto_scaling import MatchedOffer
+from managers.rental.gpu_names import normalize_gpu_name
+from managers.rental.provider import OfferSearchCriteria, Provider, ProviderError
+from managers.state.printable_line import one_line
+from ringrift_core.config.rental_section import MachineRequest
+
+ANY_PRICE = 1000.0  # dollars per hour
+NAMES_MAX = 6
+EXPLAIN_S = 30.0
+
+
+async def fetch_offers(provider: Provider, request: MachineRequest) -> list[MatchedOffer]:
+    """The offers for an entry of the plan; ProviderError if they cannot be read."""
+    search = OfferSearchCriteria(request.gpu, request.gpus, request.disk_gb, request.spot, request.max_dollars_per_hour)
+    return [MatchedOffer(request, offer) for offer in await provider.search_offers(search)]
+
+
+async def explain_no_offers(provider: Provider, request: MachineRequest) -> str:
+    """Whether the price or the GPU's name is why an entry has no offers; "" if neither is."""
+    try:
+        async with asyncio.timeout(EXPLAIN_S):
+            return one_line(await _describe_wider_search(provider, request))
+    except (ProviderError, TimeoutError) as error:
+        return f"cannot list the other offers of {request.provider}: {str(error) or 'no response'}"
+
+
+async def _describe_wider_search(provider: Provider, request: MachineRequest) -> str:
+    any_price = request.model_copy(update={"max_dollars_per_hour": ANY_PRICE})
+    if choices := await fetch_offers(provider, any_price):
+        price = min(choice.offer.dollars_per_hour for choice in choices)
+        cheapest = f"the cheapest {request.gpu or 'machine'} at {request.provider}"
+        return f"{cheapest} costs {price:.3f} dollars an hour; max_dollars_per_hour is {request.max_dollars_per_hour:g}"
+    if request.gpu and (choices := await fetch_offers(provider, any_price.model_copy(update={"gpu": ""}))):
+        names = {choice.offer.gpu for choice in choices}
+        nearest = get_close_matches(normalize_gpu_name(request.gpu), names, NAMES_MAX, cutoff=0)
+        return f"{request.provider} has no suitable {request.gpu!r} now; it offers {', '.join(nearest)}"
+    return ""
