@@ -23,7 +23,7 @@ from managers.deciders.audit.exclude_guest_canary_games import GetWithdrawn
 from managers.deciders.audit.job_trust_and_quarantine import Quarantine, is_trusted_net
 from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.deciders.scheduling.gauntlet_chunk_queries import find_gauntlet_part_jobs, part_chunk
-from managers.jobs.job_manager import LOCAL_JOB_PREFIX
+from managers.jobs.node_context import LOCAL_JOB_PREFIX
 from managers.jobs.progress_estimator import gauntlet_opponent_roles
 from managers.jobs.spec_builder import build_job_spec
 from managers.machine.node_folder import NodeFolder

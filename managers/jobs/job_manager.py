@@ -11,7 +11,7 @@ import asyncio
 import logging
 import shutil
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
@@ -20,24 +20,24 @@ from pydantic import ValidationError
 
 from managers.deciders.scheduling.cores_per_selfplay_job import is_open_ended
 from managers.deciders.scheduling.job_gpu_and_memory_needs import uses_gpu
-from managers.jobs.gauntlet_compatibility import UNREADABLE_RESULT, GauntletCompatibility
+from managers.jobs.gauntlet_compatibility import UNREADABLE_RESULT
 from managers.jobs.gpu import allocator
 from managers.jobs.gpu.selfplay_process_scaler import SelfplayGpuPool
 from managers.jobs.lost_games_detection import GamesLostError
-from managers.jobs.memory_budget import job_memory_budget
 from managers.jobs.multiprocess_selfplay_job import (
     PROCESS_KEY,
     PROCESS_SEPARATOR,
     MultiprocessSelfplayJob,
     split_into_processes,
 )
+from managers.jobs.node_context import LOCAL_JOB_PREFIX, JobNodeContext
 from managers.jobs.outcome_parser import build_complete_command
 from managers.jobs.progress_estimator import ProgressEstimator
 from managers.jobs.progress_summary import ProgressMetrics
-from managers.jobs.selfplay_net_updater import NetSymlink, SelfplayNetUpdater, initial_net_symlink, repoint_symlink
-from managers.jobs.spec_builder import build_job_spec, ddp_group_options, recorded_bytes_max, shard_writing_options
+from managers.jobs.selfplay_net_updater import NetSymlink, SelfplayNetUpdater, initial_net_symlink
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
+from managers.runtime.redaction import redact_text
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Enqueue, Fail, MarkJobStarted, QualifyCandidate, RequeueJob
 from managers.state.ports import (
@@ -51,7 +51,6 @@ from managers.state.ports import (
     Launcher,
     LaunchError,
     LaunchMemoryError,
-    LaunchRequest,
 )
 from managers.state.printable_line import one_line
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, ReportedCause
@@ -59,10 +58,7 @@ from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import CanaryTask, TrainingTask, effective_task, is_child_task
 from managers.state.retrying_command_proposer import PROPOSE_S, Proposer
 from ringrift_core.backoff import backoff_s
-from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
-from ringrift_core.jobs.spec import GameRecordingSpec, GauntletSpec, SelfplaySpec
-from ringrift_core.storage import make_folder
 
 REFUSAL_MAX = 500  # characters of the log line about a part that a gauntlet refused
 BACKOFF_DOUBLINGS_MAX = 10
@@ -71,8 +67,6 @@ END_S = 5.0  # for releasing jobs while the state cannot be written; else the le
 PAUSED_STOP_S = 4.0  # for jobs to end in a pause: the owner of the machine waits, and selfplay is quick to store games
 REQUEUE_DELAY_MIN_S = 1.0  # before a canary that the machine made fail is released
 GPU_RETRY_S = 30.0  # for which a job waits for a GPU before it is requeued, so that no leader reassigns it in a loop
-PROCESSES_PER_GPU = 4  # of a training run; selfplay that waits for the same GPU leaves them its cores
-LOCAL_JOB_PREFIX = "own-"  # jobs not in the state (NoQuorumSelfplay, LocalTrainingRunner), which remove their folders
 FOLDERS_KEPT = 50  # of ended jobs, for inspection
 OnReport = Callable[[Job, JobMessage], None]
 
@@ -124,81 +118,6 @@ class NodeIdentity:
     is_guest: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class JobNodeContext:
-    """The node on which jobs run: its name and session, its settings, its folder."""
-
-    node: str
-    session: int
-    live_settings: LiveSettings
-    folder: NodeFolder
-    is_guest: bool = False
-    gauntlets: GauntletCompatibility = field(default_factory=GauntletCompatibility)
-
-    @property
-    def settings(self) -> Settings:
-        """The settings for this node's jobs now."""
-        return self.live_settings.for_own_jobs
-
-    @property
-    def trusted_network(self) -> str | None:
-        """The network in which this node's jobs may use torch.distributed; None if they may not."""
-        settings = self.settings
-        is_excluded = self.is_guest or settings.uses_slurm or settings.training.machines == 1
-        return None if is_excluded else settings.training.trusted_network
-
-    async def prepare_launch_request(self, job: Job, cores: int, gpus: str = "") -> LaunchRequest:
-        """Make the folders of a job and return its launch request; StorageError when they cannot be made."""
-        folder, settings = self.folder, self.settings
-        devices = len(gpus.split(",")) if gpus else 0
-        threads = self.thread_count(job, cores, devices)
-        spec = build_job_spec(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
-        if isinstance(spec, GauntletSpec):
-            spec = await self.gauntlets.adapt_spec(job, spec)
-        if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
-            spec = spec.model_copy(update={"record": GameRecordingSpec(folder=folder.games, bytes_max=bytes_max)})
-        kind, game = job.process_kind, job.game
-        memory = await asyncio.to_thread(job_memory_budget, kind, cores, settings, max(1, devices), on_gpu=devices > 0)
-        if isinstance(spec, SelfplaySpec):
-            options = shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest)
-            spec = spec.model_copy(update={"memory_bytes_max": memory.planned_bytes, **options})
-        if kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):
-            network, is_auto = self.trusted_network, settings.training.machines == "auto"
-            options = await asyncio.to_thread(ddp_group_options, job, folder, network, only_if_faster=is_auto)
-            spec = spec.model_copy(update=options)
-        folders = folder.shards(game), folder.fetched_shards(game), folder.results(game), folder.job(job.id)
-        leases = folder.gpu_leases if gpus and not settings.uses_slurm else None  # Slurm allocates GPUs itself
-        for path in filter(None, (*folders, leases)):
-            await asyncio.to_thread(make_folder, path)
-        if isinstance(spec, SelfplaySpec) and (link := initial_net_symlink(job, folder)) is not None:
-            with suppress(StorageError):  # on a disk without links it plays with this net until it ends
-                await asyncio.to_thread(repoint_symlink, link.link, folder.net(link.net))
-                spec = spec.model_copy(update={"model": str(link.link)})
-        return LaunchRequest(
-            name=job.id,
-            fence=job.fence,
-            kind=kind,
-            spec=spec.model_dump_json().encode(),
-            folder=folder.job(job.id),
-            cores=cores,
-            gpu=gpus or None,
-            memory_bytes_max=memory.bytes_max,
-            gpu_leases=leases,
-        )
-
-    def thread_count(self, job: Job, cores: int, devices: int) -> int:
-        """How many threads or processes a job may use for computing."""
-        training = self.settings.training
-        if devices and job.process_kind == "training" and training.threads is None:
-            return max(cores, devices * PROCESSES_PER_GPU)
-        return max(cores, training.bootstrap_threads or 1) if is_bootstrap_training(job) else cores
-
-
-def is_bootstrap_training(job: Job) -> bool:
-    """Whether a job trains the first net of a configuration; it may use more threads, because selfplay is paused."""
-    return isinstance(job.task, TrainingTask) and job.task.parent is None and not job.id.startswith(LOCAL_JOB_PREFIX)
-
-
 def parent_net_size(job: Job, state: ClusterState) -> str | None:
     """The size of the net from which a run continues, if the state knows it."""
     run = job.task if is_child_task(job.task) else effective_task(job.task)
@@ -227,6 +146,7 @@ class JobManager:
         self._on_report = on_report
         self.host = JobNodeContext(identity.node, identity.session, settings, folder, identity.is_guest)
         self.gpus = gpus
+        self.secrets: Callable[[], Iterable[str]] = tuple  # masked in failures, which every member can read
         self._pool = SelfplayGpuPool(gpus, launcher, lambda: self.stop_timeout_s)
         self._net_updater = SelfplayNetUpdater(folder)
         self.pause_reason = ""  # why this node runs no jobs now and returns those it has; "" when it may
@@ -566,6 +486,7 @@ class JobManager:
         if not isinstance(job.task, CanaryTask):
             await self._propose_failure(proposer, job, reason, cause)
             return
+        reason = redact_text(reason, self.secrets())
         logger.warning("job %s could not run here and was returned to the queue: %s", job.id, reason)
         await self._notify_failure(job, reason)
         await asyncio.sleep(max(REQUEUE_DELAY_MIN_S, self.host.settings.jobs.backoff_seconds))
@@ -575,6 +496,7 @@ class JobManager:
         self, proposer: Proposer, job: Job, reason: str, cause: ReportedCause | None = None, *, retry: bool = True,
         available: SelfplayCount | None = None,
     ) -> None:  # fmt: skip
+        reason = redact_text(reason, self.secrets())
         logger.warning("job %s failed: %s", job.id, reason)
         await self._notify_failure(job, reason)
         doublings = min(job.attempts, BACKOFF_DOUBLINGS_MAX)

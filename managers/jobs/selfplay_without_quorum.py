@@ -15,7 +15,8 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from managers.deciders.decision import wait_condition
-from managers.jobs.job_manager import LOCAL_JOB_PREFIX, JobManager
+from managers.jobs.job_manager import JobManager
+from managers.jobs.node_context import LOCAL_JOB_PREFIX
 from managers.jobs.progress_summary import format_progress
 from managers.machine.local_machine_status import LocalMachine
 from managers.runtime.condition import Condition

@@ -13,7 +13,8 @@ from dataclasses import replace
 
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.jobs.gpu.allocator import cuda_visible_devices
-from managers.jobs.job_manager import LOCAL_JOB_PREFIX, JobManager
+from managers.jobs.job_manager import JobManager
+from managers.jobs.node_context import LOCAL_JOB_PREFIX
 from managers.jobs.outcome_parser import parse_outcome
 from managers.machine.local_machine_status import LocalMachine
 from managers.runtime.cancellation import run_shielded

@@ -93,17 +93,22 @@ def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, 
     return {"spool": folder.spool(game), "shard_seconds": SPOOL_S} if node.spot else {}
 
 
-def ddp_group_options(job: Job, folder: NodeFolder, network: str | None, *, only_if_faster: bool) -> dict[str, object]:
+def ddp_group_options(
+    job: Job, folder: NodeFolder, network: str | None, *, only_if_faster: bool, preferred: tuple[str, ...] = ()
+) -> dict[str, object]:
     """The fields of a training spec that let it host or join a DDP group; blocks while it lists the interfaces."""
     task, home = job.task, folder.job(job.id)
     if isinstance(task, tasks.TrainingHelperTask) and task.engine == "ddp":
         if network is None:
             raise LaunchError("this node is not in training.trusted_network")
-        group = spec.DdpGroupSpec(network=network, folder=home, helper=job.id, machines=task.world_size)
+        group = spec.DdpGroupSpec(
+            network=network, preferred=preferred, folder=home, helper=job.id, machines=task.world_size
+        )
         return {"helps": None, "group": group}
     with suppress(TrainingError):  # /advice reports an unusable address
         if isinstance(task, tasks.TrainingTask) and network is not None and find_interface(network):
-            return {"group": spec.DdpGroupSpec(network=network, folder=home, only_if_faster=only_if_faster)}
+            group = spec.DdpGroupSpec(network=network, preferred=preferred, folder=home, only_if_faster=only_if_faster)
+            return {"group": group}
     return {}
 
 

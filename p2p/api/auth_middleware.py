@@ -76,6 +76,7 @@ class AuthDependencies:
     cluster: ClusterTokenVerifier = field(default_factory=ClusterTokenVerifier)  # for tokens other than the node's own
     public_url: str | None = None  # where a proxy serves this port; then no TCP connection counts as local
     fence: OutdatedNodeFence = field(default_factory=OutdatedNodeFence)
+    no_handler_message: Callable[[], str] = lambda: NO_PATH  # for a known route that this server does not serve
 
 
 class RequestRefusedError(RequestError):
@@ -161,7 +162,7 @@ async def _authorize_request(
     auth: AuthDependencies, request: web.Request, peer: ConnectionEndpoints, host: HostHeader
 ) -> None:
     """Check a request and store its principal in it, or raise RequestRefusedError."""
-    route = _match_route(request)
+    route = _match_route(auth, request)
     is_read = not _is_write_request(request)
     origins, sites = request.headers.getall("Origin", ()), request.headers.getall("Sec-Fetch-Site", ())
     page = classify_page_origin(origins, sites, host, request.scheme, auth.public_url, proxied=peer.proxied)
@@ -206,7 +207,7 @@ def _validate_host_header(auth: AuthDependencies, request: web.Request, peer: Co
     return host
 
 
-def _match_route(request: web.Request) -> Route:
+def _match_route(auth: AuthDependencies, request: web.Request) -> Route:
     """The request's entry in the route table; RequestRefusedError unless aiohttp has matched the same route."""
     path = _path_without_query(request)
     route = find_route(request.method, path)
@@ -221,7 +222,7 @@ def _match_route(request: web.Request) -> Route:
     if route is None and methods:
         allow = {"Allow": ",".join(methods)}
         raise _refusal_error("method_not_allowed", 405, f"this path accepts only {', '.join(methods)}", allow)
-    raise _refusal_error("not_found", 404, NO_PATH)
+    raise _refusal_error("not_found", 404, NO_PATH if route is None else auth.no_handler_message())
 
 
 async def _authenticate(

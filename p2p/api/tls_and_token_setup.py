@@ -93,15 +93,15 @@ def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -
     tls: ssl.SSLContext | None = None
     trust: ssl.SSLContext | None = None
     files = None
+    hosts = list_allowed_hosts(node)
     if node.tls_cert is not None and node.tls_key is not None:
-        files = ReloadingTlsContexts(reloader, (node.tls_cert, node.tls_key))
+        files = ReloadingTlsContexts(reloader, (node.tls_cert, node.tls_key), hosts=hosts)
         tls, trust = files.server, files.client
     elif load_pins(node.data_dir) is not None:
         trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts no CA, so only pins verify other nodes
     if trust is not None:
         tls = create_node_key_context(node.data_dir, tls)
     warning = plain_http_warning(node.host, tls=tls is not None, token=credentials.admin is not None)
-    hosts = list_allowed_hosts(node)
     return ListenerSecurity(credentials, tls, hosts, warning, trust, node.public_url, reloader, files)
 
 

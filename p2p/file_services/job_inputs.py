@@ -15,8 +15,8 @@ from pathlib import Path
 
 from managers.files.file_ref import FileRef
 from managers.files.local_shard_inventory import shard_path
-from managers.jobs.job_manager import LOCAL_JOB_PREFIX
 from managers.jobs.lost_games_detection import GamesLostError, min_samples_to_start
+from managers.jobs.node_context import LOCAL_JOB_PREFIX
 from managers.jobs.small_net_distillation import JOB_PREFIX as DISTILLATION
 from managers.state.cluster_state import is_large_cluster
 from managers.state.ports import LaunchError

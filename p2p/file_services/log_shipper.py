@@ -13,7 +13,7 @@ from managers.jobs.log_tail_store import LINES_MAX, UPLOAD_BYTES_MAX, LogTail, L
 from managers.jobs.rotating_job_log import read_log_tail
 from managers.local_node import LocalNode
 from managers.runtime.every import periodic_service
-from managers.runtime.redaction import redact_lines
+from managers.runtime.redaction import redact_lines, redact_text
 from managers.runtime.service import Service
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
@@ -179,7 +179,7 @@ class LogShipper:
                 lines, end = ((), 0) if page is None else (page.lines[-LINES_MAX:], page.next)
             except StorageError as error:
                 lines, end = (f"[{error}]",), 1
-            reason = None if failure is None else " ".join(redact_lines(failure.splitlines(), secrets))
+            reason = None if failure is None else redact_text(failure, secrets)
             upload = LogTailUpload(fence=job.fence, lines=redact_lines(lines, secrets), end=end, failure=reason)
             while len(upload.model_dump_json().encode()) > UPLOAD_BYTES_MAX:  # binary output grows when it is decoded
                 upload = upload.model_copy(update={"lines": upload.lines[1:]})

@@ -83,7 +83,7 @@ class ClusterLink:
         create_calls = partial(
             SignedClient, caller, self.addresses_of,
             tls=basics.tls, dialler=self.relays, verify_address=proofs.verify_address, find_pin=self.find_tls_pin,
-            find_tls_failure=proof_calls.last_tls_failure,
+            find_proof_failure=proof_calls.last_proof_failure,
         )  # fmt: skip
         self.calls = create_calls(self.breaker, lane=Lane.CONTROL)
         file_breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=BREAKER_RESET_S)

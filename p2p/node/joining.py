@@ -12,7 +12,7 @@ import ssl
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from managers.cluster.hardware_report_records import OWN_VERSIONS
 from managers.cluster.join_and_heartbeat_builders import OwnMemberFields, build_join_command
@@ -175,6 +175,7 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
             **schema_version_handlers(),
             **livez_readyz_handlers(lambda: f"waiting {service.wait_reason}"),
         }
+        auth = replace(auth, no_handler_message=lambda: f"this node has not joined; it waits {service.wait_reason}")
         dependencies = ServerDependencies(handlers, access, auth, metrics)
         async with serve_on_listeners(dependencies, node, note, must_listen=arrival.must_listen):
             entry = await service.run()

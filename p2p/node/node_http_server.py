@@ -3,12 +3,13 @@
 import logging
 import secrets
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
 
 from managers.events.transition_text import ActivityLine
 from managers.jobs.log_tail_store import LogTailStore
 from managers.report.status_cache import StatusCache
+from managers.runtime.condition import Condition
 from managers.runtime.every import every
 from managers.runtime.redaction import list_secret_settings
 from managers.runtime.service import Beat, Service
@@ -108,10 +109,14 @@ class NodeHttpServer:
         self._spending = SpendingSync(local, node.renting, node.link.file_calls)
         self._log_tails = LogTailStore(local.folder.log_tails)
         self._log_shipper = LogShipper(local, node.link.file_calls, self._log_tails, self._secrets_to_redact)
+        local.jobs.secrets = self._secrets_to_redact
         local.jobs.failure_listeners.append(self._log_shipper.queue_failure_log)
         self.play = create_play_client(local.settings, local.folder)
         self.moves = MoveWorkerPool(1, log=local.folder.logs / "moves.log", on_demand=True)
         local.conditions.add_source(lambda: access.tls_and_reload_problems(local.name, wall_clock()))
+        if access.tls_files is not None:
+            access.tls_files.published_hosts = self._published_hosts
+            local.conditions.add_source(self._certificate_refusals)
         if not node.link.basics.is_guest:
             local.conditions.add_source(lambda: check_token_expiry(local.state, wall_clock()))
 
@@ -290,6 +295,16 @@ class NodeHttpServer:
         environment = copy_environment()
         variables = filter(None, (read_secret(name, environment) for name in SECRETS))
         return [*self._access.credentials.secret_texts(), *variables, *list_secret_settings(self._local.settings)]
+
+    def _published_hosts(self) -> tuple[str, ...]:
+        member = self._local.state.members.get(self._local.name)
+        return () if member is None else member.hosts
+
+    def _certificate_refusals(self) -> Iterator[Condition]:
+        # Guests verify the node key instead of the certificate.
+        own_machines = sum(not member.is_guest for member in self._local.state.members.values())
+        if self._access.tls_files is not None and own_machines > 1:
+            yield from self._access.tls_files.refusal_conditions(self._local.name)
 
     def _public_url(self) -> str:
         """The URL at which people reach this node; "" if it has no port."""

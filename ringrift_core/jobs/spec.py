@@ -133,6 +133,7 @@ class DdpGroupSpec(BaseSpec):
     """Lets a run use several machines through torch.distributed."""
 
     network: Annotated[str, BeforeValidator(parse_private_network)]  # no port is opened outside it
+    preferred: tuple[str, ...] = ()  # addresses; they decide if the machine has several in the network
     folder: Path  # of the job
     only_if_faster: bool = False  # admit no helpers when the restart would cost more time than they save
     helper: str | None = None  # the name of this job, if it joins a run on another machine

@@ -151,6 +151,8 @@ DELIBERATE = {
         "Lists of players give an Elo of the old scale as `old_scale_elo`, and null as `elo`.",
         "Gauntlets play no calibration matches, and the undocumented functions for them are gone.",
         "The web game uses the bundled net in place of a weaker champion, and names bundled nets with their version.",
+        "A renewed certificate that clients would refuse is loaded only by a restart.",
+        "A repeated `curves --tensorboard` writes a numbered file, and empties the earlier one.",
     ),
 }
 

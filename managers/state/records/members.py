@@ -50,6 +50,11 @@ class Member(StateRecord):
     gpu_model: Name | Literal[""] = field_added_in_schema(2, "")  # reported with that address
 
     @property
+    def hosts(self) -> tuple[str, ...]:
+        """Its addresses without their ports."""
+        return tuple(address.rpartition(":")[0].strip("[]") for address in self.addresses)
+
+    @property
     def is_guest(self) -> bool:
         """Whether it joined with a token of its own: it computes, and never votes."""
         return self.origin is not NodeTrustOrigin.OWN

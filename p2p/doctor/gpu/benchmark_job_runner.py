@@ -10,8 +10,8 @@ from managers.deciders.scheduling.job_gpu_and_memory_needs import jobs_per_gpu_m
 from managers.jobs.gpu.allocator import POLL_S, GpuAllocator, cuda_device_id
 from managers.jobs.gpu.memory_admission_ledger import PROCESS_BYTES, TRAINING_BYTES_MIN
 from managers.jobs.gpu.selfplay_process_scaler import SelfplayGpuPool
-from managers.jobs.job_manager import JobNodeContext
 from managers.jobs.memory_budget import selfplay_processes_max
+from managers.jobs.node_context import JobNodeContext
 from managers.jobs.selfplay_net_updater import LINK_FILE, repoint_symlink
 from managers.machine.gpu_probe import Gpu
 from managers.state.ports import JobProcess, Launcher

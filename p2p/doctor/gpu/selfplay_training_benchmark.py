@@ -17,8 +17,8 @@ import psutil
 
 from managers.deciders.learning.auto_steps_and_sims import SIMS_MIN
 from managers.jobs.gpu.allocator import cuda_device_id
-from managers.jobs.job_manager import JobNodeContext
 from managers.jobs.local.launcher import JOB_COMMAND, LocalLauncher
+from managers.jobs.node_context import JobNodeContext
 from managers.machine.gpu_probe import Gpu, GpuProbe, GpuSnapshot
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings

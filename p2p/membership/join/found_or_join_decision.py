@@ -306,7 +306,8 @@ class ClusterBootstrap:
         if self.adopted is not None:
             self.waits_for = (
                 f"for {self.adopted.proposer} to create the cluster {self.adopted.cluster_id}, which this node "
-                "has adopted; if that node is permanently gone, run: ringrift-p2p voters forget-id"
+                f"has adopted{self._describe_errors()}; if that node is permanently gone, run: "
+                "ringrift-p2p voters forget-id"
             )
         elif self.quorum == 0:
             self.waits_for = f"for its peers to form a cluster{self._describe_unreached()}"
@@ -358,7 +359,7 @@ class ClusterBootstrap:
             self.waits_for = f"for you to choose a cluster: the peers are in {found}; {reason} (ringrift-p2p doctor)"
             return []
         if free and self._has_pending_peers:  # a peer that has not responded yet may be in another cluster
-            self.waits_for = "for its peers to respond"
+            self.waits_for = f"for its peers to respond{self._describe_errors()}"
             return []
         if free:
             member = next(node for node, info in infos.items() if info.cluster_id == wanted[0])
@@ -399,7 +400,7 @@ class ClusterBootstrap:
         rank = blank.index(self.inputs.node)
         if any(info.adopted is not None for info in infos.values()):
             rank += 1  # another node is already proposing
-        self.waits_for = f"for {blank[0]} to propose a cluster"
+        self.waits_for = f"for {blank[0]} to propose a cluster{self._describe_errors()}"
         rank += any(peer.heard_s is None for peer in self._peers.values())  # it may be about to come
         turn_s = 0.0 if rank == 0 else (rank + self.inputs.jitter / 2) * self.timing.turn_s
         return now - self._quorum_since_s >= turn_s
@@ -440,9 +441,13 @@ class ClusterBootstrap:
         ]
 
     def _describe_unreached(self) -> str:
-        missed = [peer.error for peer in self._peers.values() if peer.error]
-        advice = f"; {NOBODY_REACHED}" if len(missed) == len(self._peers) else ""
-        return f"{advice}; not reached: {', '.join(missed)}" if missed else ""
+        all_failed = bool(self._peers) and all(peer.error for peer in self._peers.values())
+        advice = f"; {NOBODY_REACHED}" if all_failed else ""
+        return advice + self._describe_errors()
+
+    def _describe_errors(self) -> str:
+        errors = [peer.error for peer in self._peers.values() if peer.error]
+        return f"; not reached: {', '.join(errors)}" if errors else ""
 
 
 def list_voter_contacts(state: ClusterState) -> tuple[NodeContact, ...]:

@@ -17,7 +17,12 @@ from p2p.membership.addresses.dial_back_proofs import DialBackRequest, DialBackR
 from p2p.membership.join.admission import JoinRequest, JoinResponse
 from p2p.membership.join.found_or_join_decision import AdoptedClusterId, NodeInfo
 from p2p.transport.client.errors import parse_error_body
-from p2p.transport.client.failure_reasons import TLS_ERROR_CODES, TlsFailure, classify_tls_error, describe_request_error
+from p2p.transport.client.failure_reasons import (
+    TLS_ERROR_CODES,
+    ProofFailure,
+    classify_tls_error,
+    describe_request_error,
+)
 from p2p.transport.client.http_client import HttpClient
 from p2p.transport.tls.key_pins import FindPin, KeyPin, no_pin
 from ringrift_core.errors import RingriftError
@@ -25,7 +30,7 @@ from ringrift_core.errors import RingriftError
 CONNECT_S = 3.0
 RESPONSE_S = 5.0  # to a query
 PROVE_S = 3.0  # of that, to one address that is tried
-TLS_FAILURES_MAX = 1024  # addresses whose TLS failure is remembered
+PROOF_FAILURES_MAX = 1024  # addresses whose TLS failure is remembered
 JOIN_S = 20.0  # a record has to be brought into the log
 RESPONSE_BYTES_MAX = 1 << 20
 
@@ -137,22 +142,22 @@ class KeyProofClient:
         """`find_pin` takes a public key."""
         self._find_pin = find_pin
         self._tls = tls
-        self._tls_failures: dict[str, TlsFailure] = {}  # of the latest attempts, by address
+        self._proof_failures: dict[str, ProofFailure] = {}  # of the latest attempts, by address
         self._prove_s = prove_s
 
     async def request_key_proof(self, address: str, request: KeyProofRequest, public_key: str = "") -> KeyProof:
         """Ask the node at an address to sign a nonce; PeerError without a valid response."""
         async with PreJoinClient(None, self._tls, self._prove_s) as calls:
-            self._tls_failures.pop(address, None)
+            self._proof_failures.pop(address, None)
             try:
                 return await calls.request_key_proof(address, request, self._find_pin(public_key))
             except PeerError as error:
-                if error.code in TLS_ERROR_CODES:
-                    self._tls_failures[address] = TlsFailure(error.code, str(error))
-                if len(self._tls_failures) > TLS_FAILURES_MAX:
-                    del self._tls_failures[next(iter(self._tls_failures))]
+                code = error.code if error.code in TLS_ERROR_CODES else ""
+                self._proof_failures[address] = ProofFailure(code, str(error))
+                if len(self._proof_failures) > PROOF_FAILURES_MAX:
+                    del self._proof_failures[next(iter(self._proof_failures))]
                 raise
 
-    def last_tls_failure(self, address: str) -> TlsFailure | None:
-        """Why the latest proof at an address failed, if TLS was the cause."""
-        return self._tls_failures.get(address)
+    def last_proof_failure(self, address: str) -> ProofFailure | None:
+        """Why the latest proof at an address got no valid response; None if it got one."""
+        return self._proof_failures.get(address)

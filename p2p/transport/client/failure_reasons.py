@@ -17,10 +17,10 @@ TLS_ERROR_CODES = frozenset({TLS_THERE, NO_TLS, NO_TRUST, EXPIRED})  # error cod
 ADVICE = "set --tls-cert and --tls-key on all nodes in the cluster, or on none"
 
 
-class TlsFailure(NamedTuple):
-    """Why TLS fails at an address."""
+class ProofFailure(NamedTuple):
+    """Why an address has sent no proof of its key."""
 
-    code: str  # one of TLS_ERROR_CODES
+    code: str  # one of TLS_ERROR_CODES; "" for any other cause
     message: str
 
 

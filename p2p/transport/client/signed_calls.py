@@ -43,7 +43,7 @@ from p2p.auth.control_and_file_lanes import Lane
 from p2p.auth.node_key import NodeKey
 from p2p.auth.request_signatures import ENVELOPE_HEADER, NONCE_BYTES, Recipient, SignedRequestParts, sign_request
 from p2p.transport.client.errors import parse_error_body
-from p2p.transport.client.failure_reasons import TlsFailure, classify_tls_error, describe_client_error
+from p2p.transport.client.failure_reasons import ProofFailure, classify_tls_error, describe_client_error
 from p2p.transport.client.http_client import RELAYED_PORT, BodyTooLargeError, HttpClient, RelayDialler, iter_body_chunks
 from p2p.transport.tls.key_pins import FindPin, no_pin
 from ringrift_core.errors import RingriftError
@@ -153,14 +153,14 @@ class SignedClient:
         dialler: RelayDialler | None = None,
         verify_address: VerifyAddress = trust_any_address,
         find_pin: FindPin = no_pin,
-        find_tls_failure: Callable[[str], TlsFailure | None] = lambda _address: None,
+        find_proof_failure: Callable[[str], ProofFailure | None] = lambda _address: None,
         lane: Lane = Lane.CONTROL,
     ) -> None:
         """`addresses_of` gives a node's addresses as HOST:PORT, best first; with `tls`, nodes are called over https.
 
         `dialler` reaches nodes that cannot be dialled; None: they cannot be called. An instance serves one `lane`.
         `verify_address` returns whether a node has proven that it is at an address.
-        `find_tls_failure` explains a failed proof there. `find_pin` takes the name of a node.
+        `find_proof_failure` explains a failed proof there. `find_pin` takes the name of a node.
         """
         self._caller = caller
         self._get_addresses = addresses_of
@@ -170,7 +170,7 @@ class SignedClient:
         self._verify_address = verify_address
         self._http = HttpClient(tls, per_node_max=CONNECTIONS_PER_NODE_MAX, dialler=dialler, lane=lane)
         self._find_pin = find_pin
-        self._find_tls_failure = find_tls_failure
+        self._find_proof_failure = find_proof_failure
         self._offsets: OrderedDict[str, float] = OrderedDict()  # seconds by which a node's clock is ahead
         self._error_codes: OrderedDict[str, frozenset[str]] = OrderedDict()  # of the latest failed call
         self._failed: OrderedDict[str, None] = OrderedDict()  # nodes, since `pop_failed_nodes` was called
@@ -330,7 +330,7 @@ class SignedClient:
             raise UnreachableError(node, "its address is not known")
         for address in addresses:
             if not await self._can_call_address(node, address):
-                code, reason = self._find_tls_failure(address) or ("", f"{address}: {UNPROVEN}")
+                code, reason = self._find_proof_failure(address) or ("", f"{address}: {UNPROVEN}")
                 reasons.append(reason)
                 codes.add(code)
                 failure = UnverifiedAddressError

@@ -7,12 +7,13 @@ import base64
 import re
 import ssl
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
+from managers.runtime.condition import Condition, ConditionType
 from p2p.auth.expiry_warnings import CertificateValidity, format_utc_time
 from p2p.auth.secret_reloader import SecretReloader
 from p2p.transport.tls.contexts import (
@@ -21,6 +22,7 @@ from p2p.transport.tls.contexts import (
     client_context_with_cas,
     create_server_context,
 )
+from p2p.transport.tls.peer_check import PeerCheck
 from ringrift_core.config.environment import ConfigError
 
 PEM_BLOCK = re.compile(rb"-----BEGIN (?:X509 )?CERTIFICATE-----([^-]+)-----END")
@@ -43,8 +45,15 @@ class ReloadingTlsContexts:
         files: tuple[Path, Path] | None,
         load_server: Callable[[Path, Path], ssl.SSLContext] = create_server_context,
         wall: Callable[[], float] = time.time,  # noqa: TID251 - the clock by which OpenSSL verifies
+        hosts: Collection[str] = (),
     ) -> None:
-        """`files` are certificate and key; None for a client only. Reads them; ConfigError if they cannot be used."""
+        """`files` are certificate and key; None for a client only. Reads them; ConfigError if they cannot be used.
+
+        `hosts` are the names and addresses that the settings give this server.
+        """
+        self.published_hosts: Callable[[], Collection[str]] = tuple  # at which the members of its cluster dial it
+        self._hosts = hosts
+        self._peer_check: PeerCheck | None = None
         self.server = SwappableTlsContext(ssl.PROTOCOL_TLS_SERVER)
         self.client = RelayAwareClientContext(ssl.PROTOCOL_TLS_CLIENT)
         self.client.relayed = RelayedCertVerifier()
@@ -62,6 +71,20 @@ class ReloadingTlsContexts:
         self._is_started = True
         self._update_trust()
 
+    def refusal_conditions(self, node: str) -> Iterator[Condition]:
+        """A condition if peers accept the certificate in use at none of the published hosts."""
+        check = self._peer_check
+        refusals = [check.refusal(host) for host in self.published_hosts()] if check else []
+        if refusals and all(refusals):
+            yield Condition(
+                type=ConditionType.CERTIFICATE_INVALID,
+                reason="VerificationFailed",
+                message="the TLS certificate cannot be verified at this node's address",
+                detail=refusals[0],
+                remedy="use a certificate for that address, with its intermediates, from a CA that all nodes trust",
+                node=node,
+            )
+
     def _load_ca_file(self, path: Path) -> None:
         self._authorities = read_certificates(path)
         self._update_trust()
@@ -69,13 +92,26 @@ class ReloadingTlsContexts:
     def _load_certificate(self, cert: Path, key: Path) -> None:
         server, own = self._load_server(cert, key), read_certificates(cert)
         leaf = parse_leaf(own, cert)
-        validity = _read_validity(leaf, is_leaf=True)
-        is_renewal = self._leaf is not None and leaf != self._leaf
-        if is_renewal and not validity.not_before <= self._wall() < validity.not_after:
-            start, end = format_utc_time(validity.not_before), format_utc_time(validity.not_after)
-            raise ConfigError(f"{cert} is valid only from {start} to {end}")
+        if self._peer_check is not None:
+            chain = build_chain(leaf, [*own, *self._authorities])
+            if leaf != self._leaf:
+                self._require_valid_dates(chain, cert)
+            self._require_accepted(PeerCheck(server, chain), self._peer_check, cert)
         self.server.current, self._leaf, self._own = server, leaf, own
         self._update_trust()
+
+    def _require_valid_dates(self, chain: Sequence[x509.Certificate], cert: Path) -> None:
+        for link in chain:
+            validity = _read_validity(link, is_leaf=link is chain[0])
+            if not validity.not_before <= self._wall() < validity.not_after:
+                period = f"from {format_utc_time(validity.not_before)} to {format_utc_time(validity.not_after)}"
+                raise ConfigError(f"{cert}: the {validity.name} is valid only {period}")
+
+    def _require_accepted(self, renewed: PeerCheck, current: PeerCheck, cert: Path) -> None:
+        """Only what works now must keep working: few certificates have all names of their machine."""
+        for host in (None, *self._hosts, *self.published_hosts()):
+            if (refusal := renewed.refusal(host)) and not current.refusal(host):
+                raise ConfigError(f"clients would refuse {cert}: {refusal}; to use it anyway, restart this process")
 
     def _update_trust(self) -> None:
         if not self._is_started:  # loading a system's CAs takes long enough to do it only once at the start
@@ -85,6 +121,7 @@ class ReloadingTlsContexts:
         if self._leaf is not None:
             self.client.relayed.update_certificate(client_context_with_cas(trusted), self._leaf)
             chain = build_chain(self._leaf, trusted)
+            self._peer_check = PeerCheck(self.server.current, chain)
             self.chain = tuple(_read_validity(link, is_leaf=link is self._leaf) for link in chain)
 
 

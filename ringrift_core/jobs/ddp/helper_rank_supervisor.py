@@ -31,7 +31,7 @@ class DdpHelperSupervisor:
         self._path, self._spec, self._group, self._processes, self._control = path, spec, group, processes, control
         self._endpoint = read_host_endpoint(group)
         self._on_gpu = False
-        require_interface(group.network)
+        require_interface(group.network, group.preferred)
 
     def run(self) -> int:
         """Return the exit code. A trial step comes first, so a machine that cannot train never interrupts the run."""
@@ -80,7 +80,8 @@ class DdpHelperSupervisor:
         machines, node_rank = 1 + len(generation.helpers), 1 + generation.helpers.index(host.key)
         rendezvous = Rendezvous(self._endpoint.address, generation.port, machines, node_rank)
         current_at = monotonic()
-        with TorchrunProcess(self._path, self._processes, require_interface(self._group.network), rendezvous) as launch:
+        interface = require_interface(self._group.network, self._group.preferred)
+        with TorchrunProcess(self._path, self._processes, interface, rendezvous) as launch:
             for report in launch.poll_reports():
                 if report and report["event"] not in {SPEED_EVENT, "stopped"}:
                     self._control.emit(report)

@@ -39,7 +39,7 @@ class DdpHostSupervisor:
     ) -> None:
         """`path` is the file of the spec."""
         self._path, self._spec, self._group, self._processes, self._control = path, spec, group, processes, control
-        self._interface = require_interface(group.network)
+        self._interface = require_interface(group.network, group.preferred)
         self._membership = GroupMembership(self._interface, spec.seed)
         self._on_gpu = False
         self._size = ""  # of the net in training, once its pace is known
@@ -96,7 +96,7 @@ class DdpHostSupervisor:
 
     def _require_same_interface(self) -> NetworkInterface:
         """TrainingError if the machine's addresses have changed: gloo and NCCL would bind a different one."""
-        if require_interface(self._group.network) != self._interface:
+        if require_interface(self._group.network, self._group.preferred) != self._interface:
             raise TrainingError(f"this machine no longer has the address {self._interface.address}")
         return self._interface
 

@@ -4,7 +4,7 @@ Left alone, its store listens on all addresses, and gloo and NCCL choose an inte
 """
 
 import socket
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from torch.distributed import TCPStore  # type: ignore[attr-defined]
 
 LOOPBACK = "127.0.0.0/8"
+# Prefixes of the bridges of containers and virtual machines, whose addresses are the same on every host.
+LOCAL_BRIDGES = ("docker", "br-", "podman", "cni", "virbr", "lxcbr", "lxdbr")
 # Prefixes of variables that would open other ports or choose another interface; PET_ sets torchrun's options.
 BLOCKED_ENV_PREFIXES = ("PET_", "NCCL_COMM_ID", "TORCHELASTIC_HEALTH_CHECK_PORT", "TORCH_DISABLE_SHARE_RDZV_TCP_STORE")
 
@@ -53,29 +55,35 @@ class NetworkInterface:
         }
 
 
-def find_interface(network: str) -> NetworkInterface | None:
-    """This machine's interface in a network; None if it has none.
+def find_interface(network: str, preferred: Collection[str] = ()) -> NetworkInterface | None:
+    """This machine's interface in a network, if possible one with a `preferred` address; None if it has none.
 
     gloo and NCCL bind the first address of an interface, and NCCL reads the alias eth0:1 as eth0. So it is a
     TrainingError if only secondary addresses are in the network.
     """
     secondary = None
+    usable = []
     down = {name for name, stats in psutil.net_if_stats().items() if not stats.isup}
-    for name, entries in sorted(psutil.net_if_addrs().items(), key=lambda item: item[0] in down):
+    for name, entries in psutil.net_if_addrs().items():
         addresses = [entry.address for entry in entries if entry.family in {socket.AF_INET, socket.AF_INET6}]
         for address in addresses:
             if is_in_network(address, network):
                 if address == addresses[0] and ":" not in name:
-                    return NetworkInterface(name, address)
-                secondary = f"{address} is a secondary address of {name.partition(':')[0]}"
-    if secondary:
+                    usable.append(NetworkInterface(name, address))
+                else:
+                    secondary = f"{address} is a secondary address of {name.partition(':')[0]}"
+    if secondary and not usable:
         raise TrainingError(f"{secondary}, so torch.distributed would listen outside {network}")
-    return None
+
+    def drawbacks(interface: NetworkInterface) -> tuple[bool, ...]:
+        return interface.name in down, interface.address not in preferred, interface.name.startswith(LOCAL_BRIDGES)
+
+    return min(usable, key=drawbacks, default=None)
 
 
-def require_interface(network: str) -> NetworkInterface:
+def require_interface(network: str, preferred: Collection[str] = ()) -> NetworkInterface:
     """This machine's interface in a network; TrainingError if it has no usable one."""
-    if (interface := find_interface(network)) is None:
+    if (interface := find_interface(network, preferred)) is None:
         raise TrainingError(f"torch.distributed needs an address in {network}, but this machine has none")
     return interface
 

@@ -12,7 +12,9 @@ from pathlib import Path
 import psutil
 import pytest
 
+from p2p.cli.choose_and_call_node import NodeTarget, call_node
 from p2p.cli.node import main
+from ringrift_core.errors import RingriftError
 from tests.support.system.cli_runner import run_cli
 from tests.support.system.ports import free_port
 
@@ -120,6 +122,8 @@ def test_a_node_whose_peers_do_not_answer_says_what_it_waits_for_and_ends_when_i
             assert time.monotonic() < deadline, health
             time.sleep(0.1)
         assert health["status"] == "joining"
+        with pytest.raises(RingriftError, match=f"has not joined.*not reached: {nobody}"):
+            call_node(NodeTarget(data_dir=tmp_path), "/config/cluster")
         waiting.process.send_signal(signal.SIGTERM)
         _, err = waiting.process.communicate(timeout=END_S)
         assert (waiting.process.returncode, err) == (0, "")

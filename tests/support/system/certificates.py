@@ -8,7 +8,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 VALID_FROM = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
 
@@ -60,7 +60,13 @@ class IssuedCertificate:
     """A new key with a certificate for loopback that can also sign others; self-signed without an `issuer`."""
 
     def __init__(
-        self, name: str, issuer: "IssuedCertificate | None" = None, days: float = 90, begins_days: float = -30
+        self,
+        name: str,
+        issuer: "IssuedCertificate | None" = None,
+        days: float = 90,
+        begins_days: float = -30,
+        hosts=("127.0.0.1", "localhost"),
+        usage=(ExtendedKeyUsageOID.SERVER_AUTH,),
     ) -> None:
         self.key = ec.generate_private_key(ec.SECP256R1())
         self.name = x509.Name.from_rfc4514_string(f"CN={name}")
@@ -68,9 +74,8 @@ class IssuedCertificate:
         period = now + datetime.timedelta(begins_days), now + datetime.timedelta(days)
         certificate = (
             x509.CertificateBuilder(issuer.name, self.name, public, x509.random_serial_number(), *period)
-            .add_extension(
-                x509.SubjectAlternativeName(map(_subject_alt_name, ("127.0.0.1", "localhost"))), critical=False
-            )
+            .add_extension(x509.SubjectAlternativeName(map(_subject_alt_name, hosts)), critical=False)
+            .add_extension(x509.ExtendedKeyUsage(usage), critical=False)
             .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
             .add_extension(x509.KeyUsage(*(bit in {0, 5} for bit in range(9))), critical=True)  # signs data and keys
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(public), critical=False)

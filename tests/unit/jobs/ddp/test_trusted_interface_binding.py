@@ -7,6 +7,8 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
+from managers.state.records.members import Member
+from p2p.training.trusted_address_reporter import duplicate_address_conditions
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.ddp.helper_rank_supervisor import read_host_endpoint
 from ringrift_core.jobs.ddp.trusted_interface_binding import NetworkInterface, find_interface
@@ -50,3 +52,20 @@ def test_a_helper_refuses_an_endpoint_outside_the_network(tmp_path):
     (tmp_path / "endpoint.json").write_text(json.dumps({"address": "127.0.0.1", "port": 4000}))
     with pytest.raises(TrainingError, match="refusing"):
         read_host_endpoint(DdpGroupSpec(network="10.3.0.0/24", folder=tmp_path))
+
+
+def test_a_preferred_address_comes_first_and_a_container_bridge_last(monkeypatch):
+    for name, address in (("docker0", "172.17.0.1"), ("lan0", "172.20.0.1"), ("lan1", "172.21.0.1")):
+        monkeypatch.setitem(INTERFACES, name, [address])
+    assert find_interface("172.16.0.0/12").name == "lan0"
+    assert find_interface("172.16.0.0/12", ["172.21.0.1"]).name == "lan1"
+    assert find_interface("172.17.0.0/16", ["203.0.113.7"]).name == "docker0"
+
+
+@pytest.mark.parametrize(("other_host", "is_reported"), [("192.0.2.2", True), ("192.0.2.1", False)])
+def test_one_address_on_two_machines_is_reported(other_host, is_reported):
+    own, other = (
+        Member.model_construct(node=node, addresses=(address,), trusted_address="172.17.0.1")
+        for node, address in (("a", "192.0.2.1:8770"), ("b", f"{other_host}:8772"))
+    )
+    assert bool(list(duplicate_address_conditions(own, [own, other]))) == is_reported

@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 
 from managers.jobs.gpu.allocator import GpuAllocator
-from managers.jobs.job_manager import END_S, PAUSED_STOP_S, PROCESSES_PER_GPU, JobManager, NodeIdentity
+from managers.jobs.job_manager import END_S, PAUSED_STOP_S, JobManager, NodeIdentity
+from managers.jobs.node_context import PROCESSES_PER_GPU
 from managers.machine.gpu_probe import Gpu
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
@@ -572,3 +573,17 @@ def test_a_run_is_requeued_when_its_network_is_no_longer_trusted(tmp_path: Path,
 
     run(main)
     assert (node.job(name).status, node.job(name).attempts) == ("queued", 0)
+
+
+def test_secrets_in_a_failure_do_not_reach_the_state(tmp_path, cluster):
+    node = JobManagerHarness(tmp_path, cluster)
+    node.manager.secrets = lambda: ["own-value"]
+    name = assigned(cluster, cluster.enqueue(selfplay()))
+
+    async def main(group):
+        await node.started(group, 1)
+        node.launcher.children[0].end(ExitCause.FAILED, "own-value refused by https://me:word@host")
+        await until(lambda: name not in node.manager.running)
+        assert "*** refused by https://***@host" in cluster.state.model_dump_json()
+
+    run(main)

@@ -1,6 +1,7 @@
 """A member is called only where it has proven its key, and nobody can point a cluster at a stranger's machine."""
 
 import asyncio
+import socket
 from functools import partial
 from random import Random
 from types import SimpleNamespace
@@ -14,7 +15,7 @@ from managers.state.records.members import CLOCK_SESSION_MIN, Member
 from p2p.api.peer.join_and_reachability import reachability_handlers
 from p2p.auth.member_address_verifier import PAUSE_MAX_S, TRIES_MAX, AddressVerifier
 from p2p.membership.addresses.dial_back_proofs import DialBackService, is_member_at_address
-from p2p.membership.join.pre_join_client import KeyProofClient
+from p2p.membership.join.pre_join_client import KeyProofClient, KeyProofRequest, PeerError
 from p2p.transport.client.signed_calls import CallerIdentity, SignedClient, UnreachableError
 from tests.support.builders.cluster_state import origin_from_name
 from tests.support.nodes.in_process_mesh import CLUSTER, WALL, InProcessMesh, node_key
@@ -157,3 +158,13 @@ def test_a_configured_peer_is_found_soon_after_its_name_resolves():
     assert addresses.count("old-address:1") <= TRIES_MAX
     world.now, world.right = world.now + 5, {"b:1"}
     assert world.call("b:1") == [True]
+
+
+def test_a_proof_that_gets_no_response_keeps_the_connection_error():
+    dialling = KeyProofClient()
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{closed.getsockname()[1]}"
+        with pytest.raises(PeerError):
+            asyncio.run(dialling.request_key_proof(address, KeyProofRequest.model_construct(nonce="0" * 32)))
+    assert "Connection refused" in dialling.last_proof_failure(address).message

@@ -342,3 +342,9 @@ def test_voters_that_expect_each_other_form_one_cluster_with_workers_despite_los
     pods.run(120)
     (founder,) = pods.founded.values()
     assert (founder in voters, set(pods.members)) == (True, set(NAMES))
+
+
+def test_a_node_that_waits_for_the_proposer_names_the_connection_error():
+    node = blank("p:1", adopted=X)
+    node.step(0.0, PeerQueryFailed("p:1", "p:1: its certificate is not trusted"))
+    assert "not reached: p:1: its certificate is not trusted" in node.waits_for

@@ -7,6 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 
 import pytest
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from managers.runtime.condition import Severity
 from managers.state.commands import InitClusterId
@@ -91,6 +92,52 @@ def test_a_faulty_renewal_keeps_the_last_good_certificate(tmp_path, ca, fault):
     assert (settle(access), presented(access)) == (["ReloadFailed"], old.der)
     new.mount(tmp_path)
     assert (settle(access), presented(access)) == ([], new.der)
+
+
+@pytest.mark.parametrize("old_days", [3, -1])
+@pytest.mark.parametrize(
+    ("fault", "cause"),
+    [
+        ("listen address", "not valid for '127.0.0.1'"),
+        ("published name", "not valid for 'a.example.org'"),
+        ("unknown CA", "issuer"),
+        ("no intermediate", "issuer"),
+        ("expired intermediate", "CN=expired is valid only"),
+        ("for clients", "purpose"),
+    ],
+)
+def test_a_renewal_that_peers_would_refuse_is_not_loaded(tmp_path, ca, caplog, fault, cause, old_days):
+    hosts = ("127.0.0.1", "a.example.org")
+    old = IssuedCertificate("node", ca, old_days, hosts=(*hosts, "retired.example.org"))
+    access = load_listener_security(node_settings(tmp_path, old), {})
+    access.tls_files.published_hosts = lambda: ["a.example.org"]
+    intermediate = IssuedCertificate("intermediate", ca)
+    expired = IssuedCertificate("expired", ca, days=-1)
+    correct = IssuedCertificate("node", intermediate, hosts=hosts)
+    leaf, *issuers = {
+        "listen address": [IssuedCertificate("node", ca, hosts=hosts[1:])],
+        "published name": [IssuedCertificate("node", ca, hosts=hosts[:1])],
+        "unknown CA": [IssuedCertificate("node", IssuedCertificate("other"), hosts=hosts)],
+        "no intermediate": [correct],
+        "expired intermediate": [IssuedCertificate("node", expired, hosts=hosts), expired],
+        "for clients": [IssuedCertificate("node", ca, hosts=hosts, usage=[ExtendedKeyUsageOID.CLIENT_AUTH])],
+    }[fault]
+    leaf.mount(tmp_path, *issuers)
+    assert "ReloadFailed" in settle(access)
+    assert cause in caplog.text
+    assert handshake(unverified_tls_context(), access.tls).getpeercert(binary_form=True) == old.der
+    correct.mount(tmp_path, intermediate)
+    assert settle(access) == []
+
+
+def test_a_node_that_starts_with_a_certificate_for_another_address_says_so(tmp_path, ca):
+    access = load_listener_security(node_settings(tmp_path, IssuedCertificate("node", ca)), {})
+    access.tls_files.published_hosts = lambda: ["192.0.2.1", "192.0.2.2"]
+    (condition,) = access.tls_files.refusal_conditions("a")
+    assert "not valid for '192.0.2.1'" in condition.detail
+    IssuedCertificate("node", ca, hosts=["127.0.0.1", "192.0.2.2"]).mount(tmp_path)
+    settle(access)
+    assert not list(access.tls_files.refusal_conditions("a"))
 
 
 def test_a_renewal_from_the_future_is_loaded_when_its_time_comes(tmp_path, ca):

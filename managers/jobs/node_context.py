@@ -1,0 +1,108 @@
+"""JobNodeContext: turns a job into a launch request, with this node's settings, folders and memory."""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from managers.jobs.gauntlet_compatibility import GauntletCompatibility
+from managers.jobs.memory_budget import job_memory_budget
+from managers.jobs.selfplay_net_updater import initial_net_symlink, repoint_symlink
+from managers.jobs.spec_builder import build_job_spec, ddp_group_options, recorded_bytes_max, shard_writing_options
+from managers.machine.node_folder import NodeFolder
+from managers.runtime.live_settings import LiveSettings
+from managers.state.ports import (
+    LaunchRequest,
+)
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import TrainingTask
+from ringrift_core.config.schema import Settings
+from ringrift_core.errors import StorageError
+from ringrift_core.jobs.spec import GameRecordingSpec, GauntletSpec, SelfplaySpec
+from ringrift_core.storage import make_folder
+
+PROCESSES_PER_GPU = 4  # of a training run; selfplay that waits for the same GPU leaves them its cores
+LOCAL_JOB_PREFIX = "own-"  # jobs not in the state (NoQuorumSelfplay, LocalTrainingRunner), which remove their folders
+
+
+@dataclass(frozen=True, slots=True)
+class JobNodeContext:
+    """The node on which jobs run: its name and session, its settings, its folder."""
+
+    node: str
+    session: int
+    live_settings: LiveSettings
+    folder: NodeFolder
+    is_guest: bool = False
+    gauntlets: GauntletCompatibility = field(default_factory=GauntletCompatibility)
+
+    @property
+    def settings(self) -> Settings:
+        """The settings for this node's jobs now."""
+        return self.live_settings.for_own_jobs
+
+    @property
+    def trusted_network(self) -> str | None:
+        """The network in which this node's jobs may use torch.distributed; None if they may not."""
+        settings = self.settings
+        is_excluded = self.is_guest or settings.uses_slurm or settings.training.machines == 1
+        return None if is_excluded else settings.training.trusted_network
+
+    @property
+    def published_hosts(self) -> tuple[str, ...]:
+        """The hosts at which the other members reach this node."""
+        state = self.live_settings.state
+        member = None if state is None else state.members.get(self.node)
+        return () if member is None else member.hosts
+
+    async def prepare_launch_request(self, job: Job, cores: int, gpus: str = "") -> LaunchRequest:
+        """Make the folders of a job and return its launch request; StorageError when they cannot be made."""
+        folder, settings = self.folder, self.settings
+        devices = len(gpus.split(",")) if gpus else 0
+        threads = self.thread_count(job, cores, devices)
+        spec = build_job_spec(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
+        if isinstance(spec, GauntletSpec):
+            spec = await self.gauntlets.adapt_spec(job, spec)
+        if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
+            spec = spec.model_copy(update={"record": GameRecordingSpec(folder=folder.games, bytes_max=bytes_max)})
+        kind, game = job.process_kind, job.game
+        memory = await asyncio.to_thread(job_memory_budget, kind, cores, settings, max(1, devices), on_gpu=devices > 0)
+        if isinstance(spec, SelfplaySpec):
+            options = shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest)
+            spec = spec.model_copy(update={"memory_bytes_max": memory.planned_bytes, **options})
+        if kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):
+            network, is_auto = self.trusted_network, settings.training.machines == "auto"
+            options = await asyncio.to_thread(
+                ddp_group_options, job, folder, network, only_if_faster=is_auto, preferred=self.published_hosts
+            )
+            spec = spec.model_copy(update=options)
+        folders = folder.shards(game), folder.fetched_shards(game), folder.results(game), folder.job(job.id)
+        leases = folder.gpu_leases if gpus and not settings.uses_slurm else None  # Slurm allocates GPUs itself
+        for path in filter(None, (*folders, leases)):
+            await asyncio.to_thread(make_folder, path)
+        if isinstance(spec, SelfplaySpec) and (link := initial_net_symlink(job, folder)) is not None:
+            with suppress(StorageError):  # on a disk without links it plays with this net until it ends
+                await asyncio.to_thread(repoint_symlink, link.link, folder.net(link.net))
+                spec = spec.model_copy(update={"model": str(link.link)})
+        return LaunchRequest(
+            name=job.id,
+            fence=job.fence,
+            kind=kind,
+            spec=spec.model_dump_json().encode(),
+            folder=folder.job(job.id),
+            cores=cores,
+            gpu=gpus or None,
+            memory_bytes_max=memory.bytes_max,
+            gpu_leases=leases,
+        )
+
+    def thread_count(self, job: Job, cores: int, devices: int) -> int:
+        """How many threads or processes a job may use for computing."""
+        training = self.settings.training
+        if devices and job.process_kind == "training" and training.threads is None:
+            return max(cores, devices * PROCESSES_PER_GPU)
+        return max(cores, training.bootstrap_threads or 1) if is_bootstrap_training(job) else cores
+
+
+def is_bootstrap_training(job: Job) -> bool:
+    """Whether a job trains the first net of a configuration; it may use more threads, because selfplay is paused."""
+    return isinstance(job.task, TrainingTask) and job.task.parent is None and not job.id.startswith(LOCAL_JOB_PREFIX)
