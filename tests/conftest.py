@@ -10,6 +10,8 @@ import pytest
 from hypothesis import settings
 
 from ringrift_core.config.environment import disable_openmp_spinning
+from tests.forkserver import linux
+from tests.forkserver.plugin import ForkServerPlugin
 from tests.support.system.skips import summarize_skips
 from tests.tiers.cost_table import BUDGETS_CPU_S, file_of, read_table, tier_of
 from tests.tiers.cpu_meter import CpuMeter
@@ -44,11 +46,16 @@ def pytest_collection():
 def pytest_addoption(parser):
     parser.addoption("--tier", choices=list(BUDGETS_CPU_S), help="run only this tier of tests/tiers/costs.csv")
     parser.addoption("--cost-log", type=Path, help="append what each test costs to this file")
+    parser.addoption("--fresh-processes", action="store_true", help="start no process through tests/forkserver")
 
 
 def pytest_configure(config):
+    meter = None
     if log := config.getoption("cost_log"):
-        config.pluginmanager.register(CpuMeter(log.absolute()))
+        meter = CpuMeter(log.absolute())
+        config.pluginmanager.register(meter)
+    if linux.is_supported() and not config.getoption("fresh_processes"):
+        config.pluginmanager.register(ForkServerPlugin(meter), "forkserver")
 
 
 def pytest_collection_modifyitems(config, items):

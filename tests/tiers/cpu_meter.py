@@ -3,10 +3,12 @@
 import json
 import os
 import time
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 
 import psutil
 import pytest
+
+from tests.forkserver.client import all_children
 
 
 class CpuMeter:
@@ -29,18 +31,23 @@ class CpuMeter:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item):
+        with self.measure(item.nodeid, item.fixturenames):
+            return (yield)
+
+    @contextmanager
+    def measure(self, name, fixtures=()):
         self._fixtures = {}
         started_at = time.monotonic()
         before = self._unassigned_seconds()
         try:
-            return (yield)
+            yield
         finally:
             line = {
-                "test": item.nodeid,
+                "test": name,
                 "cpu_s": max(0.0, self._unassigned_seconds() - before),
                 "wall_s": time.monotonic() - started_at,
                 "set_up": self._fixtures,
-                "uses": item.fixturenames,
+                "uses": fixtures,
             }
             with self._log.open("a") as log:
                 log.write(json.dumps(line) + "\n")
@@ -53,7 +60,7 @@ def process_tree_cpu_seconds():
     """CPU time of this process and its descendants, running or ended. That of orphans is missing."""
     ended = os.times()
     seconds = time.process_time() + ended.children_user + ended.children_system
-    for child in psutil.Process().children(recursive=True):
+    for child in all_children(psutil.Process(), recursive=True):
         with suppress(psutil.Error):
             used = child.cpu_times()
             seconds += used.user + used.system + used.children_user + used.children_system

@@ -21,6 +21,7 @@ from torch.utils.backend_registration import _setup_privateuseone_for_python_bac
 
 from ringrift_core.compute_fallback_reports import ComputeFallback
 from ringrift_core.jobs.__main__ import main
+from ringrift_core.jobs.ddp import process_group
 from ringrift_core.nn.autotune import inference_settings
 
 UUIDS = ("aaaaaaaa-0000-0000-0000-000000000000", "bbbbbbbb-0000-0000-0000-000000000000")
@@ -115,7 +116,7 @@ def install_fake_gpus() -> None:
     torch.__future__.set_overwrite_module_params_on_conversion(True)  # a net on a card has tensors of another class
     setattr(torch, "inference_mode", torch.no_grad)  # noqa: B010 - which tensors of such a class do not know
     setattr(inference_settings, "CUDA_BATCHES", (16,))  # noqa: B010 - it is no faster than a CPU
-    setattr(inference_settings, "choose_device", choose_device)  # noqa: B010
+    inference_settings.choose_device = process_group.choose_device = choose_device
     FakeGpuMode().__enter__()
 
 
