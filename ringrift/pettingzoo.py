@@ -1,7 +1,8 @@
 """RingRift as a PettingZoo AEC environment, with the conventions of PettingZoo's classic board games."""
 
 import operator
-from typing import Any
+from copy import deepcopy
+from typing import Any, Self
 
 import numpy as np
 import numpy.typing as npt
@@ -15,7 +16,6 @@ from ringrift_core.search.evaluator import Positions
 
 try:
     from gymnasium import spaces
-    from gymnasium.utils import EzPickle
     from pettingzoo import AECEnv
     from pettingzoo.utils.wrappers import OrderEnforcingWrapper
 except ModuleNotFoundError as error:
@@ -30,10 +30,20 @@ Observation = dict[str, npt.NDArray[Any]]
 
 def env(game: str = "hex8_2p", render_mode: str | None = None) -> AECEnv[str, Observation, int | None]:
     """The environment of a game, wrapped so that calls before `reset` raise an error."""
-    return OrderEnforcingWrapper(RingRiftEnv(game, render_mode))
+    return _CopyableWrapper(RingRiftEnv(game, render_mode))
 
 
-class RingRiftEnv(AECEnv[str, Observation, int | None], EzPickle):
+class _CopyableWrapper(OrderEnforcingWrapper[str, Observation, int | None]):
+    """A shallow copy of PettingZoo's wrapper would share the game with the original."""
+
+    def __copy__(self) -> Self:
+        return deepcopy(self)
+
+    def __str__(self) -> str:
+        return str(self.env)
+
+
+class RingRiftEnv(AECEnv[str, Observation, int | None]):
     """One step is one decision, so an agent may act several times in a row. Forced decisions are played automatically.
 
     An agent keeps its name when the players swap sides. The winner gets a reward of 1, and the others share -1.
@@ -42,7 +52,6 @@ class RingRiftEnv(AECEnv[str, Observation, int | None], EzPickle):
     metadata = {"name": "ringrift_v0", "render_modes": ["ansi", "human"], "is_parallelizable": False}  # noqa: RUF012
 
     def __init__(self, game: str = "hex8_2p", render_mode: str | None = None) -> None:
-        EzPickle.__init__(self, game, render_mode)
         if render_mode not in {None, *self.metadata["render_modes"]}:
             raise InvalidArgumentError(f"unknown render mode {render_mode!r}; choose ansi or human")
         self.render_mode = render_mode
@@ -62,6 +71,10 @@ class RingRiftEnv(AECEnv[str, Observation, int | None], EzPickle):
             )
             for agent in self.possible_agents
         }
+
+    def __copy__(self) -> Self:
+        """An independent environment in the same state."""
+        return deepcopy(self)
 
     def observation_space(self, agent: str) -> spaces.Space[Any]:
         """`observation` is [x, y, PLANES], and zero off the board; `action_mask` is 1 for each legal action."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from copy import deepcopy
 from dataclasses import dataclass
 from functools import cache
 from threading import Lock
@@ -130,6 +131,10 @@ class GameBatch:
 
     def __len__(self) -> int:
         return len(self._states)
+
+    def __copy__(self) -> "GameBatch":
+        """Independent games in the same positions."""
+        return deepcopy(self)
 
     # ---- state ----
 

@@ -1,6 +1,7 @@
 """Board: the constant data of a board type (geometry, action table, symmetries)."""
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
 
@@ -44,6 +45,10 @@ class Board:
         if board_type not in geo.BOARD_TYPES:
             raise RulesError(f"unknown board type {board_type!r}; choose one of {', '.join(geo.BOARD_TYPES)}")
         return _build_board(board_type)
+
+    def __reduce__(self) -> tuple[Callable[[str], "Board"], tuple[str]]:
+        """Boards are compared by identity, so a copy is the one board of its type."""
+        return Board.of, (self.board_type,)
 
     @property
     def cell_count(self) -> int:

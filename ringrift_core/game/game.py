@@ -1,7 +1,7 @@
 """Game: plays one game by text or by action id, and reads and writes its record."""
 
-from copy import deepcopy
-from typing import Any
+from copy import copy, deepcopy
+from typing import Any, Self
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game import state_vector
@@ -40,6 +40,12 @@ class Game:
         self._position = Position(board, row.copy())
         self._record: list[tuple[str, Ids]] = []  # complete plies
         self._pending_ids: Ids = ()  # decisions of the unfinished ply
+
+    def __copy__(self) -> Self:
+        """An independent game with the same history."""
+        other = object.__new__(type(self))
+        vars(other).update(vars(self), _position=copy(self._position), _record=list(self._record))
+        return other
 
     @classmethod
     def start(cls, game: str | ConfigKey, *, swap: bool | None = None) -> "Game":

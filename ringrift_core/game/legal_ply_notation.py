@@ -48,6 +48,10 @@ class Position:
         self._list: Uint16Array = np.zeros(board.actions.size, np.uint16)
         self.out = jit.as_kernel_arg(self._list)
 
+    def __reduce__(self) -> tuple[type["Position"], tuple[Board, StateVector]]:
+        """A copy gets its own state, and new views of it."""
+        return Position, (self.board, self.state.copy())
+
     def legal_decisions(self) -> list[int]:
         """Ids of the legal decisions, ascending; empty when the game is over."""
         count = single_game_kernels.legal_decisions(self.g, self.s, self.w, self.out)

@@ -26,11 +26,15 @@ class PositionEncoder:
         """The arrays serve nets of this version and earlier ones."""
         self._fields = len(CELL_INPUTS[version].fields)
         self._board = board
-        self._g = jit.as_kernel_arg(board.flat)
         self._w = np.zeros((1, scratch_length(board)), np.int16)
         self._capacity = MEMBERS_CAPACITY
         scratch_rows = len(board.directions), SCRATCH_ROWS
         self._tactics_scratch = [np.zeros((rows, board.cell_count + 1), np.int64) for rows in scratch_rows]
+
+    @property
+    def _g(self) -> Any:  # noqa: ANN401 - as `as_kernel_arg`
+        """Not stored, because without the compiler it is a memoryview, which cannot be pickled."""
+        return jit.as_kernel_arg(self._board.flat)
 
     def encode(self, positions: Positions) -> dict[str, npt.NDArray[Any]]:
         """The fields of `NetInputs` as arrays."""

@@ -11,8 +11,9 @@ This is what both versions of the search share: gumbel.py is version 1, puct.py 
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
+from copy import deepcopy
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Self
 
 import numpy as np
 import numpy.typing as npt
@@ -94,6 +95,18 @@ class BatchedSearch(ABC):
         self._trees: dict[str, npt.NDArray[Any]] = {}  # [slots, ...]
         self._nodes = 0  # capacity of a slot
         self._states: Int16Array = np.zeros((0, state_length(board, players)), np.int16)  # [slots * nodes, words]
+
+    def __copy__(self) -> Self:
+        return deepcopy(self)
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """Copying and pickling turn views of the trees into separate arrays, so they are made again."""
+        vars(self).update(state)
+        self._bind_kernel_arrays()
+
+    @abstractmethod
+    def _bind_kernel_arrays(self) -> None:
+        """Create the views through which kernels and evaluators see the trees."""
 
     # ---- running searches ----
 

@@ -143,10 +143,14 @@ class PuctSearch(BatchedSearch):
                 "path": ((nodes,), np.int32),
             }
         )
-        self._nodes, self._states = nodes, self._trees["states"].reshape(-1, words)
+        self._nodes = nodes
+        self._bind_kernel_arrays()
+        self._grow_caches(min(max(self.slots * budget, CACHED_NODES_MIN), CACHED_NODES_MAX))
+
+    def _bind_kernel_arrays(self) -> None:
+        self._states = self._trees["states"].reshape(-1, self._states.shape[1])
         arrays = {name: _kernel_arrays_by_slot(rows) for name, rows in self._trees.items()}
         self._graphs = gr.AllSlotGraphs(_kernel_arrays_by_slot(self._slot), **arrays)
-        self._grow_caches(min(max(self.slots * budget, CACHED_NODES_MIN), CACHED_NODES_MAX))
 
     def _grow_caches(self, nodes: int) -> None:
         if nodes >= 2 * self._cached_nodes:
