@@ -1,4 +1,4 @@
-"""The reference implementation of the tactical fields (docs/formats/exported-net.md), from the raw fields."""
+"""The reference implementation of the tactical fields (docs/formats/tactical-inputs.md), from the raw fields."""
 
 from itertools import takewhile
 

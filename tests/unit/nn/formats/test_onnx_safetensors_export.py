@@ -56,13 +56,14 @@ def test_a_larger_net_for_four_players_too_and_the_comparison_can_fail(tmp_path:
     assert max(same["logits"], same["chances"]) < TOLERANCE < min(other["logits"], other["chances"])
 
 
-def test_the_program_on_the_page_feeds_what_our_encoder_does(tmp_path: Path, monkeypatch, capsys):
-    create_net_file(tmp_path / "net.pth", "hex8_2p", None, 1, version=1)
+@pytest.mark.parametrize("version", ENCODER_DIGESTS)
+def test_the_program_on_the_page_feeds_what_our_encoder_does(tmp_path: Path, monkeypatch, capsys, version):
+    create_net_file(tmp_path / "net.pth", "hex8_2p", None, 1, version=version)
     export_net_file(tmp_path / "hex8.onnx", tmp_path / "net.pth", None)
     monkeypatch.chdir(tmp_path)
     names: dict = {}
     exec(re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)[0], names)
-    ours = PositionEncoder(Board.of("hex8"), 1).encode(to_evaluator_input(GameBatch.start(KEY, 1), np.arange(1)))
+    ours = PositionEncoder(Board.of("hex8"), version).encode(to_evaluator_input(GameBatch.start(KEY, 1), np.arange(1)))
     assert (names["cells"].tolist(), names["values"].tolist()) == (ours["cells"].tolist(), ours["globals"].tolist())
     Game.start(KEY).play(capsys.readouterr().out.rpartition(" ")[0])
 
@@ -75,6 +76,19 @@ def test_the_page_has_each_field_at_its_index():
             assert fields[int(first)] in {name, f"{name}_0"}
             covered += range(int(first), int(last or first) + 1)
         assert covered == list(range(len(fields)))
+
+
+def test_every_tactical_flag_is_documented_with_its_value():
+    sections = (ROOT / "docs/formats/tactical-inputs.md").read_text().split("\n## ")[1:]
+    documented = {
+        int(index): re.findall(r"(?m)^\| (\d+) \| `(\w+)`", section)
+        for section in sections
+        for index in re.findall(r"\d+", section.splitlines()[0])
+    }
+    assert documented == {
+        index: [(str(1 << bit), flag) for bit, flag in enumerate(flags)]
+        for index, flags in enumerate(TACTICAL_FIELDS.values(), len(CELL_FIELDS))
+    }
 
 
 def test_safetensors_have_the_weights_and_say_whose_they_are(tmp_path: Path):
