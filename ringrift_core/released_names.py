@@ -1,4 +1,4 @@
-"""Keeps the module paths and names of all releases importable, with a DeprecationWarning that names the new one.
+"""Keeps the module paths, names and attributes of all releases working. They are never removed, so none warns.
 
     from managers.event_journal import EventJournal    # is managers.events.event_journal
 
@@ -7,12 +7,12 @@ released_names.txt is the one table of them; our own code uses none. When a rele
 
 import re
 import sys
-import warnings
 from collections.abc import Sequence
 from functools import partial
 from importlib import import_module
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from operator import attrgetter
 from pathlib import Path
 from types import ModuleType
 
@@ -25,8 +25,13 @@ ENTRIES: dict[str, str] = dict(
 def parse_entry(module: str) -> tuple[str, dict[str, tuple[str, str]]]:
     """Where a released module is now ("" if it has not moved), and the module and name of each changed name."""
     moved_to, *lines = map(str.strip, ENTRIES[module].split("\n"))
-    targets = {old: new.rpartition(":") for old, new in map(str.split, lines)}
+    targets = {old: new.rpartition(":") for old, new in map(str.split, lines) if "." not in old}
     return moved_to, {old: (home or moved_to or module, name) for old, (home, _, name) in targets.items()}
+
+
+def parse_attributes(module: str) -> list[tuple[str, str, str]]:
+    """The class, the released name and the present name of each renamed attribute in a module."""
+    return re.findall(r"\n +(\w+)\.(\w+) (\S+)", ENTRIES[module])
 
 
 def resolve_name(module: str, name: str) -> object:
@@ -34,13 +39,22 @@ def resolve_name(module: str, name: str) -> object:
     moved_to, names = parse_entry(module)
     if name in names:
         home, new_name = names[name]
-        warnings.warn(f"{module}.{name} is now {home}.{new_name}", DeprecationWarning, stacklevel=2)
         return getattr(import_module(home), new_name)
     if moved_to and name == "__all__":
         return [*names, *(other for other in vars(import_module(moved_to)) if not other.startswith("_"))]
     if moved_to and name != "__path__":
         return getattr(import_module(moved_to), name)
     raise AttributeError(f"module {module!r} has no attribute {name!r}")
+
+
+class RenamedAttribute:
+    """Reads a field, property or method under its released name."""
+
+    def __init__(self, present_name: str) -> None:
+        self._read = attrgetter(present_name)
+
+    def __get__(self, instance: object, owner: type) -> object:
+        return self._read(owner if instance is None else instance)
 
 
 class ExistingModuleLoader(SourceFileLoader):
@@ -51,6 +65,12 @@ class ExistingModuleLoader(SourceFileLoader):
         module = ModuleType(spec.name)
         vars(module)["__getattr__"] = partial(resolve_name, spec.name)
         return module
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Run the module, then add the former attributes of its classes."""
+        super().exec_module(module)
+        for class_name, released_name, present_name in parse_attributes(module.__name__):
+            setattr(vars(module)[class_name], released_name, RenamedAttribute(present_name))
 
 
 class ReleasedNames(MetaPathFinder, Loader):
@@ -76,8 +96,7 @@ class ReleasedNames(MetaPathFinder, Loader):
         """Make a stand-in forward its names."""
         name = module.__name__
         vars(module)["__getattr__"] = partial(resolve_name, name)
-        if moved_to := parse_entry(name)[0]:
-            warnings.warn(f"{name} is now {moved_to}", DeprecationWarning, stacklevel=2)
+        if parse_entry(name)[0]:
             vars(module)["__dir__"] = partial(resolve_name, name, "__all__")
 
 

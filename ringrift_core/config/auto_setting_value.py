@@ -1,36 +1,77 @@
 """The value of a numeric setting that is left on `auto`.
 
-Programs written for 0.1 and 0.2 compute with these settings, and those written for 0.3 compare them with "auto". So the
-value is a nominal number that also equals "auto". RingRift itself never uses that number, and always writes "auto".
+Programs written for 0.3 read and write it as the text "auto", and those for 0.1, 0.2 and 0.4 may compute with it. So
+the value is a string that acts as a nominal number in arithmetic. RingRift itself never uses that number.
 """
 
+import math
+import operator
+from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any, Self
 
 from pydantic import GetCoreSchemaHandler, ValidatorFunctionWrapHandler
 from pydantic_core import CoreSchema, core_schema
+from yaml.representer import Representer, SafeRepresenter
 
 AUTO = "auto"
+Operations = tuple[Callable[..., Any], ...]
+ARITHMETIC: Operations = (
+    operator.add, operator.sub, operator.mul, operator.truediv, operator.floordiv, operator.mod, divmod, pow,
+    operator.lshift, operator.rshift,
+)  # fmt: skip
+COMPARISONS: Operations = (operator.lt, operator.le, operator.gt, operator.ge)
+CONVERSIONS: Operations = (int, float, operator.index, operator.neg, operator.pos, abs, round, math.trunc)
 
 
-class EqualsAutoMixin:
-    """Makes a number equal to "auto", and so to every other setting on `auto`."""
+class AutoNumber(str):
+    """The text "auto", which is `number` wherever only a number makes sense."""
+
+    __slots__ = ("number",)
+    __array_ufunc__ = None  # NumPy then uses the operators of this class, and does not make an array of text
+    __hash__ = str.__hash__
+    number: int | float
+
+    def __new__(cls, number: float) -> Self:
+        """The value for a setting with this nominal number."""
+        value = super().__new__(cls, AUTO)
+        value.number = number
+        return value
+
+    def __reduce__(self) -> tuple[type[Self], tuple[float]]:
+        return type(self), (self.number,)
 
     def __eq__(self, other: object) -> bool:
-        return other == AUTO if isinstance(other, str | EqualsAutoMixin) else super().__eq__(other)
+        return super().__eq__(other) if isinstance(other, str) else self.number == other
 
     def __ne__(self, other: object) -> bool:
         return not self == other
 
-    def __hash__(self) -> int:
-        return super().__hash__()
+    def __format__(self, spec: str) -> str:
+        try:
+            return format(AUTO, spec)
+        except ValueError:  # a format for numbers, such as ",d"
+            return format(self.number, spec)
 
 
-class AutoInt(EqualsAutoMixin, int):
-    """`auto` in an integer setting."""
+def _make_operator(operation: Callable[..., Any], *, is_reflected: bool = False) -> Callable[..., Any]:
+    def method(self: AutoNumber, *others: object) -> object:
+        operands = [other.number if isinstance(other, AutoNumber) else other for other in others]
+        has_text = any(isinstance(operand, str) for operand in operands)
+        if has_text and is_reflected:
+            return NotImplemented  # as in `"steps=" + value` and `"%d" % value`, which str handles
+        own = AUTO if has_text and operation is not operator.mul else self.number
+        return operation(*operands, own) if is_reflected else operation(own, *operands)
+
+    return method
 
 
-class AutoFloat(EqualsAutoMixin, float):
-    """`auto` in a floating-point setting."""
+for _operation in ARITHMETIC + COMPARISONS + CONVERSIONS:
+    setattr(AutoNumber, f"__{_operation.__name__}__", _make_operator(_operation))
+for _operation in ARITHMETIC:
+    setattr(AutoNumber, f"__r{_operation.__name__}__", _make_operator(_operation, is_reflected=True))
+for _representer in (SafeRepresenter, Representer):
+    _representer.add_representer(AutoNumber, lambda dumper, _value: dumper.represent_str(AUTO))
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +87,9 @@ class AutoNumberAnnotation:
     def _validate(self, value: object, validate: ValidatorFunctionWrapHandler) -> object:
         if value != AUTO:
             return validate(value)
-        return AutoInt(self.number) if isinstance(self.number, int) else AutoFloat(self.number)
+        return AutoNumber(self.number)
 
 
 def serialize_auto(value: object) -> object:
-    """A setting's value as it is written: "auto" for an EqualsAutoMixin, and any other value unchanged."""
-    return AUTO if isinstance(value, EqualsAutoMixin) else value
+    """A setting's value as it is written: "auto" for an AutoNumber, and any other value unchanged."""
+    return AUTO if isinstance(value, AutoNumber) else value

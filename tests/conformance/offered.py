@@ -31,6 +31,7 @@ from p2p.cli.node import app as node_app
 from ringrift_core.config.environment import VARIABLES
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.settings_catalog import all_settings
+from tests.conformance.result_types import attributes, list_result_types
 
 Tree: TypeAlias = Mapping[str, "Tree"]
 PACKAGES = (ringrift_core, managers, p2p)
@@ -38,6 +39,7 @@ PAGE = Path(p2p.__file__).parents[1] / "docs" / "reference" / "python.md"
 MIGRATION_GUIDE = PAGE.parents[1] / "guide" / "migration.md"  # lists the names of p2p.client
 RESEARCH_GUIDE = PAGE.parents[1] / "guide" / "python.md"  # shows the package `ringrift`
 GENERATED = "<!-- generated"  # before 0.4.0, that list follows this marker in PAGE
+USED_BY_SCRIPTS = ("config.hosts_file:read_hosts",)  # in deploy/, which users copy and adapt
 INTERNAL = (  # modules with names that the reference uses for other things
     "managers.promotion.results_and_gauntlet_plans", "managers.deciders.learning.shadow_tournament",
     "managers.state.records.jobs", "p2p.cli", "p2p.consensus.raft.log_codec", "p2p.consensus.process.pipe_messages",
@@ -189,6 +191,13 @@ def methods(it: Any, code: str) -> Tree:
     return names(part for part in parts(it) if not isinstance(it, type) or re.search(rf"\.{part}\b", code))
 
 
+def results(python: Iterable[str]) -> Tree:
+    """The classes of what these names return, with all their attributes."""
+    pages = "".join(page.read_text("utf-8") for page in (PAGE, MIGRATION_GUIDE, RESEARCH_GUIDE))
+    types = list_result_types([*python, *USED_BY_SCRIPTS], pages)
+    return {name: names(members) for name, members in types.items()}
+
+
 def resolved(released: Iterable[str]) -> Iterator[tuple[str, Tree]]:
     """The names that can still be imported, with their present methods and arguments."""
     for name in released:
@@ -200,9 +209,10 @@ def resolved(released: Iterable[str]) -> Iterator[tuple[str, Tree]]:
 
 
 def parts(it: Any) -> Iterable[str]:
-    """Methods of a class, arguments of a function."""
-    return dir(it) if isinstance(it, type) else inspect.signature(it).parameters
+    """Attributes of a class, arguments of a function."""
+    return [*dir(it), *attributes(it)] if isinstance(it, type) else inspect.signature(it).parameters
 
 
 if __name__ == "__main__":
-    print(json.dumps({**offered(), "python": documented()}, indent=1, sort_keys=True))
+    python = documented()
+    print(json.dumps({**offered(), "python": python, "results": results(python)}, indent=1, sort_keys=True))

@@ -1,11 +1,12 @@
 """Whatever a release has offered is still there: users have scripts."""
 
 import json
-import warnings
 
 import pytest
 
 from tests.conformance.offered import Tree, missing, offered, resolved
+from tests.conformance.result_types import list_result_types
+from tests.contract.accepted import LOST_BEFORE_0_4
 from tests.contract.releases import RELEASED, recorded_releases
 
 
@@ -13,10 +14,24 @@ from tests.contract.releases import RELEASED, recorded_releases
 def test_everything_that_was_released_is_still_offered(release):
     """Commands, options, routes, fields, settings, variables, events, metrics and documented Python names."""
     released = json.loads((RELEASED / release / "offered.json").read_text("utf-8"))
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # old names may say that there are new ones
-        now = {**offered(), "python": dict(resolved(released["python"]))}
+    now = {**offered(), "python": dict(resolved(released["python"]))}
+    del released["results"]
     assert "\n".join(missing(released, now)) == ""
+
+
+def test_documented_results_keep_their_attributes():
+    lost = set()
+    for release in recorded_releases():
+        results = json.loads((RELEASED / release / "offered.json").read_text("utf-8"))["results"]
+        lost |= {name.partition(":")[2].replace(" ", ".") for name in missing(results, dict(resolved(results)))}
+    assert " ".join(sorted(lost ^ set(LOST_BEFORE_0_4))) == "", "add aliases to ringrift_core/released_names.txt"
+
+
+def test_results_are_found_through_calls_methods_and_fields():
+    types = list_result_types(["ringrift_core.selfplay.shard_io:read_shard"], "shard.samples()")
+    by_class = {name.partition(":")[2]: members for name, members in types.items()}
+    assert "header" in by_class["ShardManifest"]
+    assert "policy" in by_class["Samples"]
 
 
 def test_what_is_gone_is_named():

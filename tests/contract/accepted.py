@@ -1,6 +1,6 @@
 """Where this version differs from a release, and what the scenario leaves out.
 
-A difference belongs here only if the old behaviour is unsafe, or if releases disagree and no result serves them all.
+docs/design/compatibility.md says which differences may be listed here.
 DELIBERATE lists the changes of behaviour that were decided for a release, and that no step observes.
 """
 
@@ -93,7 +93,6 @@ ACCEPTED = {
                     "selfplay.bootstrap_sims": 0,
                     "training.trigger_threshold_games": 600,
                     "training.size": "auto",
-                    "training.steps": 300,
                     "training.root_share": 0.05,
                     "training.precision": "auto",
                 }
@@ -106,23 +105,26 @@ ACCEPTED = {
         ),
         Accepted(
             ("0.2.0", "0.3.0"),
-            "An exception to the rule: at 2 machines per check, a large rental plan is slow to reach its size. "
-            "The budget and the other limits still apply.",
+            "0.4 has another default, and the latest one applies. The budget and the other limits still hold.",
             {"settings: profile local": {"rental.nodes_per_check": 1000}},
         ),
         Accepted(
-            ("0.3.0",),
-            "As in 0.1 and 0.2, these settings are numbers in Python. They still compare equal to 'auto'.",
+            ("0.1.0", "0.2.0", "0.4.0"),
+            "As in 0.3, these settings are written as 'auto' in Python. They still compute as numbers.",
             {
                 "settings: profile local": {
-                    "selfplay.sims": 16,
-                    "training.steps": 300,
-                    "training.batch_size": 256,
-                    "jobs.gpu_slots_per_device": 1,
-                    **{f"jobs.memory_gb_max.{kind}": 8 if kind == "training" else 4 for kind in JOB_KINDS},
-                },
-                "settings: compute_with_settings": {"raises": None},
+                    "selfplay.sims": "auto",
+                    "training.steps": "auto",
+                    "training.batch_size": "auto",
+                    "jobs.gpu_slots_per_device": "auto",
+                    **{f"jobs.memory_gb_max.{kind}": "auto" for kind in JOB_KINDS},
+                }
             },
+        ),
+        Accepted(
+            ("0.3.0",),
+            "As in the other releases, programs can compute with settings on 'auto'.",
+            {"settings: compute_with_settings": {"raises": None}},
         ),
         Accepted(
             ("0.3.0",),
@@ -143,7 +145,24 @@ ACCEPTED = {
     ),
 }
 
+# Undocumented members of results in 0.1 to 0.3 that 0.4.0 lacks, and that have no counterpart. Never add to this list.
+LOST_BEFORE_0_4 = (
+    "ClusterState.has_net", "ClusterTokens.own_role", "ClusterTokens.role_of", "Credentials.revealed",
+    "EventRouter.watch", "JobActivity.gpu", "Memory", "ModelFileFinding.is_trouble", "ModelFiles.keep_backup",
+    "ModelFiles.put_canonical", "Net.adapted", "NetEvaluator.forward", "NetEvaluator.send", "Pipeline.desk",
+    "Pipeline.findings", "Pipeline.heard", "Pipeline.identity", "Pipeline.kept", "Pipeline.own_machine",
+    "Pipeline.sightings", "Pipeline.unfit", "Pipeline.view", "Pipeline.waits", "Resources.lacks", "Restart", "Seen.at",
+    "Seen.games_per_h", "Seen.sightings", "Seen.silent_s", "Service.ready_on_beat", "Service.restart",
+    "Service.start_timeout_s", "Sessions.principal_of", "Sight.elsewhere", "Sight.findings", "Sight.installed",
+    "Sight.requests", "Sight.seen", "Sightings.machines", "Sightings.seen", "State.STARTING",
+)  # fmt: skip
+
 DELIBERATE = {
+    "0.4.0": (
+        "`expert` has stronger nets, and players use search 2. `expert-v1:SIMS:search=1` is the player of 0.3.",
+        "`selfplay.find_wins` is ignored with a warning, because search 2 finds those wins.",
+        "Training makes nets of version 2, except for a cluster on state schema 1.",
+    ),
     "0.5.0": (
         "A gauntlet without a champion, and `ringrift gate` for a net, also play the ablations.",
         "The Elo of champions, levels and built-in players is on the ladder. Candidates and dry runs have none.",

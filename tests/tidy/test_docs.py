@@ -19,12 +19,13 @@ PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "te
 FOREIGN = re.compile(r"/work/|/root/|\.\./shared|files\.pythonhosted|registry\.npmjs|deb\.debian\.org")
 EXAMPLE_VARIABLES = ("registry.", "launcher.", "child.")  # objects in the tables of the Python reference
 RESOLVE_NAMES = """
-import pkgutil, sys, warnings
-warnings.filterwarnings("error", ".* is now ", DeprecationWarning)
+import pkgutil, sys
+from ringrift_core.released_names import ENTRIES
+ENTRIES.clear()  # pages use the present names
 for name in sys.argv[1:]:
     try:
         pkgutil.resolve_name(name)
-    except (ImportError, AttributeError, DeprecationWarning):
+    except (ImportError, AttributeError):
         print(name)
 """
 
@@ -109,3 +110,10 @@ def test_the_readme_names_only_targets_that_exist():
 def test_module_names_are_unique_nouns():
     names = [module_name(path) for path in sources(*PACKAGES)]
     assert not [name for name in names if re.search(r"utils|helpers|misc|common|v2|legacy|unified", name)]
+
+
+def test_loggers_in_examples_exist():
+    names = {name for page in PAGES for name in re.findall(r"logger=([\w.]+)", page.read_text("utf-8"))}
+    assert names
+    for name in names:
+        assert "getLogger(__name__)" in (ROOT / f"{name.replace('.', '/')}.py").read_text("utf-8"), name

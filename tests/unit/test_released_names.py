@@ -4,12 +4,13 @@ import os
 import shutil
 import subprocess
 import sys
-import warnings
 from importlib import import_module
 
-import pytest
-
-from ringrift_core.released_names import ENTRIES, parse_entry
+from managers.promotion.request_tickets import PromotionRequest
+from p2p.api.routes import find_route
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.released_names import ENTRIES, parse_attributes, parse_entry
+from tests.conformance.result_types import attributes
 from tests.tidy import PACKAGES, ROOT, imports_of, module_name, sources
 
 RELEASED_PROGRAMS = ("tests.contract.scenario", "tests.conformance.record_state_logs")  # they also run on releases
@@ -21,15 +22,24 @@ def run(code, *options, **keywords):
 
 
 def test_every_line_of_the_table_leads_to_todays_definition():
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)
-        for released in ENTRIES:
-            module, (moved_to, names) = import_module(released), parse_entry(released)
-            unchanged = [name for name in vars(import_module(moved_to)) if name[0] != "_"] if moved_to else []
-            for name, (home, new_name) in ({name: (moved_to, name) for name in unchanged} | names).items():
-                assert home not in ENTRIES or not parse_entry(home)[0], f"{home} has moved again"
-                assert getattr(module, name) is vars(import_module(home))[new_name], f"{released}.{name}"
-            assert not hasattr(module, "no_such_name")
+    for released in ENTRIES:
+        module = import_module(released)
+        moved_to, names = parse_entry(released)
+        unchanged = [name for name in vars(import_module(moved_to)) if name[0] != "_"] if moved_to else []
+        for name, (home, new_name) in ({name: (moved_to, name) for name in unchanged} | names).items():
+            assert home not in ENTRIES or not parse_entry(home)[0], f"{home} has moved again"
+            assert getattr(module, name) is vars(import_module(home))[new_name], f"{released}.{name}"
+        for class_name, _, present_name in parse_attributes(released):
+            assert present_name.partition(".")[0] in attributes(vars(module)[class_name]), class_name
+        assert not hasattr(module, "no_such_name")
+
+
+def test_released_attributes_read_fields_properties_and_methods():
+    route = find_route("GET", "/status")
+    assert route.answer is route.response
+    request = PromotionRequest.of(ConfigKey("hex8", 3), "a.pth")
+    assert request.key == ConfigKey("hex8", 3)
+    assert "key" not in request.model_dump()
 
 
 def test_our_own_code_uses_no_released_name():
@@ -42,18 +52,9 @@ def test_our_own_code_uses_no_released_name():
     } == {}
 
 
-@pytest.mark.parametrize(
-    ("statement", "warning"),
-    [
-        ("from managers.event_journal import EventJournal", "is now managers.events.event_journal"),
-        ("from p2p.api.routes import route_of", "p2p.api.routes.route_of is now p2p.api.routes.find_route"),
-    ],
-)
-def test_the_warning_names_the_importing_line_and_the_new_name(statement, warning):
-    done = run(f"\n{statement}")
-    assert done.returncode == 0
-    assert done.stderr.startswith("<string>:2: DeprecationWarning")
-    assert warning in done.stderr
+def test_released_imports_are_silent():
+    done = run("from config.loading import load; from ringrift_core.typed_text import keyword", "-W", "error")
+    assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_a_star_import_has_the_released_names():

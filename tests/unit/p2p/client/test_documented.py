@@ -49,7 +49,7 @@ def test_other_names_are_not_there():
 
 def test_targets_are_present_modules_not_released_ones():
     code = (
-        "import p2p.client as it, warnings; warnings.filterwarnings('error', '.* is now ')\n"
+        "import ringrift_core.released_names as old; old.ENTRIES.clear(); import p2p.client as it\n"
         "for name in it.__all__: getattr(it, name)"
     )
     subprocess.run([sys.executable, "-c", code], check=True, timeout=120)
