@@ -12,4 +12,4 @@ hosts:
     ssh_user: root
   gpu-3:
     ssh_host: 198.51.100.13
-    status: offline               # skipped, like every status except ready
+    status: offline               # skipped, like every status except ready; `enabled: false` does the same

@@ -42,6 +42,8 @@ def main() -> int:
         parser.exit(2, f"{error}\n")
     for warning in found.migration.warnings:
         print(f"note: {warning}", file=sys.stderr)
+    for name, status in found.skipped.items():
+        print(f"note: skipping {name} ({status})", file=sys.stderr)
     hosts = {host.name: host for host in found.hosts if not options.only or host.name in options.only}
     if missing := set(options.only) - hosts.keys():
         parser.exit(2, f"{options.hosts} has no machine {', '.join(sorted(missing))} with the status ready\n")

@@ -14,7 +14,7 @@ from ringrift_core.config.readers.strict_yaml import NUMBER_CHARS_MAX, ConfigEnt
 from ringrift_core.config.settings_catalog import SettingInfo
 
 TYPE_NAMES = {bool: "true or false", int: "a number", float: "a number"}  # names of types in error messages
-LEADING_ZERO = re.compile("[-+]?0[0-9_]+")  # octal in YAML, decimal for people
+LEADING_ZERO = re.compile("[-+]?0[0-9_]+")  # octal for other YAML readers, decimal for people
 WITH_COMMA = re.compile("[-+]?[0-9][0-9.]*,[0-9.,]+")
 
 

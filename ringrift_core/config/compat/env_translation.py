@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from ringrift_core.config.address_parsing import split_list
-from ringrift_core.config.compat.migration_report import MigrationReport, is_typo
+from ringrift_core.config.compat.migration_report import OLD_NAMES_MIN, MigrationReport, is_typo
 from ringrift_core.config.environment import VARIABLES
 
 PEERS = "RINGRIFT_P2P_PEERS"
@@ -27,8 +27,9 @@ VARIABLE_NAME = re.compile("[A-Z_][A-Z0-9_]*|[a-z_]+")
 def find_old_variable_names(names: Iterable[str]) -> list[str]:
     """The names of a file that belong to the original service; none if the file is in our format."""
     unknown = [name for name in dict.fromkeys(names) if name not in VARIABLES]
-    if MARKERS.isdisjoint(unknown):
-        return []
+    markers = [name for name in unknown if name in MARKERS]
+    if len(markers) < OLD_NAMES_MIN:
+        return markers
     known = (*VARIABLES, *TRANSLATED)
     return [name for name in unknown if name in MARKERS or (VARIABLE_NAME.fullmatch(name) and not is_typo(name, known))]
 

@@ -10,6 +10,10 @@ from difflib import SequenceMatcher
 
 from ringrift_core.config.environment import SHOWN_CHARS_MAX, format_for_message
 
+OLD_NAMES_MIN = 3  # identify a file of the original service; someone who guesses names may hit one or two
+ABBREVIATION_CHARS_MIN = 3
+STEM_CHARS_MIN = 5
+
 
 @dataclass(frozen=True, slots=True)
 class MigrationReport:
@@ -22,9 +26,9 @@ class MigrationReport:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """One line for the whole file; none if it has only our names."""
+        """One line for the whole file; none if there is nothing to report."""
         if not (self.mapped or self.ignored):
-            return ()
+            return (f"{self.file}: {'; '.join(self.advice)}",) if self.advice else ()
         command = f"ringrift-p2p config convert {shlex.quote(self.file)}"
         return (f"{self.file}: {'; '.join(self.summarize())}; `{command}` writes a copy in the current format",)
 
@@ -43,14 +47,36 @@ def printable_name(name: str) -> str:
 
 
 def is_typo(name: str, known: Iterable[str]) -> bool:
-    """Whether a name is at most one edit away from a known one, apart from letter case and dashes.
+    """Whether a name is a known one with one edit or with other forms of its words, apart from case and separators.
 
     A looser match would reject valid names of the original service, such as `min_batch_size`.
     """
     name = name.lower().replace("-", "_")
-    for other in known:
-        if abs(len(name) - len(other)) <= 1:
-            blocks = SequenceMatcher(None, name, other.lower()).get_matching_blocks()
-            if max(len(name), len(other)) - sum(block.size for block in blocks) <= 1:
-                return True
-    return False
+    return any(_is_within_one_edit(name, other) or _has_same_words(name, other) for other in map(str.lower, known))
+
+
+def _is_within_one_edit(name: str, other: str) -> bool:
+    name = name.replace("_", "")
+    other = other.replace("_", "")
+    if abs(len(name) - len(other)) > 1:
+        return False
+    blocks = SequenceMatcher(None, name, other).get_matching_blocks()
+    return max(len(name), len(other)) - sum(block.size for block in blocks) <= 1
+
+
+def _has_same_words(name: str, other: str) -> bool:
+    """As `auto_promotion` and `auto_promote` have. A single word is too little evidence."""
+    section, _, name = name.rpartition(".")
+    other_section, _, other = other.rpartition(".")
+    words = name.split("_")
+    other_words = other.split("_")
+    if section != other_section or len(words) != len(other_words):
+        return False
+    return len(words) > 1 and all(map(_is_same_word, words, other_words))
+
+
+def _is_same_word(word: str, other: str) -> bool:
+    short, long = sorted((word, other), key=len)
+    if len(short) < ABBREVIATION_CHARS_MIN:
+        return word == other
+    return long.startswith(short[:STEM_CHARS_MIN])

@@ -1,7 +1,7 @@
 """Translates `unified_loop.yaml` and `promotion_daemon.yaml` of the original AI service.
 
-That service had hundreds of options, which varied by version, so they cannot all be listed. One known name identifies
-a file, and its other unknown names are then ignored too, unless they are typos of ours. A name is mapped only if
+That service had hundreds of options, which varied by version, so they cannot all be listed. Several known names
+identify a file, and its other unknown names are then ignored too, unless they are typos. A name is mapped only if
 meaning and unit are the same. `auto_scaling` is never mapped, so that loading a file cannot spend money.
 """
 
@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
-from ringrift_core.config.compat.migration_report import MigrationReport, is_typo
+from ringrift_core.config.compat.migration_report import OLD_NAMES_MIN, MigrationReport, is_typo
 from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
 from ringrift_core.config.input_coercion import coerce_value
 from ringrift_core.config.readers.strict_yaml import ConfigEntry
@@ -50,13 +50,16 @@ PLACEHOLDER = re.compile(r"\$\{(\w+)\}")
 
 def translate_settings(leaves: Leaves, file: str, environment: Mapping[str, str]) -> tuple[Leaves, MigrationReport]:
     """The entries of a file under our names; typos are passed on, so that the caller reports them."""
-    if not any(_is_old_format_marker(path, entry) for path, entry in leaves):
+    markers = [path for path, entry in leaves if _is_old_format_marker(path, entry)]
+    if not markers:
         return leaves, MigrationReport()
-    own = [(path, entry) for path, entry in leaves if not _is_original_entry(path, entry)]
+    is_original_file = len(markers) >= OLD_NAMES_MIN
+    is_old = _is_original_entry if is_original_file else _is_old_format_marker
+    own = [(path, entry) for path, entry in leaves if not is_old(path, entry)]
     explicit = {ALIASES.get(path, path) for path, _ in own}
     translated: dict[str, ConfigEntry] = {}
     mapped, ignored = {}, []
-    for path, entry in _expand_mapped_sections([leaf for leaf in leaves if _is_original_entry(*leaf)]):
+    for path, entry in _expand_mapped_sections([leaf for leaf in leaves if is_old(*leaf)]):
         target = TARGETS.get(path, "")
         applies = bool(target) and (target not in explicit or path in SWITCHES)
         value = _translate_entry(path, entry, translated.get(target), environment) if applies else None
@@ -65,7 +68,9 @@ def translate_settings(leaves: Leaves, file: str, environment: Mapping[str, str]
         else:
             mapped[path], translated[target] = target, replace(value, source=f"{entry.source} ({path})")
     own = [(path, entry) for path, entry in own if ALIASES.get(path, path) not in translated]
-    return [*own, *translated.items()], MigrationReport(file, mapped, tuple(ignored))
+    guessed = [] if is_original_file else [path for path in ignored if path in RETIRED_SECTIONS]
+    advice = tuple(f"{section}: {RETIRED_SECTIONS[section]}" for section in guessed)
+    return [*own, *translated.items()], MigrationReport(file, mapped, tuple(ignored), advice)
 
 
 def _is_old_format_marker(path: str, entry: ConfigEntry) -> bool:
@@ -79,10 +84,10 @@ def _is_old_format_marker(path: str, entry: ConfigEntry) -> bool:
 
 
 def _is_original_entry(path: str, entry: ConfigEntry) -> bool:
-    """Whether an entry, in a file that has a marker, belongs to the original service."""
+    """Whether an entry, in a file of the original service, is one of its options."""
     if _is_old_format_marker(path, entry):
         return True
-    known = (*all_settings(), *all_sections(), *ALIASES, CONFIGURATIONS)
+    known = (*all_settings(), *all_sections(), *ALIASES, *TARGETS, CONFIGURATIONS)
     return path not in known and path.rpartition(".")[0] in MARKERS and not is_typo(path, known)
 
 

@@ -1,18 +1,21 @@
 """Reads the machines that are reached over SSH from a file such as `config/distributed_hosts.yaml`.
 
-The `distributed_hosts.yaml` and `remote_hosts.yaml` of the original AI service are read too.
+The `distributed_hosts.yaml` and `remote_hosts.yaml` of the original AI service are read too. As in settings files,
+an unknown name is an error, unless the file has several names of that service and this one is no typo.
 """
 
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from ringrift_core.config.compat.migration_report import MigrationReport
+from ringrift_core.config.compat.migration_report import OLD_NAMES_MIN, MigrationReport, is_typo
+from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
 from ringrift_core.config.environment import ConfigError, catch_config_error, format_for_message, raise_collected_errors
-from ringrift_core.config.input_coercion import coerce_fields
+from ringrift_core.config.input_coercion import coerce_fields, coerce_value
 from ringrift_core.config.node_section import NODE_NAME
 from ringrift_core.config.readers.strict_yaml import ConfigEntry, Plain, read_yaml
 from ringrift_core.config.section_base import SettingsSection
@@ -22,6 +25,13 @@ GROUPS = (HOSTS, "standard_hosts", "vast_hosts")
 READY = "ready"
 RENAMED = {"tailscale_ip": "address", "host": "ssh_host", "port": "ssh_port", "user": "ssh_user"}
 ORIGINAL_FIELDS = frozenset({*RENAMED, "role"})  # mark a file of the original service, whose `active` means ready
+OFF_SWITCHES = {"enabled": False, "p2p_enabled": False, "disabled": True}  # with the value that leaves a machine out
+DISABLED = "disabled"
+OFF_STATUSES = frozenset({DISABLED, "archived", "offline", "proxy_only", "retired", "stopped", "terminated"})
+COMMENT_FIELDS = frozenset({"comment", "description", "note", "notes"})
+OLD_FIELDS = ORIGINAL_FIELDS | {
+    "cpus", "gpu", "gpu_vram_gb", "memory_gb", "ringrift_path", "selfplay_enabled", "training_enabled", "venv_activate",
+}  # fmt: skip
 
 
 class SshHost(SettingsSection):
@@ -46,6 +56,9 @@ class SshHost(SettingsSection):
         return None if self.ssh_key is None else str(Path(self.ssh_key).expanduser())
 
 
+FIELDS = tuple(name for name in SshHost.model_fields if name != "name")  # that a file may have
+
+
 @dataclass(frozen=True, slots=True)
 class HostsFile:
     """The machines in use, in the order of the file, and what else the file says."""
@@ -55,9 +68,15 @@ class HostsFile:
     fields_by_host: dict[str, dict[str, Plain]]  # under our names, also of machines that are not in use
     migration: MigrationReport
 
+    @property
+    def skipped(self) -> dict[str, str]:
+        """The status of each machine that is not in use."""
+        in_use = {host.name for host in self.hosts}
+        return {name: str(fields["status"]) for name, fields in self.fields_by_host.items() if name not in in_use}
+
 
 def read_hosts(path: Path) -> HostsFile:
-    """Read the machines; ConfigError lists all mistakes in those that are in use, with their lines."""
+    """Read the machines; ConfigError lists all mistakes with their lines. Unused machines may lack valid values."""
     top = read_yaml(path, str(path))
     listed = [host for group, entry in top.items() if group in GROUPS for host in (entry.below or {}).items()]
     if not listed:
@@ -69,7 +88,10 @@ def read_hosts(path: Path) -> HostsFile:
     is_original = bool(mapped) or any(ORIGINAL_FIELDS.intersection(entry.below or ()) for _, entry in listed)
     ignored = [name for name in top if name not in GROUPS]
     unread = [f"{top[name].source}: {format_for_message(name)}" for name in ignored]
-    hosts, errors, fields_by_host = [], [], dict[str, dict[str, Plain]]()
+    errors = list(_find_structure_errors(top, listed))
+    hosts = []
+    advice = []
+    fields_by_host: dict[str, dict[str, Plain]] = {}
     for name, entry in listed:
         if name in fields_by_host:
             errors.append(f"{entry.source}: {format_for_message(name)} is listed twice; keep one of them")
@@ -78,26 +100,79 @@ def read_hosts(path: Path) -> HostsFile:
         mapped |= migration.mapped
         ignored += [f"{HOSTS}.*.{key}" for key in migration.ignored]
         unread += [f"{entries[key].source}: {format_for_message(f'{HOSTS}.{name}.{key}')}" for key in migration.ignored]
-        fields_by_host[name] = {key: field.value for key, field in fields.items()}
-        status = fields_by_host[name].get("status", READY)
-        if not isinstance(status, str) or status.lower() == READY:
-            with catch_config_error(errors):
+        with catch_config_error(errors):
+            status = _read_status(name, entries | fields)
+            if status == READY:
                 hosts.append(_validate_host(name, entry.source, fields))
+            else:
+                fields["status"] = ConfigEntry(status, entry.source)
+            if status not in {READY, *OFF_STATUSES}:
+                advice.append(
+                    f"{format_for_message(name)} has the unknown status {format_for_message(status)}, and is skipped"
+                )
+        fields_by_host[name] = {key: field.value for key, field in fields.items()}
     raise_collected_errors(errors)
     if not hosts:
         raise ConfigError(
-            f"{path}: no machine has the `status` {READY}; set that status on each machine that you want to use"
+            f"{path}: no machine has the `status` {READY} and is enabled; change that for those you want to use"
         )
-    migration = MigrationReport(str(path), mapped, tuple(dict.fromkeys(ignored)))
+    migration = MigrationReport(str(path), mapped, tuple(dict.fromkeys(ignored)), tuple(advice))
     return HostsFile(tuple(hosts), tuple(unread), fields_by_host, migration)
+
+
+def _find_structure_errors(top: dict[str, ConfigEntry], listed: list[tuple[str, ConfigEntry]]) -> Iterator[str]:
+    """Unknown names, and values in the place of a mapping."""
+    fields = [(key, field) for _, entry in listed for key, field in (entry.below or {}).items()]
+    old_sections = top.keys() & {*RETIRED_SECTIONS, *GROUPS} - {HOSTS}
+    is_original_file = len(old_sections | (OLD_FIELDS & dict(fields).keys())) >= OLD_NAMES_MIN
+    for name, entry in top.items():
+        if name in GROUPS or name in old_sections:
+            continue
+        if not is_original_file or is_typo(name, GROUPS):
+            yield f"{entry.source}: unknown section {format_for_message(name)}; indent each machine under `hosts:`"
+    groups = [(name, entry) for name, entry in top.items() if name in GROUPS]
+    for name, entry in (*groups, *listed):
+        if entry.below is None and entry.value not in (None, ()):
+            yield (
+                f"{entry.source}: {format_for_message(name)} has a value in place of fields; "
+                "write each machine as `NAME: {ssh_host: ADDRESS}`"
+            )
+    effective = (*FIELDS, *OFF_SWITCHES)
+    for key, field in fields:
+        if key in {*effective, *OLD_FIELDS, *COMMENT_FIELDS}:
+            continue
+        if not is_original_file or is_typo(key, (*effective, "tailscale_ip")):
+            yield f"{field.source}: unknown field {format_for_message(key)}; use {', '.join(FIELDS)} or enabled"
+
+
+def _read_status(name: str, entries: dict[str, ConfigEntry]) -> str:
+    """The status of a machine in lower case; DISABLED if it is ready but switched off. ConfigError if it is unclear."""
+    is_off = False
+    for key, off_value in OFF_SWITCHES.items():
+        if key in entries:
+            value = coerce_value(entries[key].value, {"type": "boolean"})
+            if not isinstance(value, bool):
+                raise ConfigError(f"{entries[key].source}: {HOSTS}.{name}.{key}: use true or false")
+            is_off |= value == off_value
+    entry = entries.get("status")
+    if entry is not None and entry.value is not None:
+        if entry.value is False:  # `status: off`
+            return DISABLED
+        status = str(entry.value).strip().lower()
+        if status != READY:
+            if not isinstance(entry.value, str) or is_typo(status, [READY]):
+                text = format_for_message(entry.written or entry.value)
+                raise ConfigError(f"{entry.source}: {HOSTS}.{name}.status is {text}; use {READY} or offline")
+            return status
+    return DISABLED if is_off else READY
 
 
 def _translate_old_fields(
     entries: dict[str, ConfigEntry], *, is_original: bool
 ) -> tuple[dict[str, ConfigEntry], MigrationReport]:
     """The fields of one machine under our names, which take precedence over those of the original service."""
-    entries = {key: entry for key, entry in entries.items() if entry.value is not None}
-    fields = {key: entry for key, entry in entries.items() if key in SshHost.model_fields and key != "name"}
+    entries = {key: entry for key, entry in entries.items() if entry.value is not None and key not in OFF_SWITCHES}
+    fields = {key: entry for key, entry in entries.items() if key in FIELDS}
     mapped = {old: new for old, new in RENAMED.items() if old in entries and entries[old].value and new not in fields}
     fields |= {new: entries[old] for old, new in mapped.items()}
     host, status = fields.get("ssh_host"), fields.get("status")

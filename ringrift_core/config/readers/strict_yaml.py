@@ -1,8 +1,8 @@
 """Reads YAML files into entries with their line numbers; every mistake in a file is a ConfigError with its line.
 
 Plain data only: mappings, lists, strings, numbers, true, false, null. No anchors, aliases, tags or duplicate keys; size
-and depth are limited. `1e-3` is a number here (in YAML 1.1 it is a string), a date is a string, and a tab is accepted
-in place of a space, except in the indent of a block.
+and depth are limited. Numbers are decimal, unlike in YAML 1.1: `1e-3` is one, while `050`, `0x10` and `1:30` are
+strings, as is a date. A tab is accepted in place of a space, except in the indent of a block.
 """
 
 import re
@@ -17,6 +17,15 @@ from ringrift_core.config.readers.text_decoding import decode_text
 FILE_BYTES_MAX = 1 << 18
 DEPTH_MAX = 16  # nesting of mappings and lists
 NUMBER_CHARS_MAX = 100  # longer ones take long to parse and have no use
+NUMBER_PATTERNS = {  # by tag; the first match applies
+    "tag:yaml.org,2002:int": re.compile(r"[-+]?(0|[1-9][0-9_]*)$"),
+    "tag:yaml.org,2002:float": re.compile(
+        r"""[-+]?( ([0-9][0-9_]*\.[0-9_]* | \.[0-9][0-9_]*) ([eE][-+]?[0-9]+)?
+                 | [0-9]+[eE][-+]?[0-9]+
+                 | \.(inf|Inf|INF|nan|NaN|NAN) )$""",
+        re.VERBOSE,
+    ),
+}
 ADVICE = {  # by a part of the message from yaml
     r"character '\t'": "indent with spaces, not tabs",
     "character '`'": "remove the line with ```, which is not part of the settings",
@@ -33,7 +42,7 @@ class ConfigEntry:
     value: Plain
     source: str  # "FILE:LINE", the name of a variable, ...
     below: dict[str, "ConfigEntry"] | None = None  # the entries of a mapping
-    written: str = ""  # the original text of a value without quotes, such as `0123` for the number 83
+    written: str = ""  # the original text of a value without quotes, such as `1.50` for the number 1.5
 
 
 class RestrictedYamlLoader(yaml.SafeLoader):
@@ -70,9 +79,12 @@ class RestrictedYamlLoader(yaml.SafeLoader):
         return yaml.MarkedYAMLError(None, None, text, mark)
 
 
-RestrictedYamlLoader.add_implicit_resolver(
-    "tag:yaml.org,2002:float", re.compile(r"[-+]?[0-9]+(\.[0-9]*)?[eE][-+]?[0-9]+$"), list("-+0123456789")
-)
+RestrictedYamlLoader.yaml_implicit_resolvers = {
+    first: [(tag, pattern) for tag, pattern in resolvers if tag not in NUMBER_PATTERNS]
+    for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
+}
+for _tag, _pattern in NUMBER_PATTERNS.items():
+    RestrictedYamlLoader.add_implicit_resolver(_tag, _pattern, list("-+.0123456789"))
 
 
 def read_yaml(path: Path, name: str) -> dict[str, ConfigEntry]:
@@ -166,7 +178,8 @@ class _YamlNodeConverter:
         subject = f"{self._file_and_line(node)}: {format_for_message(node.value)}"
         if tag not in {"null", "bool", "int", "float"}:
             raise ConfigError(f"{subject} is not a plain value; remove its YAML tag (such as !!binary)")
-        if len(node.value) <= NUMBER_CHARS_MAX:
+        is_decimal = any(pattern.match(node.value) for pattern in NUMBER_PATTERNS.values())  # `!!int 010` is not
+        if len(node.value) <= NUMBER_CHARS_MAX and (is_decimal or node.tag not in NUMBER_PATTERNS):
             try:
                 value = self._loader.construct_object(node)
             except (ValueError, LookupError):  # errors that yaml does not catch when a tag does not fit its value

@@ -6,6 +6,7 @@ import pytest
 
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import load_settings, parse_override
+from ringrift_core.config.rental_section import MachineRequest
 from ringrift_core.config.settings_catalog import get_setting
 
 
@@ -39,6 +40,8 @@ def said(tmp_path: Path):
         ("jobs.gpu_slots_per_device", "'4'", 4),
         ("jobs.gpu_slots_per_device", "4.0", 4),
         ("games", "hex8_2p, Square8_3p", ("hex8_2p", "square8_3p")),
+        ("rental.machines", "[{provider: vast, disk_gb: 050}]", (MachineRequest(provider="vast", disk_gb=50),)),
+        ("node.node_id", "0123", "0123"),
         ("node.peers", "", ()),
         ("node.node_id", "'0123'", "0123"),
         ("node.data_dir", "C:\\x", Path("C:\\x")),
@@ -51,7 +54,13 @@ def test_a_clear_value_is_read(said, path, written, value):
 @pytest.mark.parametrize(
     ("path", "written", "message"),
     [
-        ("node.node_id", "0123", 'is 0123, which YAML reads as a number; put it in quotes: "0123"'),
+        ("node.node_id", "123", 'is 123, which YAML reads as a number; put it in quotes: "123"'),
+        ("training.steps", "0x10", "is '0x10'; use a whole number"),
+        ("training.steps", "'0b11'", "is '0b11'; use a whole number"),
+        ("training.steps", "!!int '010'", "cannot be read"),
+        ("rental.idle_minutes", "1:30", "is '1:30'; use a number"),
+        ("rental.idle_minutes", "1:30.5", "is '1:30.5'; use a number"),
+        ("rental.machines", "[{provider: vast, disk_gb: 0x20}]", "disk_gb"),
         ("node.node_id", "no", 'is no, which YAML reads as true or false; put it in quotes: "no"'),
         ("node.data_dir", "~", 'is ~, which YAML reads as null; put it in quotes: "~"'),
         ("node.cores", "010", "is '010'; use 10, without a leading 0"),

@@ -232,3 +232,25 @@ def test_our_own_hosts_files_still_leave_out_every_status_but_ready(tmp_path):
     path = tmp_path / "hosts.yaml"
     path.write_text("hosts: {a: {ssh_host: 127.0.0.2}, b: {ssh_host: 127.0.0.3, status: active, note: in use}}")
     assert [host.name for host in read_hosts(path).hosts] == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("name", "old", "typo"),
+    [
+        pytest.param("a.yaml", "notifications: {url: null}\n", "promotion.auto_promotion: false", id="guessed section"),
+        pytest.param("a.yaml", "version: 1\nverbose: true\n", "training.lr: 0.1", id="two old names"),
+        pytest.param("a.yaml", LOOP, "promotion.auto_promotion: false", id="word form"),
+        pytest.param("a.yaml", LOOP, "promotion.maxPromotionsPerDay: 1", id="camel case"),
+        pytest.param("a.conf", "NODE_ID=a\n", "ADMIN_TOKEN=x", id="one old variable"),
+        pytest.param("a.conf", CONF, "RINGRIFT_AUTO_PROMOTION=false", id="word form of a variable"),
+    ],
+)
+def test_a_typo_is_an_error_beside_old_names(name, old, typo):
+    load_file(write(name, old))
+    with pytest.raises(ConfigError, match="unknown"):
+        load_file(write(name, old + typo))
+
+
+def test_a_converted_hosts_file_keeps_machines_switched_off():
+    convert(str(write("hosts.yaml", "hosts: {a: {}, b: {p2p_enabled: false}}")), "-o", "new.yaml")
+    assert read_hosts(Path("new.yaml")).skipped == {"b": "disabled"}

@@ -38,6 +38,13 @@ def test_a_file_with_more_than_is_needed_is_read_and_the_rest_is_named(tmp_path:
     ("text", "message"),
     [
         ("", "no machines"),
+        ("hosts: {a: 198.51.100.2}", "'a' has a value in place of fields"),
+        ("hosts: {a: {}}\nvast_hosts: [b]", "'vast_hosts' has a value in place of fields"),
+        ("hosts: {a: {}}\nb: {ssh_host: c}", "yaml:2: unknown section 'b'"),
+        ("hosts: {a: {}, b: {status: redy}}", "hosts.b.status is 'redy'"),
+        ("hosts: {a: {ip: 198.51.100.2, user: me}}", "unknown field 'ip'"),
+        ("hosts: {a: {role: x, gpu: x, cpus: 1, p2p_enable: false}}", "unknown field 'p2p_enable'"),
+        ("hosts: {a: {enabled: never}}", "use true or false"),
         ("hosts:\n", "no machines"),
         ("hosts: {a b: {}}", "'a b' is not a valid node name"),
         ("hosts:\n  a:\n    ssh_port: 70000\n", "yaml:3: hosts.a.ssh_port: .* less than or equal to 65535"),
@@ -48,3 +55,15 @@ def test_a_file_with_more_than_is_needed_is_read_and_the_rest_is_named(tmp_path:
 def test_a_mistake_is_named_with_its_line(tmp_path: Path, text: str, message: str):
     with pytest.raises(ConfigError, match=message):
         read(tmp_path, text)
+
+
+@pytest.mark.parametrize("switch", ["status: ready, p2p_enabled: false", "enabled: 'no'", "disabled: 1", "status: off"])
+def test_a_machine_that_is_switched_off_is_skipped(tmp_path, switch):
+    file = read(tmp_path, f"hosts: {{a: {{enabled: true, ssh_port: 022}}, b: {{{switch}}}}}")
+    assert [(host.name, host.ssh_port) for host in file.hosts] == [("a", 22)]
+    assert (file.skipped, file.migration.warnings) == ({"b": "disabled"}, ())
+
+
+def test_an_unknown_status_is_named(tmp_path):
+    (warning,) = read(tmp_path, "hosts: {a: {}, b: {status: online}}").migration.warnings
+    assert "'b' has the unknown status 'online'" in warning
