@@ -3,7 +3,7 @@
 from typing import Literal
 
 from managers.state.cluster_state import ClusterState
-from managers.state.records.cluster_settings_revisions import ClusterSettings, SettingsChangeSource
+from managers.state.records.cluster_settings_revisions import ClusterSettings, SettingsChangeSource, SettingsRevision
 from ringrift_core.config.cluster_settings_patch import SettingsPatch, Values, cluster_values, find_differences
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.schema import Settings
@@ -13,27 +13,39 @@ GameAction = Literal["add", "pause", "resume", "remove"]
 
 
 def settings_patch_for_restart(state: ClusterState, node: str, previous: Values, current: Values) -> SettingsPatch:
-    """The change that a node makes whose explicit values were `previous` at its last start.
+    """The change that a node makes whose explicit values were `previous` before this start.
 
-    A removed value is unset only by the node that has set it, or by any node once that one has left. So dropping a
-    redundant or conflicting flag never puts a default in place of the cluster's value. A value that also depends on
-    the hardware stays local unless the node is a voter or has set the cluster's value.
+    A start unsets nothing, because people start the same node in several ways, and it overwrites no value of an admin.
+    A value that also depends on the hardware stays local unless the node is a voter or has set the cluster's value.
     """
     settings = state.settings or ClusterSettings()
 
-    def is_owner(key: str) -> bool:
-        origin = settings.origins.get(key)
-        if origin is None or not origin.source.is_from_node:
-            return False
-        return origin.by == node or origin.by not in state.members
-
     def may_set(key: str) -> bool:
-        return key not in MACHINE_OVERRIDES or node in state.acting_voters or is_owner(key)
+        origin = settings.origins.get(key)
+        if origin is not None and not origin.source.is_from_node:
+            return False
+        is_owner = origin is not None and (origin.by == node or origin.by not in state.members)
+        return key not in MACHINE_OVERRIDES or node in state.acting_voters or is_owner
 
     changed = current.items() - previous.items() - settings.values.items()
-    removed = (key for key, _ in previous.items() & settings.values.items() if key not in current)
-    values = {key: value for key, value in sorted(changed) if may_set(key)}
-    return SettingsPatch(values, tuple(sorted(filter(is_owner, removed))))
+    return SettingsPatch({key: value for key, value in sorted(changed) if may_set(key)})
+
+
+def find_revision_to_undo(settings: ClusterSettings) -> int | None:
+    """The latest change that has not been undone; None if the history has none. Undoing an undo counts as a change."""
+    in_force: list[SettingsRevision] = []
+    undos: list[SettingsRevision] = []
+    for revision in settings.history:
+        if revision.origin.source is SettingsChangeSource.SEED:
+            continue
+        if revision.origin.source is not SettingsChangeSource.UNDO:
+            in_force.append(revision)
+        elif reverted := [earlier for earlier in in_force if revision.reverts(earlier)]:
+            in_force.remove(reverted[-1])
+            undos.append(revision)
+        elif any(revision.reverts(undo) for undo in undos):
+            in_force.append(revision)
+    return in_force[-1].origin.revision if in_force else None
 
 
 def settings_patch_for_undo(settings: ClusterSettings, number: int) -> SettingsPatch:
@@ -76,7 +88,7 @@ def settings_patch_for_game(settings: Settings, action: GameAction, game: str) -
 def drop_redundant(settings: ClusterSettings, patch: SettingsPatch) -> SettingsPatch:
     """An admin's change without what has no effect.
 
-    Setting a value that a node has set is not redundant: the value then outlasts that node's flag.
+    Setting a value that a node has set is not redundant: no restart can change it afterwards.
     """
     values = {
         key: value

@@ -298,7 +298,7 @@ class CurriculumRebalanced(Event):
 
 
 class SettingsChanged(Event):
-    """Cluster-wide settings were changed; `trigger` is set, undo or restart."""
+    """Cluster-wide settings were changed; `trigger` is set, undo or restart. A long list takes several events."""
 
     type = DataEventType.SETTINGS_CHANGED
     revision: Positive

@@ -14,7 +14,7 @@ from managers.events.transition_text import describe_rating, format_net_name
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.reason_code_messages import describe_job_end_reason
 from managers.state.records import tasks
-from managers.state.records.base import truncate
+from managers.state.records.base import TEXT_MAX, truncate
 from managers.state.records.cluster_settings_revisions import SettingsChangeSource, SettingsRevision
 from managers.state.records.jobs import Job
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
@@ -57,7 +57,19 @@ def _settings_events(revision: SettingsRevision) -> TypedPayloads:
     origin = revision.origin
     if origin.source is not SettingsChangeSource.SEED:  # a seed records what is already in force
         payload: Payload = {"revision": origin.revision, "by": origin.by, "trigger": origin.source.value}
-        yield DataEventType.SETTINGS_CHANGED, {**payload, "changes": truncate(revision.summary)}
+        for changes in _split_changes(revision):
+            yield DataEventType.SETTINGS_CHANGED, {**payload, "changes": truncate(changes)}
+
+
+def _split_changes(revision: SettingsRevision) -> list[str]:
+    """All changes of a revision, in as few texts as fit into events."""
+    texts: list[str] = []
+    for change in revision.changes:
+        if texts and len(joined := f"{texts[-1]}, {change}") <= TEXT_MAX:
+            texts[-1] = joined
+        else:
+            texts.append(change)
+    return texts or [revision.summary]
 
 
 # ---- jobs ----

@@ -13,6 +13,7 @@ Machines with other names are not touched.
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
+from managers.rental.plan_edits import apply_plan_at_start
 from managers.rental.provider import ListedMachine, MachineOffer
 from managers.rental.rented_machine_ledger import HOUR_S, AccountStatus, BadHost, Ledger, Rental, RentalPhase
 from managers.rental.traffic_costs import FREE, TrafficCostMeter
@@ -83,16 +84,15 @@ def take_over_ledger(ledger: Ledger, grant: RenterRoleGrant, plan: RentalPlan, n
     """The ledger when a node starts renting: the outcome of orders that were in flight is unknown.
 
     Unless this node wrote it under the last grant of the role, it may lack machines, which lists have after `lag_s`.
-    The plan of the settings holds if it has a budget and was changed since it was last read: a person may have given
-    another one meanwhile.
+    `plan` is that of the node's settings. Without a budget, it changes nothing in the plan of another node.
     """
     is_latest = (ledger.node, ledger.grant) == (grant.node, grant.before)
     for name in ledger.rentals:
         ledger = record_order_unconfirmed(ledger, name, now)
-    is_new = plan.budget_dollars > 0 and plan != ledger.settings_plan
-    plans = {"plan": plan, "settings_plan": plan} if is_new else {}
+    if plan.budget_dollars > 0 or ledger.node == grant.node:
+        ledger = apply_plan_at_start(ledger, plan)
     trusted_from = now if is_latest else now + lag_s
-    return ledger.model_copy(update={"node": grant.node, "grant": grant.seq, "trusted_from": trusted_from, **plans})
+    return ledger.model_copy(update={"node": grant.node, "grant": grant.seq, "trusted_from": trusted_from})
 
 
 def reconcile_with_listing(

@@ -155,7 +155,7 @@ class Ledger(StateRecord):
     useless: Count = 0  # machines that were idle although there was work, since one last did something
     failed_at: Time = 0.0  # when the latest of both kinds was given up
     plan: RentalPlan = RentalPlan()  # that holds
-    settings_plan: RentalPlan = RentalPlan()  # that of the settings when they were last read
+    settings_plan: RentalPlan = RentalPlan()  # the values that were last taken from a node's settings
     trusted_from: Time = 0.0  # when lists have all machines that it may lack, because another node has rented before
     end_all_at: Time = 0.0  # when a user asked to destroy all machines; 0: not requested
     past_traffic_dollars: Dollars = 0.0  # the part of `past_dollars` that is for traffic

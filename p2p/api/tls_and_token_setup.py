@@ -10,7 +10,7 @@ from p2p.auth.browser_sessions import BrowserSessions
 from p2p.auth.expiry_warnings import check_certificate_expiry
 from p2p.auth.outdated_node_fence import OutdatedNodeFence
 from p2p.auth.request_signatures import RequestVerifier
-from p2p.auth.secret_reloader import SecretReloader
+from p2p.auth.secret_reloader import SecretReloader, ignored_file_conditions
 from p2p.auth.token_credentials import ADMIN_VARIABLE, Credentials, load_credentials
 from p2p.auth.view_and_admin_tokens import ClusterTokenVerifier
 from p2p.transport.request_source import normalize_address
@@ -40,6 +40,7 @@ class ListenerSecurity:
     def tls_and_reload_problems(self, node: str, now: float) -> Iterator[Condition]:
         """Files that cannot be reloaded, and certificates that expire."""
         yield from self.reloader.failure_conditions(node)
+        yield from ignored_file_conditions(self.credentials, node)
         if self.tls_files is not None:
             yield from check_certificate_expiry(self.tls_files.chain, now, node)
 

@@ -19,6 +19,7 @@ from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.runtime.supervisor import Supervisor
+from p2p.auth.token_credentials import Credentials
 from ringrift_core.config.environment import ConfigError
 
 POLL_S = 1.0
@@ -131,6 +132,18 @@ class SecretReloader:
                 remedy="check the disk or mount that holds them",
                 node=node,
             )
+
+
+def ignored_file_conditions(credentials: Credentials, node: str = "") -> Iterator[Condition]:
+    """A condition while a token file has no effect, so that replacing its token does not revoke the old one."""
+    if credentials.conflicts:
+        yield Condition(
+            type=ConditionType.SETTINGS_CONFLICT,
+            reason="TokenFileIgnored",
+            message=". ".join(credentials.conflicts),
+            node=node,
+            subject="token file",
+        )
 
 
 def _read_file_stamp(path: Path) -> FileStamp:

@@ -75,10 +75,14 @@ class AccessGrant:
 class Credentials:
     """The tokens that a node accepts."""
 
-    __slots__ = ("_accepted", "admin", "cluster")
+    __slots__ = ("_accepted", "admin", "cluster", "conflicts")
 
     def __init__(
-        self, admin: SecretToken | None = None, cluster: SecretToken | None = None, more: Sequence[SecretToken] = ()
+        self,
+        admin: SecretToken | None = None,
+        cluster: SecretToken | None = None,
+        more: Sequence[SecretToken] = (),
+        conflicts: Sequence[str] = (),
     ) -> None:
         """`more` are other cluster tokens that are accepted, while nodes change from one to another.
 
@@ -89,11 +93,13 @@ class Credentials:
             raise ConfigError("the admin token and the cluster token are the same; use two different tokens")
         self.admin = admin
         self.cluster = cluster  # the one that this node presents to others
+        self.conflicts = conflicts  # from `find_token_conflicts`
 
     def replace(self, renewed: "Credentials") -> None:
         """Accept and present the tokens of `renewed` from now on."""
         self._accepted = renewed._accepted  # noqa: SLF001 - of the same class
         self.admin, self.cluster = renewed.admin, renewed.cluster
+        self.conflicts = renewed.conflicts
 
     def authenticate(self, text: str) -> Principal | None:
         """The principal that a token proves; None for an unknown token."""
@@ -128,7 +134,25 @@ def load_credentials(node: NodeSettings, environment: Mapping[str, str]) -> Cred
     secret = _read_secret(ADMIN_VARIABLE, "node.admin_token_file", node.admin_token_file, environment)
     admin = None if secret is None else SecretToken(*secret)
     accepted = load_cluster_tokens("node.cluster_token_file", node.cluster_token_file, environment)
-    return Credentials(admin, next(iter(accepted), None), accepted[1:])
+    files = {ADMIN_VARIABLE: node.admin_token_file, CLUSTER_VARIABLE: node.cluster_token_file}
+    return Credentials(admin, next(iter(accepted), None), accepted[1:], find_token_conflicts(files, environment))
+
+
+def find_token_conflicts(files: Mapping[str, Path | None], environment: Mapping[str, str]) -> list[str]:
+    """A warning for each token file that loses to its variable. It has no path, because anyone may read `/health`."""
+    conflicts = []
+    for variable, path in files.items():
+        secret = read_secret(variable, environment)
+        if secret is None or path is None:
+            continue
+        try:
+            if _read_token_file(variable, "token file", path) == secret:
+                continue
+            problem = "has another token"
+        except ConfigError:
+            problem = "cannot be used"
+        conflicts.append(f"{variable} applies in place of the token file, which {problem}; remove one and restart")
+    return conflicts
 
 
 def load_cluster_tokens(setting: str, path: Path | None, environment: Mapping[str, str]) -> tuple[SecretToken, ...]:
@@ -146,13 +170,17 @@ def _read_secret(
         return secret, variable
     if path is None:
         return None
+    return _read_token_file(variable, setting, path), f"{setting}: {path}"
+
+
+def _read_token_file(variable: str, setting: str, path: Path) -> str:
     try:
         text = clean_env_value(decode_text(read_private_file(path, FILE_BYTES_MAX), str(path)))
     except (StorageError, ValueError) as error:
         raise ConfigError(f"{setting}: {error}; {ADVICE}") from error
     if variable in text:  # VARIABLE=TOKEN would pass as a token
         raise ConfigError(f"{setting}: {path} contains the name {variable}; the file must contain only the token")
-    return text, f"{setting}: {path}"
+    return text
 
 
 def _hash_token(text: str) -> bytes:

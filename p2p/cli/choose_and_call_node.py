@@ -21,6 +21,7 @@ from ringrift_core.config.environment import (
     format_for_message,
     p2p_url,
     read_secret,
+    url_conflict_warnings,
 )
 from ringrift_core.errors import RingriftError
 
@@ -65,6 +66,8 @@ def resolve_node_target(
     if data_dir is not None:
         return NodeTarget(data_dir=data_dir)
     if any(variables.get(name) for name in URL_VARIABLES):
+        for warning in url_conflict_warnings(variables):
+            typer.echo(f"note: {warning}", err=True)
         return _build_http_target(p2p_url(variables), variables)
     from p2p.transport.unix_socket_location import read_socket_record
 

@@ -114,6 +114,7 @@ class TokenFacts(FactModel):
     source: str = ""  # the variable or file that it comes from; "": no token is set
     chars: int = 0
     readable_by_others: bool = False
+    conflict: str = ""  # how its variable and its file disagree
     trouble: str = ""  # why it cannot be read
 
 

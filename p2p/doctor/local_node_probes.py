@@ -21,6 +21,7 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.expiry_warnings import check_certificate_expiry
 from p2p.auth.private_files import can_remove_group_access, is_exposed_to_others
 from p2p.auth.secret_reloader import SecretReloader
+from p2p.auth.token_credentials import find_token_conflicts
 from p2p.doctor.facts import ListenHostAndTlsFacts, PortFacts, PortState, RunningNodeFacts, TokenFacts
 from p2p.transport.client.unix_socket_client import NodeNotRunningError, fetch_blocking
 from p2p.transport.tls.certificate_reloading import ReloadingTlsContexts
@@ -182,7 +183,10 @@ def probe_tokens(settings: Settings, environment: Mapping[str, str]) -> tuple[To
 def _probe_token(name: str, path: Path | None, data_dir: Path, environment: Mapping[str, str]) -> TokenFacts:
     secret = environment.get(VARIABLES[name])
     if secret:
-        return TokenFacts.model_validate({"name": name, "source": VARIABLES[name], "chars": len(secret.strip())})
+        conflict = "".join(find_token_conflicts({VARIABLES[name]: path}, environment))
+        return TokenFacts.model_validate(
+            {"name": name, "source": VARIABLES[name], "chars": len(secret.strip()), "conflict": conflict}
+        )
     if path is None:
         return TokenFacts.model_validate({"name": name})
     facts = TokenFacts.model_validate({"name": name, "source": str(path)})

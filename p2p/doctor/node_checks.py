@@ -80,6 +80,8 @@ def check_token(facts: TokenFacts, listening: ListenHostAndTlsFacts) -> Conditio
         return fail(name, text, f"a token needs at least {TOKEN_CHARS_MIN} characters; create one with: {MAKE_TOKEN}")
     if facts.readable_by_others:
         return fail(name, f"{facts.source}: readable by other users", EXPOSED_ADVICE)
+    if facts.conflict:
+        return warn(name, "set twice", facts.conflict)
     if is_exposed and not listening.tls:
         text = f"{facts.source}: set, but sent over plain HTTP to {listening.host}"
         return warn(name, text, "use --tls-cert and --tls-key, or listen on 127.0.0.1 behind a tunnel")

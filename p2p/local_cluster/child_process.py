@@ -12,7 +12,7 @@ import psutil
 
 from managers.jobs.rotating_job_log import RotatingJobLog
 from managers.state.printable_line import one_line
-from ringrift_core.config.environment import SECRETS
+from ringrift_core.config.environment import LOCAL_CLUSTER_NODE, SECRETS
 from ringrift_core.errors import RingriftError
 
 LOG_BYTES_MAX = 16 << 20  # of the log and its predecessor together
@@ -102,7 +102,8 @@ class LoggedChildProcess:
 
 def node_environment(inherited: Mapping[str, str]) -> dict[str, str]:
     """The environment for a node: without secrets, and with one OpenMP thread."""
-    return {name: value for name, value in inherited.items() if name not in SECRETS} | {"OMP_NUM_THREADS": "1"}
+    public = {name: value for name, value in inherited.items() if name not in SECRETS}
+    return public | {"OMP_NUM_THREADS": "1", LOCAL_CLUSTER_NODE: "1"}
 
 
 def describe_exit_code(code: int) -> str:

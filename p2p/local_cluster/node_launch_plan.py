@@ -29,6 +29,14 @@ PER_NODE_SETTINGS = (  # settings that the plan sets for each node, with the opt
     ("node.tls_cert", "--tls"),
     ("node.tls_key", "--tls"),
 )
+REPLACED_SETTINGS = (  # `build_node_arguments` sets these whatever a settings file says
+    "node.node_id",
+    "node.peers",
+    "node.host",
+    "node.advertise",
+    "node.cluster_token_file",
+    "training.bootstrap_threads",
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ import asyncio
 import ssl
 import time
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Protocol
@@ -79,6 +79,9 @@ class LocalClusterSpec:
     stays: bool = False  # once that goal is reached, the cluster continues until a signal, without a time limit
     kernels_log: Path | None = None  # log of the compiler; None: the kernels are compiled already
     trust: ssl.SSLContext | None = None  # verifies the certificate of the nodes; None: plain HTTP
+    names_games: bool = (
+        True  # False: `games` is only the default, and the cluster may have others from an earlier start
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,15 +147,17 @@ class LocalCluster:
         states = {} if self._supervisor is None else self._supervisor.status()
         compiling = KERNELS in states and states[KERNELS].state is ServiceState.RUNNING
         is_ready = self._spec.stays and self._reached.is_set()
-        return LocalClusterSnapshot(
+        view = LocalClusterSnapshot(
             nodes=tuple(self._build_node_view(plan, states.get(plan.name)) for plan in self._spec.plans),
             games=self._spec.games,
             uptime_s=time.monotonic() - self._began,
             goal="a rated champion on every node" if self._spec.until_champion and not is_ready else "",
-            ready=self._champion_ready_text if is_ready else "",
             kernels="compiling the rules of the game, only once on this machine" if compiling else "",
             has_started=self._has_started,
         )
+        if not self._spec.names_games:
+            view = replace(view, games=view.cluster_games)
+        return replace(view, ready=self._champion_ready_text(view)) if is_ready else view
 
     # ---- services ----
 
@@ -215,14 +220,14 @@ class LocalCluster:
             self._reached.set()
 
     def _announce_champions(self) -> None:
-        if (status := self.build_snapshot().leader_status) is not None:
+        view = self.build_snapshot()
+        if (status := view.leader_status) is not None:
             for line in describe_champions(status):
                 self._display.show_message(line)
-        self._display.show_message(self._champion_ready_text)
+        self._display.show_message(self._champion_ready_text(view))
 
-    @property
-    def _champion_ready_text(self) -> str:
-        address = f"{self._spec.plans[0].url}/dashboard#games/new/against/{self._spec.games[0]}/champion"
+    def _champion_ready_text(self, view: LocalClusterSnapshot) -> str:
+        address = f"{self._spec.plans[0].url}/dashboard#games/new/against/{view.games[0]}/champion"
         return f"Your champion is ready: play it at {address} (training continues until you press Ctrl-C)"
 
     async def _wait_for_any_event(self, *events: asyncio.Event, minutes: float | None = None) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from managers.events.transition_text import ActivityLine, short_digest
+from managers.report.diagnostics.problems_from_status import unpaused_games
 from managers.report.status_records import JobStatusRow, NodeStatus
 from p2p.local_cluster.node_launch_plan import NodeLaunchPlan
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
@@ -55,6 +56,14 @@ class LocalClusterSnapshot:
         """The status of the leader, or without one of any node that responds; None if none does."""
         statuses = [node.status for node in self.nodes if node.status is not None]
         return max(statuses, key=lambda it: (it.role == "leader", it.epoch), default=None)
+
+    @property
+    def cluster_games(self) -> tuple[str, ...]:
+        """The games that the cluster trains, which it may have from an earlier start; `games` until a node responds."""
+        status = self.leader_status
+        if status is None or not status.games:
+            return self.games
+        return tuple(game.game for game in unpaused_games(status) or status.games)
 
     @property
     def bundled_results(self) -> dict[str, BundledNetResult]:

@@ -15,7 +15,7 @@ from pydantic import ValidationError
 
 from managers.deciders.settings_patch_planner import settings_patch_for_restart
 from managers.local_node import LocalNode
-from managers.runtime.condition import Condition, ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.state.commands import ChangeSettings
@@ -24,11 +24,14 @@ from managers.state.records.cluster_settings_revisions import ClusterSettings, S
 from ringrift_core.config.cluster_settings_patch import (
     SettingsPatch,
     Values,
+    describe_differences,
     effective_values,
+    find_differences,
     find_overridden_values,
     validate_patch,
 )
 from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.settings_catalog import format_yaml_value
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import write_atomic
 
@@ -47,7 +50,7 @@ class PendingSettingsChange(StateRecord):
 
 
 class LastStartSettings(StateRecord):
-    """The explicit cluster-wide values with which a node last started."""
+    """For each cluster-wide setting, the explicit value with which a node last started."""
 
     version: Literal[1] = 1
     cluster_id: str
@@ -71,6 +74,7 @@ class SettingsSync:
         self._local, self._is_founder, self._may_write = local, is_founder, may_write
         self.explicit = explicit
         self.ignored: Values | None = None  # explicit values that did not take effect; None: not decided yet
+        self._omitted: Values = {}  # values of earlier starts that this one does not mention
         self._is_recorded = False  # whether this start is in the file
         self._problem = ""  # why the latest attempt failed; it is retried
         self._rejection = ""  # why the changes of this start were dropped
@@ -91,6 +95,37 @@ class SettingsSync:
         )
 
     def conditions(self) -> Iterator[Condition]:
+        """Where this start has not had the effect that its owner may expect."""
+        yield from self._failure_conditions()
+        yield from self._kept_value_conditions()
+
+    def start_notes(self) -> Iterator[str]:
+        """The conditions and conflicts that are known so far, for the terminal in which the node starts."""
+        yield from (condition.summary for condition in self.conditions())
+        in_force = effective_values((self._local.state.settings or ClusterSettings()).values)
+        for key, value in (self.ignored or {}).items():
+            difference = describe_differences({key: value}, in_force, "cluster")
+            yield f"not applied: {difference}; change the cluster's value with `ringrift-p2p config set`"
+
+    def _kept_value_conditions(self) -> Iterator[Condition]:
+        settings = self._local.state.settings or ClusterSettings()
+        kept = [
+            f"{key} = {format_yaml_value(value)}"
+            for key, value in find_differences(self._omitted, effective_values({})).items()
+            if (key, value) in settings.values.items() and settings.origins[key].source.is_from_node
+        ]
+        if kept:
+            yield Condition(
+                type=ConditionType.SETTINGS_NOT_APPLIED,
+                reason="Omitted",
+                severity=Severity.INFO,
+                message=f"settings of an earlier start still apply: {', '.join(kept)}",
+                remedy="to return one to its default, use `ringrift-p2p config unset KEY`",
+                node=self._local.name,
+                subject="omitted settings",
+            )
+
+    def _failure_conditions(self) -> Iterator[Condition]:
         """A write that is failing, or dropped changes for as long as they differ from the cluster's settings."""
         settings = self._local.state.settings or ClusterSettings()
         if self._problem:
@@ -141,7 +176,6 @@ class SettingsSync:
     async def _propose_local_changes(self) -> bool:
         """Propose what this start changes, and record the start; False if another change came first."""
         local, path = self._local, self._local.folder.started_settings
-        started = LastStartSettings(cluster_id=local.state.cluster_id, values=dict(self.explicit))
         try:
             stored = await asyncio.to_thread(load_last_start_settings, path)
             previous = self._previous_values(stored)
@@ -149,6 +183,9 @@ class SettingsSync:
             logger.warning("%s; changed flags are not applied at this start: use `ringrift-p2p config set`", error)
             self._rejection = str(error)
             stored, previous = None, self.explicit
+        # Omitted values stay on record, so that returning to the usual command is not taken for an edit.
+        self._omitted = {key: value for key, value in previous.items() if key not in self.explicit}
+        started = LastStartSettings(cluster_id=local.state.cluster_id, values={**previous, **self.explicit})
         if (command := self._build_change_command(previous)) is not None:
             pending = PendingSettingsChange(revision=command.expected + 1, values=started.values)
             stored = started.model_copy(update={"values": dict(previous), "pending": pending})
@@ -177,8 +214,6 @@ class SettingsSync:
                 return None
             return ChangeSettings(expected=0, values=dict(self.explicit), by=name, source=SettingsChangeSource.SEED)
         patch = settings_patch_for_restart(state, name, previous, self.explicit)
-        for key in sorted((previous.keys() - self.explicit.keys() - set(patch.unset)) & state.settings.values.keys()):
-            logger.info("%s is no longer set here; the cluster keeps its value until `config unset %s`", key, key)
         if patch == SettingsPatch():
             return None
         try:
@@ -188,9 +223,7 @@ class SettingsSync:
             self._rejection = str(error)
             return None
         revision, values = state.settings.revision, dict(patch.values)
-        return ChangeSettings(
-            expected=revision, values=values, unset=patch.unset, by=name, source=SettingsChangeSource.RESTART
-        )
+        return ChangeSettings(expected=revision, values=values, by=name, source=SettingsChangeSource.RESTART)
 
 
 def load_last_start_settings(path: Path) -> LastStartSettings | None:

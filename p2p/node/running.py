@@ -127,6 +127,8 @@ async def _run_until_stopped(
             while restart:
                 async with run_node_without_http(settings, arrive=arrive, tls=access.client_tls, paths=paths) as node:
                     display.show_message(_format_start_message(node.local))
+                    for note in node.settings_sync.start_notes():
+                        display.show_message(f"note: {note}")
                     stop.kill_now = make_job_killer(node.local)
                     server = NodeHttpServer(node, access, display, sources)
                     restart = await serve_until_stopped(server, limits.after(time.monotonic() - began_s), stop)

@@ -20,6 +20,7 @@ from managers.rental.cluster_view_builder import RenterObservations
 from managers.rental.cost_report import BudgetChangeRequest, CostReport, build_cost_report, is_all_destroyed
 from managers.rental.due_machine_actions import explain_runaway_cost_risk
 from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
+from managers.rental.plan_edits import describe_plan_values, find_plan_differences
 from managers.rental.provider import MachineLaunchSpec, Provider
 from managers.rental.rented_machine_ledger import Ledger
 from managers.rental.traffic_costs import READING_S
@@ -85,6 +86,7 @@ class RentalService:
         self._providers: dict[str, Provider] = {}
         self._saved_ledger = Ledger(cluster=node.state.cluster_id[:8] or "0" * 8, node=node.name)
         self._read_error = ""  # why the stored ledger was discarded
+        self._plan_conflicts: list[str] = []  # fields of the plan in the settings that did not take effect
         self._wakes = set[asyncio.Event]()  # of the services, for users' requests
         self.renter: Renter | None = None  # while this node has the role
         self.package: SourcePackage | None = None  # that rented machines download from this node
@@ -200,6 +202,7 @@ class RentalService:
         grant = RenterRoleGrant(self._node.name, role.seq, 0 if before is None else before.seq)
         settings, urls = self._settings, [self._provider_url(name) for name in self._keys]
         ledger = take_over_ledger(self._saved_ledger, grant, settings.plan, self._node.clock(), settings.lag_seconds)
+        self._plan_conflicts = find_plan_differences(settings.plan, ledger.plan)
         cluster = LiveClusterAdapter(self._node, self._admin, urls, self.package, self._collect_observations)
         order = partial(self._build_order, cluster)
         return Renter(settings, self._providers, cluster, order, self._save_ledger, self._node.clock, ledger)
@@ -267,6 +270,16 @@ class RentalService:
                 remedy="Check the spending in the provider's console, then set a new budget.",
                 node=self._node.name,
             )
+        if self._plan_conflicts and not self.ledger.end_all_at:
+            yield Condition(
+                type=ConditionType.SETTINGS_CONFLICT,
+                reason="RentalPlan",
+                message="the rental plan in this node's settings differs from the cluster's",
+                detail=f"the cluster keeps {describe_plan_values(self.ledger.plan, self._plan_conflicts)}",
+                remedy="correct the settings, or apply them with `ringrift-p2p rent FILE`",
+                node=self._node.name,
+                subject="rental plan",
+            )
         yield from self.renter.conditions()
 
     async def set_budget(self, request: BudgetChangeRequest) -> None:
@@ -279,6 +292,7 @@ class RentalService:
             )
         self.renter.ledger = cost_report.apply_budget_request(self.renter.ledger, request, self._node.clock())
         await self.renter.save_ledger()
+        self._plan_conflicts = [name for name in self._plan_conflicts if getattr(request, name) is None]
         self._read_error = ""
         self._wake_services()
 

@@ -7,6 +7,7 @@ from contextlib import AsyncExitStack, suppress
 from managers.rental.cluster_view import ClusterView
 from managers.rental.cost_report import is_all_destroyed
 from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
+from managers.rental.plan_edits import apply_plan_for_rent
 from managers.rental.provider import MachineLaunchSpec
 from managers.rental.rented_machine_ledger import Ledger
 from managers.runtime.monotonic_wall_clock import SteadyClock
@@ -45,13 +46,12 @@ class OfflineClusterStub:
 
 
 async def save_plan_for_next_start(file: LedgerFile, plan: RentalPlan) -> None:
-    """Make the node use another plan when it starts, even after all machines were to be destroyed."""
+    """Make the node use an edited plan when it starts, even after all machines were to be destroyed."""
     ledger = None
     with suppress(StorageError):  # the node reports what is wrong with it
         ledger = await file.read()
     if ledger is not None:
-        changes = {"plan": plan, "settings_plan": plan, "end_all_at": 0.0, "exhausted_budget": 0.0}
-        await file.write(ledger.model_copy(update=changes))
+        await file.write(apply_plan_for_rent(ledger, plan))
 
 
 async def destroy_all_machines(

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from managers.runtime.condition import Condition
 from p2p.auth.expiry_warnings import check_certificate_expiry
-from p2p.auth.secret_reloader import SecretReloader
-from p2p.auth.token_credentials import Credentials, load_cluster_tokens
+from p2p.auth.secret_reloader import SecretReloader, ignored_file_conditions
+from p2p.auth.token_credentials import CLUSTER_VARIABLE, Credentials, find_token_conflicts, load_cluster_tokens
 from p2p.serve.auth_and_rate_limits import CallerTokens, ServeRequestGuard
 from p2p.serve.options import ServeOptions
 from p2p.transport.tls.certificate_reloading import ReloadingTlsContexts
@@ -29,7 +29,8 @@ class ServeCredentials:
 
         def load() -> None:
             tokens = load_cluster_tokens("--cluster-token-file", path, environment)
-            self.credentials.replace(Credentials(cluster=next(iter(tokens), None)))
+            conflicts = find_token_conflicts({CLUSTER_VARIABLE: path}, environment)
+            self.credentials.replace(Credentials(cluster=next(iter(tokens), None), conflicts=conflicts))
 
         if options.node_urls:
             self.reloader.watch_files("cluster token file", [] if path is None else [path], load)
@@ -45,6 +46,7 @@ class ServeCredentials:
     def conditions(self, now: float) -> Iterator[Condition]:
         """Files that cannot be reloaded, and certificates that expire."""
         yield from self.reloader.failure_conditions()
+        yield from ignored_file_conditions(self.credentials)
         if self._files is not None:
             yield from check_certificate_expiry(self._files.chain, now)
 

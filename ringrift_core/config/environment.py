@@ -30,6 +30,7 @@ WHITESPACE = " \t\r\n\f\v\u00a0\ufeff"  # white space that files for shells and 
 NO_HOME = Path("/nonexistent")  # the home folder of users without one
 GPU_LEASES = "RINGRIFT_JOB_GPU_LEASES"  # set by a node for its jobs, not by users
 BACKGROUND_JOB = "RINGRIFT_JOB_BACKGROUND"  # likewise
+LOCAL_CLUSTER_NODE = "RINGRIFT_LOCAL_CLUSTER_NODE"  # set by `up` for its nodes, which get no secrets of the machine
 DEFAULT_URL = "http://localhost:8770"
 URL_VARIABLES = ("RINGRIFT_P2P_URL", "P2P_ORCHESTRATOR_URL", "RINGRIFT_COORDINATOR_URL")  # in order of precedence
 # For each provider: the variable with the public address, and the prefix of those with the public ports
@@ -312,6 +313,22 @@ def read_secret(name: str, environment: Mapping[str, str]) -> str | None:
     """The value of a secret variable, None when it is not set. Never show, store or pass it to a child process."""
     assert name in SECRETS, name
     return clean_env_value(environment.get(name, "")) or None
+
+
+def export_secrets(secrets: Mapping[str, str]) -> bool:
+    """Add the secret variables that this process lacks to its environment; returns whether there were any."""
+    if LOCAL_CLUSTER_NODE in os.environ:
+        return False
+    missing = {name: text for name, text in secrets.items() if read_secret(name, os.environ) is None}
+    os.environ.update(missing)
+    return bool(missing)
+
+
+def url_conflict_warnings(environment: Mapping[str, str]) -> list[str]:
+    """Warnings about variables that name another node than the one that clients contact."""
+    urls = {name: url for name in URL_VARIABLES if (url := clean_env_value(environment.get(name, "")).rstrip("/"))}
+    first = next(iter(urls), "")
+    return [f"{name} is ignored, because {first} has another URL" for name, url in urls.items() if url != urls[first]]
 
 
 def environment_warnings(environment: Mapping[str, str]) -> list[str]:

@@ -24,6 +24,7 @@ from ringrift_core.config.input_coercion import coerce_fields
 from ringrift_core.config.readers.node_env_file import EMPTY_CONF, parse_node_conf
 from ringrift_core.config.readers.strict_yaml import ConfigEntry, Plain, parse_yaml, read_yaml
 from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, GameConfigEntry, Settings
+from ringrift_core.config.section_base import parse_list
 from ringrift_core.config.settings_catalog import all_settings
 from ringrift_core.config.yaml_coercion import coerce_entry
 
@@ -40,6 +41,7 @@ class LoadedSettings:
     settings: Settings
     provenance: Mapping[str, str]  # dotted path of every setting -> "default", "FILE:LINE", a variable, ...
     remarks: tuple[str, ...] = ()  # warnings for the user, one line each
+    file_keys: tuple[str, ...] = ()  # the settings whose values come from the file, or from the profile that it names
 
     def explain(self, path: str) -> str:
         """A line with value, source and meaning for each setting at or below a path; ConfigError when there is none."""
@@ -91,10 +93,14 @@ def load_settings(
         *migration.warnings,
         *machine.migration.warnings,
         *machine.env_only_warnings(variables),
+        *_override_warnings(in_file, by_variable),
+        *_override_warnings(machine.settings, by_variable),
         *env.environment_warnings({name: text for name, text in variables.items() if name not in reported}),
         *([FIND_WINS_IGNORED] if settings.selfplay.find_wins else []),
     )
-    return LoadedSettings(settings, MappingProxyType(sources), warnings)
+    mentioned = entries if "profile" in in_file and "profile" not in from_cli else in_file
+    file_keys = tuple(path for path in mentioned if path not in by_variable and path not in from_cli)
+    return LoadedSettings(settings, MappingProxyType(sources), warnings, file_keys)
 
 
 def read_file_with_profile(file: Path) -> tuple[dict[str, ConfigEntry], MigrationReport]:
@@ -129,6 +135,14 @@ def parse_override(text: str) -> tuple[str, Plain]:
     if "string" in setting.types and isinstance(entry.value, bool | int | float):
         return path, entry.written or entry.value  # as typed, because the shell has removed the quotes
     return path, coerce_entry(entry, setting).value
+
+
+def _override_warnings(written: Mapping[str, ConfigEntry], by_variable: Mapping[str, ConfigEntry]) -> Iterator[str]:
+    """Name the lines of a file that lose to a variable, which unlike a flag is easily forgotten."""
+    for path, entry in written.items():
+        winner = by_variable.get(path, entry)
+        if parse_list(winner.value) != parse_list(entry.value):
+            yield f"{entry.source}: {path} is ignored, because {winner.source} has another value; remove one of them"
 
 
 def _complete_advertised_address(

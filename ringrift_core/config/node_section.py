@@ -77,12 +77,12 @@ class NodeSettings(SettingsSection):
     health_port: int = Field(default=8780, ge=0, le=65_535, description="additional port for `/health`; 0: none")
     admin_token_file: File | None = Field(
         default=None,
-        description="file with the admin token, which authorizes changes; null: `RINGRIFT_ADMIN_TOKEN`, or no token",
+        description="file with the admin token, which authorizes changes; `RINGRIFT_ADMIN_TOKEN` takes precedence",
         json_schema_extra=FILE_OR_NULL,
     )
     cluster_token_file: File | None = Field(
         default=None,
-        description="file with the token that nodes need to join; null: `RINGRIFT_CLUSTER_AUTH_TOKEN`, or no token",
+        description="file with the token that nodes need to join; `RINGRIFT_CLUSTER_AUTH_TOKEN` takes precedence",
         json_schema_extra=FILE_OR_NULL,
     )
     tls_cert: File | None = Field(

@@ -1,7 +1,7 @@
 """Settings of rented machines: which ones, how many, and for how much money (docs/guide/rental.md)."""
 
 from collections.abc import Iterable
-from typing import Literal, Self
+from typing import Any, Literal, Self
 
 from pydantic import Field, model_validator
 
@@ -68,6 +68,11 @@ class RentalPlan(SettingsSection):
             "that only shows what would be rented"
         ),
     )
+
+    @property
+    def mentioned(self) -> dict[str, Any]:
+        """The values of the plan that were given explicitly, by field."""
+        return {name: getattr(self, name) for name in RentalPlan.model_fields if name in self.model_fields_set}
 
 
 class RentalSettings(RentalPlan):
@@ -140,4 +145,4 @@ class RentalSettings(RentalPlan):
     @property
     def plan(self) -> RentalPlan:
         """Which machines, and for how much money."""
-        return RentalPlan(**{name: getattr(self, name) for name in RentalPlan.model_fields})
+        return RentalPlan(**self.mentioned)

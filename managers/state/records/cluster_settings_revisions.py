@@ -56,10 +56,24 @@ class SettingsRevision(StateRecord):
     after: SettingValues
 
     @property
-    def summary(self) -> str:
-        """The changes, for people."""
+    def changes(self) -> tuple[str, ...]:
+        """Each change, for people."""
         assigned = (f"{key} = {format_yaml_value(value)}" for key, value in self.after.items())
-        return ", ".join((*assigned, *(f"{key} unset" for key in self.before if key not in self.after))) or "none"
+        return (*assigned, *(f"{key} unset" for key in self.before if key not in self.after))
+
+    @property
+    def summary(self) -> str:
+        """The changes in one line."""
+        return ", ".join(self.changes) or "none"
+
+    def reverts(self, other: "SettingsRevision") -> bool:
+        """Whether this revision makes exactly the opposite changes."""
+        added = self.after.items() - self.before.items()
+        removed = self.before.items() - self.after.items()
+        return (
+            added == other.before.items() - other.after.items()
+            and removed == other.after.items() - other.before.items()
+        )
 
 
 class ClusterSettings(StateRecord):

@@ -13,7 +13,12 @@ from typing import Protocol
 
 from aiohttp import web
 
-from managers.deciders.settings_patch_planner import drop_redundant, settings_patch_for_game, settings_patch_for_undo
+from managers.deciders.settings_patch_planner import (
+    drop_redundant,
+    find_revision_to_undo,
+    settings_patch_for_game,
+    settings_patch_for_undo,
+)
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import ChangeSettings, CommandPayload
 from managers.state.records.cluster_settings_revisions import ClusterSettings, SettingsChangeSource
@@ -110,7 +115,9 @@ class SettingsApi:
 
     async def _undo_revision(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, records.UndoRevisionRequest)
-        number = _require_stored_settings(self._node.state).revision if body.undo is None else body.undo
+        number = find_revision_to_undo(_require_stored_settings(self._node.state)) if body.undo is None else body.undo
+        if number is None:
+            raise RequestError("the history has no change left to undo; to remove initial settings, use `config unset`")
         body = body.model_copy(update={"reason": body.reason or f"reverts revision {number}"})
         return await self.apply_change(
             request, body, lambda settings: settings_patch_for_undo(settings, number), SettingsChangeSource.UNDO
@@ -138,9 +145,11 @@ class SettingsApi:
                 text = f"the settings are at revision {settings.revision}, not {body.revision}; review them and retry"
                 raise RequestError(text, 409, code=CONFLICT)
             try:
-                patch = drop_redundant(settings, validate_patch(settings.values, plan(settings)))
+                patch = validate_patch(settings.values, plan(settings))
             except ConfigError as error:
                 raise RequestError(str(error)) from None
+            if source is not SettingsChangeSource.UNDO:  # every undo is recorded, so that the next goes further back
+                patch = drop_redundant(settings, patch)
             changed = patch != SettingsPatch() and not body.dry_run
             if changed:
                 command = ChangeSettings(

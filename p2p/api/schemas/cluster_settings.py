@@ -36,7 +36,9 @@ class ConfigChangeRequest(SettingsWriteBase):
 class UndoRevisionRequest(SettingsWriteBase):
     """The body of `POST /admin/config/undo`."""
 
-    undo: StrictInt | None = Field(default=None, description="the revision to revert; default: the latest")
+    undo: StrictInt | None = Field(
+        default=None, description="the revision to revert; default: the latest change that is not undone"
+    )
 
 
 class GameListChangeRequest(SettingsWriteBase):

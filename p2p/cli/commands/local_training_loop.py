@@ -3,6 +3,7 @@
 import gc
 from collections.abc import Callable, Coroutine, Mapping
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, TypeVar
 
@@ -105,10 +106,13 @@ def load_cli_settings(
     games: tuple[str, ...] | None,
     node_conf: Path | None = None,
 ) -> "LoadedSettings":
-    """Load the settings from all sources; ConfigError if one is wrong, or given twice on the command line."""
-    from ringrift_core.config.environment import ConfigError, ensure_temporary_folder
+    """Load the settings from all sources; ConfigError if one is wrong, or given twice on the command line.
+
+    The secrets in node.conf are put into this process's environment, as systemd does for a service.
+    """
+    from ringrift_core.config.environment import ConfigError, ensure_temporary_folder, export_secrets
     from ringrift_core.config.loading import load_settings, parse_override
-    from ringrift_core.config.readers.node_env_file import NODE_CONF
+    from ringrift_core.config.readers.node_env_file import NODE_CONF, read_node_conf
 
     overrides = dict(parse_override(text) for text in assignments)
     own = {**command_line, **({} if games is None else {"games": games})}
@@ -116,7 +120,11 @@ def load_cli_settings(
         raise ConfigError(f"{twice[0]} is set twice on the command line; set it only once")
     if len(overrides) < len(assignments):
         raise ConfigError("--set specifies the same setting twice; set it only once")
-    loaded = load_settings(file, profile=profile, overrides={**overrides, **own}, node_conf=node_conf or NODE_CONF)
+    node_conf = node_conf or NODE_CONF
+    load = partial(load_settings, file, profile=profile, overrides={**overrides, **own}, node_conf=node_conf)
+    loaded = load()
+    if export_secrets(read_node_conf(node_conf).secrets_for(loaded.settings.node)):
+        loaded = load()  # without the remarks that those secrets have no effect
     ensure_temporary_folder(loaded.settings.node.data_dir)
     return loaded
 
@@ -151,7 +159,10 @@ def run_foreground_node(
         raise RingriftError(refusal)
     if settings.node.runs_jobs and prepare is not None:
         prepare()
-    secrets = load_credentials(settings.node, copy_environment()).secret_texts()
+    credentials = load_credentials(settings.node, copy_environment())
+    for conflict in credentials.conflicts:
+        typer.echo(f"warning: {conflict}", err=True)
+    secrets = credentials.secret_texts()
     logs = NodeFolder(settings.node.data_dir.absolute()).logs
     try:
         with ExitStack() as stack:

@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from p2p.cli.choose_and_call_node import NodeTarget, resolve_node_target
 from p2p.cli.shared_options import BoardOption, GameOption, JsonOption, PlayersOption, compile_kernels, resolve_game
 
 DEFAULT_REASON = "by hand, with ringrift promote"
@@ -72,7 +73,6 @@ def promote(
         raise typer.BadParameter("--url is for a remote node and cannot be combined with --data-dir")
     from managers.promotion.request_tickets import PromotionRequest
     from p2p.api.schemas.requests import RollbackRequest
-    from p2p.cli.choose_and_call_node import resolve_node_target
     from p2p.node import promote_command as command
     from p2p.node.manual_promotion import games_with_champions, resolve_model_argument, run_interruptible
     from ringrift_core.game.config_key import ConfigKey
@@ -81,6 +81,7 @@ def promote(
     named = (game, board_type, num_players) != (None, None, None)
     settings = command.load_promote_settings(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
     http = None if url is None else resolve_node_target(url, None).http
+    _warn_unapplied_file(config, NodeTarget(http, settings.node.data_dir), daemon=daemon)
     if rollback and game is None and (board_type is None or num_players is None):
         with_champions = run_interruptible(games_with_champions(settings, http))
         key = command.choose_rollback_game(with_champions, board_type, num_players, key)
@@ -100,6 +101,15 @@ def promote(
             request = PromotionRequest.from_key(key, model_path, gauntlet_games=games, force=force, reason=reason)
             code = command.promote_net(settings, request, dry=dry_run, sync=sync_to_cluster, as_json=as_json, http=http)
     raise typer.Exit(code)
+
+
+def _warn_unapplied_file(file: Path | None, target: NodeTarget, *, daemon: bool) -> None:
+    """A running node promotes by its own settings; only the wait for the distribution is up to this command."""
+    from p2p.cli.unapplied_settings import warn_if_node_runs
+    from p2p.node.promote_command import DAEMON_CONFIG
+
+    if file is not None or (daemon and DAEMON_CONFIG.is_file()):
+        warn_if_node_runs(file or DAEMON_CONFIG, target, applied={"promotion.distribution_timeout_seconds"})
 
 
 def _validate_mode_flags(*, force: bool, plays: bool, has_model: bool, has_net: bool) -> None:

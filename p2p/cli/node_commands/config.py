@@ -147,7 +147,9 @@ def history(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJs
 
 @config.command()
 def undo(
-    number: Annotated[int | None, typer.Argument(metavar="REVISION", help="Default: the latest.")] = None,
+    number: Annotated[
+        int | None, typer.Argument(metavar="REVISION", help="Default: the latest change that is not undone.")
+    ] = None,
     dry_run: DryRunOption = False,
     reason: ReasonOption = "",
     revision: RevisionOption = None,
@@ -155,7 +157,7 @@ def undo(
     data_dir: FolderOption = None,
     as_json: RawJsonOption = False,
 ) -> None:
-    """Revert the changes of one revision, as a new revision."""
+    """Revert the changes of one revision, as a new revision; repeat to go further back."""
     body = {"undo": number, "dry_run": dry_run, "reason": reason, "revision": revision}
     _send_settings_change(resolve_node_target(url, data_dir), "/admin/config/undo", body, as_json=as_json)
 

@@ -1,6 +1,8 @@
 """`ringrift-p2p rent`: a cluster on rented machines with one command; shows their costs and destroys them."""
 
 import time
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
     from managers.rental.rented_machine_ledger import Ledger
     from p2p.rental.ledger_file import LedgerFile
     from ringrift_core.config.loading import LoadedSettings
+    from ringrift_core.config.schema import Settings
 
 POLL_S = 5.0
 ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - rented machines join from outside
@@ -54,26 +57,35 @@ def rent(
     The command first shows the expected cost, duration and load. If no node is running here, it starts one with the
     settings in the file and keeps this machine awake, until Ctrl-C. Rented machines keep running until the work or the
     budget runs out, or for half an hour after losing contact with your nodes.
+
+    A running node takes the machines, the limits and the budget; the command names every other setting that differs.
+    What the file does not mention stays as it is.
     """
     from p2p.transport.client.errors import NodeUnreachable
 
     if dry_run and (file is None or end_all):
         raise typer.BadParameter("--dry-run needs a FILE, and cannot be combined with --end-all")
-    loaded, target = load_rental_settings(file, data_dir), resolve_node_target(url, data_dir)
+    loaded = load_rental_settings(file, data_dir)
+    if url is None and "node.data_dir" in loaded.file_keys:
+        data_dir = loaded.settings.node.data_dir
+    target = resolve_node_target(url, data_dir)
+    expected = loaded
     if file is not None and not end_all:
+        expected = preview_plan(loaded, target, is_remote=url is not None)
         current = read_current_costs(loaded, target, is_remote=url is not None)
-        print_cost_forecast(loaded, current, as_json=as_json and dry_run, to_stderr=not dry_run)
+        print_cost_forecast(expected, current, as_json=as_json and dry_run, to_stderr=not dry_run)
     if dry_run:
         return
     try:
         if end_all:
             costs = destroy_all_via_node(target)
-        elif file is None:
+        elif file is None or not loaded.settings.rental.mentioned:
             costs = fetch_costs(target)
         else:
-            plan = loaded.settings.rental.plan.model_dump(mode="json")
+            rental = loaded.settings.rental
+            plan = rental.model_dump(mode="json", include=set(rental.mentioned))
             costs = fetch_costs(target, "/admin/budget", "POST", plan)
-            warn_keep_awake(loaded, "the node was already running, so this command does not prevent sleep")
+            warn_keep_awake(expected, "the node was already running, so this command does not prevent sleep")
     except NodeUnreachable:
         if url is not None or (file is None and not end_all):
             raise
@@ -91,17 +103,69 @@ def rent(
 def load_rental_settings(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
     """The settings in the file, for a node that rented machines reach and that only people with its token change."""
     from p2p.auth.token_credentials import ADMIN_VARIABLE
+    from p2p.cli.commands.local_training_loop import load_cli_settings
     from ringrift_core.config.environment import copy_environment, read_secret
-    from ringrift_core.config.loading import DEFAULT, load_settings
-    from ringrift_core.config.readers.node_env_file import NODE_CONF
+    from ringrift_core.config.loading import DEFAULT
 
     folder = {} if data_dir is None else {"node.data_dir": str(data_dir)}
-    loaded = load_settings(file, overrides=folder, node_conf=NODE_CONF)
+    loaded = load_cli_settings(file, None, [], folder, None)
     node = loaded.settings.node
     more = {"node.host": ALL_INTERFACES} if loaded.provenance["node.host"] == DEFAULT else {}
     if node.admin_token_file is None and read_secret(ADMIN_VARIABLE, copy_environment()) is None:
         more["node.admin_token_file"] = str(node.data_dir / "identity" / "admin.token")
-    return load_settings(file, overrides={**folder, **more}, node_conf=NODE_CONF)
+    return load_cli_settings(file, None, [], {**folder, **more}, None)
+
+
+def preview_plan(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: bool) -> "LoadedSettings":
+    """The settings with which machines will be rented; prints where these differ from the file."""
+    from managers.rental.plan_edits import describe_plan_values, find_plan_differences
+    from p2p.transport.client.errors import NodeUnreachable
+
+    for remark in loaded.remarks:
+        typer.echo(f"note: {remark}", err=True)
+    try:
+        settings = _preview_running_node(loaded, target)
+    except NodeUnreachable:
+        if is_remote:
+            raise
+        settings = _preview_stopped_node(loaded)
+    written = loaded.settings.rental.plan
+    plan = settings.rental.plan
+    conflicts = find_plan_differences(written, plan)
+    if conflicts:
+        typer.echo(
+            f"warning: keeping {describe_plan_values(plan, conflicts)}, which an admin has set; to apply the file's "
+            "values, run this command again while the node is running",
+            err=True,
+        )
+    if omitted := [name for name in find_plan_differences(plan, written) if name not in conflicts]:
+        typer.echo(f"note: keeping {describe_plan_values(plan, omitted)}, which the file does not mention", err=True)
+    return replace(loaded, settings=settings)
+
+
+def _preview_running_node(loaded: "LoadedSettings", target: NodeTarget) -> "Settings":
+    from p2p.cli.unapplied_settings import fetch_node_settings, warn_unapplied
+
+    in_force = fetch_node_settings(target)
+    rental = loaded.settings.rental
+    warn_unapplied(loaded, in_force, applied={f"rental.{name}" for name in rental.mentioned})
+    # The forecast sends this user's API keys to the providers' URLs, so those never come from another process.
+    numbers = {name: value for name, _ in rental if isinstance(value := in_force.get(f"rental.{name}"), int | float)}
+    rental = rental.model_copy(update={**numbers, **dict(fetch_costs(target).plan), **rental.mentioned})
+    return loaded.settings.model_copy(update={"rental": rental, "games": in_force["games"]})
+
+
+def _preview_stopped_node(loaded: "LoadedSettings") -> "Settings":
+    import asyncio
+
+    from managers.rental.plan_edits import apply_plan_for_rent
+    from ringrift_core.errors import StorageError
+
+    rental = loaded.settings.rental
+    with suppress(StorageError):  # `read_current_costs` reports it
+        if (ledger := asyncio.run(open_ledger_file(loaded).read())) is not None:
+            rental = rental.model_copy(update=dict(apply_plan_for_rent(ledger, rental.plan).plan))
+    return loaded.settings.model_copy(update={"rental": rental})
 
 
 def fetch_costs(

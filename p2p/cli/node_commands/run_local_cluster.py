@@ -63,7 +63,7 @@ def up(
     reject_custom_certificate(node)
     plans = plan_nodes(node, nodes, node.cores or usable_cores(), many_hosts=sys.platform == "linux", tls=tls)
     load_cli_settings(config, profile, assignments or [], {**overrides, "node.peers": plans[0].peers}, games)
-    for warning in loaded.remarks:
+    for warning in (*loaded.remarks, *describe_replaced_settings(loaded, config)):
         typer.echo(f"note: {warning}", err=True)
     shared = SharedNodeOptions(profile, config, games, sets)
     with lock_cluster_folder(node.data_dir.absolute()):
@@ -79,6 +79,14 @@ def up(
 
 
 # ---- before anything is started ----
+
+
+def describe_replaced_settings(loaded: "LoadedSettings", file: Path | None) -> Iterator[str]:
+    """A note about the settings in the file that `up` chooses for each node itself, if there are any."""
+    from p2p.local_cluster.node_launch_plan import REPLACED_SETTINGS
+
+    if replaced := [key for key in loaded.file_keys if key in REPLACED_SETTINGS]:
+        yield f"{file}: not applied, because `up` sets these for each node: {', '.join(replaced)}"
 
 
 def reject_custom_certificate(node: "NodeSettings") -> None:
@@ -183,6 +191,7 @@ def build_cluster_spec(
         arguments={plan.name: build_node_arguments(plan, shared) for plan in plans},
         environment=node_environment(copy_environment()),
         games=settings.games,
+        names_games="games" in settings.model_fields_set,
         drain_s=settings.jobs.stop_seconds + END_S,
         minutes=minutes,
         until_champion=until_champion,
@@ -208,8 +217,8 @@ def run_and_display_cluster(spec: "LocalClusterSpec", folder: Path, *, plain: bo
         stack.enter_context(log_to_folder(folder / "logs", debug=False))
         display = choose_display(stack, CLUSTER_RENDERER, ClusterJsonLinesDisplay if as_json else None, plain=plain)
         display.show_message(f"dashboard: {spec.plans[0].url}/dashboard (available as soon as the nodes have started)")
-        games = ", ".join(spec.games)
-        display.show_message(f"{len(spec.plans)} nodes are training {games} in {folder}; press Ctrl-C to stop")
+        activity = f"training {', '.join(spec.games)}" if spec.names_games else "training"
+        display.show_message(f"{len(spec.plans)} nodes are {activity} in {folder}; press Ctrl-C to stop")
         if (first := spec.plans[0]).tls is not None:
             display.show_message(f"to query a node: SSL_CERT_FILE={first.tls[0]} ringrift-p2p status --url {first.url}")
         result = asyncio.run(run_cluster(spec, display))
@@ -236,7 +245,7 @@ def list_champion_files(spec: "LocalClusterSpec", result: "LocalClusterResult") 
     from p2p.local_cluster.status_snapshot import installed_champion
 
     files = {}
-    for game in spec.games:
+    for game in dict.fromkeys((*spec.games, *result.view.games)):
         folders = [node.plan.folder for node in result.view.nodes if installed_champion(node, game) is not None]
         if folders:
             files[game] = tuple(str(folder / "models" / f"canonical_{game}.pth") for folder in folders)

@@ -25,6 +25,7 @@ from ringrift_core.config.compat.env_translation import (
 )
 from ringrift_core.config.compat.migration_report import MigrationReport
 from ringrift_core.config.environment import VARIABLES, ConfigError
+from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.readers.strict_yaml import ConfigEntry, read_settings_text
 
 NODE_CONF = Path("/etc/ringrift/node.conf")
@@ -57,12 +58,25 @@ class NodeConf:
 
     def env_only_warnings(self, environment: Mapping[str, str]) -> list[str]:
         """Warnings about variables that are read only from the environment, unless it has the same value."""
-        return [
-            f"{it.source}: {name} only takes effect as an environment variable; set it in the environment, or "
-            "start the node with EnvironmentFile="
-            for name, it in self.variables.items()
-            if VARIABLES[name].setting is None and environment.get(name) != it.text
-        ]
+        warnings = []
+        for name, assignment in self.variables.items():
+            if VARIABLES[name].setting is not None or environment.get(name) == assignment.text:
+                continue
+            if environment.get(name):
+                problem = "is ignored, because the environment has another value; remove one of them"
+            else:
+                problem = (
+                    "only takes effect as an environment variable; set it in the environment, or start the node with "
+                    "EnvironmentFile="
+                )
+            warnings.append(f"{assignment.source}: {name} {problem}")
+        return warnings
+
+    def secrets_for(self, node: NodeSettings) -> dict[str, str]:
+        """The secret variables, except tokens for which the node has a token file."""
+        files = {"RINGRIFT_ADMIN_TOKEN": node.admin_token_file, "RINGRIFT_CLUSTER_AUTH_TOKEN": node.cluster_token_file}
+        names = (name for name in env.SECRETS if name in self.variables and files.get(name) is None)
+        return {name: self.variables[name].text for name in names}
 
 
 EMPTY_CONF = NodeConf({}, {})

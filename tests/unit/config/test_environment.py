@@ -17,6 +17,7 @@ from ringrift_core.config.environment import (
     iter_env_overrides,
     p2p_url,
     read_variable,
+    url_conflict_warnings,
     win_rate_overrides,
 )
 from ringrift_core.config.node_section import NodeSettings
@@ -256,3 +257,9 @@ def test_variables_that_kubernetes_injects_for_a_service_are_ignored(service: st
     assert list(iter_env_overrides(environment)) == [("RINGRIFT_P2P_HOST", "node.host", "::")]
     assert environment_warnings(environment) == []
     assert read_variable("RINGRIFT_P2P_PORT", environment | {"RINGRIFT_P2P_PORT": "9000"}) == 9000
+
+
+def test_a_url_variable_that_names_another_node_is_reported():
+    urls = {"RINGRIFT_P2P_URL": "http://a", "P2P_ORCHESTRATOR_URL": "http://a/", "RINGRIFT_COORDINATOR_URL": "http://b"}
+    (warning,) = url_conflict_warnings(urls)
+    assert warning.startswith("RINGRIFT_COORDINATOR_URL is ignored")

@@ -12,6 +12,7 @@ from p2p.cli.node import main
 from p2p.node.orchestrator import run_node_without_http
 from p2p.node.running import run_embedded_node
 from p2p.transport.client.unix_socket_client import fetch_blocking
+from ringrift_core.config.cluster_settings_patch import effective_values
 from ringrift_core.config.loading import load_settings
 from ringrift_core.errors import RingriftError
 from tests.support.system.cli_runner import run_cli
@@ -63,6 +64,75 @@ def test_set_show_undo_and_history(config):
         assert [event["payload"]["revision"] for event in events] == [2, 3, 4, 5]
 
     config.run(scenario, profile="demo")
+
+
+def test_repeated_undo_goes_further_back(config):
+    def scenario(node):
+        def undo(*number):
+            config("undo", *number)
+            return node.settings.seed
+
+        for seed in (4, 5, 6, 5):  # the first changes only who has set the value
+            config("set", f"seed={seed}")
+        assert [undo(), undo()] == [6, 5]
+        assert undo(node.state.settings.revision) == 6
+        assert [undo(), undo(), undo()] == [5, 4, 4]
+        assert "no change left" in config("undo", code=2)
+
+    config.run(scenario, seed=4)
+
+
+def test_events_list_each_change_of_a_long_revision(config):
+    values = effective_values({})
+
+    def scenario(_node):
+        events = json.loads(fetch_blocking(config.folder, "GET", "/events?types=SETTINGS_CHANGED"))["events"]
+        listed = ", ".join(event["payload"]["changes"] for event in events)
+        assert [key for key in values if f"{key} = " not in listed] == []
+
+    config.run(scenario, ChangeSettings(expected=1, values=values, by="a", source="restart"))
+
+
+def test_rent_applies_or_names_all_of_a_file_and_keeps_the_rest(config, tmp_path, monkeypatch):
+    monkeypatch.setenv("VAST_API_KEY", "account-key-0123456789")
+    nowhere = dict.fromkeys(("rental.vast_url", "rental.runpod_url", "rental.source"), "http://127.0.0.1:1")
+    monkeypatch.setenv("RINGRIFT_P2P_URL", "http://127.0.0.1:1")  # the folder in the file takes precedence
+    file = tmp_path / "plan.yaml"
+
+    def rent(values):
+        file.write_text(json.dumps({"node.data_dir": str(config.folder), **nowhere, **values}))
+        result = run_cli("rent", file, "--json", command=main)
+        assert result.returncode == 0, result
+        return json.loads(result.stdout)["plan"], result.stderr
+
+    def scenario(_node):
+        assert "not applied" not in rent({"rental.max_nodes": 2, "seed": 1})[1]
+        plan, notes = rent({"rental.budget_dollars": 9, "rental.lost_minutes": 5, "seed": 3, "auto_scaling": {}})
+        assert (plan["max_nodes"], plan["budget_dollars"]) == (2, 9)
+        for note in (
+            "node: rental.lost_minutes;",
+            "cluster: seed;",
+            "after 30 minutes",
+            "max_nodes = 2",
+            "ignored: auto_scaling",
+        ):
+            assert note in notes
+
+    monkeypatch.setattr("p2p.cli.node_commands.rent.run_machine_renter_node", lambda *_, **__: 1)
+    config.run(scenario, **nowhere)
+
+
+def test_promote_names_the_settings_that_a_running_node_does_not_use(config, tmp_path, monkeypatch):
+    monkeypatch.setattr("p2p.node.promote_command.run_interruptible", asyncio.run)
+    monkeypatch.setattr("p2p.node.manual_promotion.run_interruptible", asyncio.run)  # threads cannot handle signals
+    file = tmp_path / "gate.yaml"
+    file.write_text("promotion: {heuristic_win_rate: 0.99, auto_promote: true}")
+
+    def scenario(_node):
+        result = run_cli("promote", "--rollback", "--config", file, "--data-dir", config.folder)
+        assert "not applied to the running cluster: promotion.heuristic_win_rate;" in result.stderr
+
+    config.run(scenario)
 
 
 REFUSED = {

@@ -7,6 +7,7 @@ import pytest
 from cryptography import x509
 
 from p2p.cli.node_commands.run_local_cluster import (
+    describe_replaced_settings,
     ensure_certificate,
     ensure_cluster_token,
     find_unused_node_folders,
@@ -19,6 +20,7 @@ from p2p.local_cluster.node_launch_plan import NodeLaunchPlan, plan_nodes
 from p2p.local_cluster.runner import LocalClusterResult
 from p2p.local_cluster.status_snapshot import LocalClusterSnapshot
 from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import load_settings
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import RingriftError
 
@@ -84,3 +86,10 @@ def test_the_last_words_name_the_files_and_how_to_play(tmp_path: Path):
         "champion of hex8_2p: /b/canonical_hex8_2p.pth",
     ]
     assert words[3] == "play against it: ringrift play --game hex8_2p --agents human,/a/canonical_hex8_2p.pth:64"
+
+
+def test_settings_of_the_file_that_up_replaces_are_named(tmp_path):
+    file = tmp_path / "loop.yaml"
+    file.write_text("node: {node_id: mine, cores: 2}")
+    (note,) = describe_replaced_settings(load_settings(file, environment={}), file)
+    assert note.endswith(": node.node_id")

@@ -201,3 +201,9 @@ def test_nothing_that_is_shown_steers_the_terminal():
     hostile = said("node-1", leader_id="\x1b[2J", role="\x1b]0;x\x07")
     text = "\n".join(shown(sight(hostile, None, None)))
     assert not {"\x1b", "\x07"} & set(text)
+
+
+def test_the_games_of_the_cluster_replace_the_default_once_a_node_responds():
+    default = ("square19_4p",)
+    assert replace(sight(None, None, None), games=default).cluster_games == default
+    assert replace(sight(said("node-1"), None, None), games=default).cluster_games == (GAME,)

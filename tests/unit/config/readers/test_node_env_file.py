@@ -166,3 +166,13 @@ def test_a_folder_and_an_impossible_path_are_refused(tmp_path: Path):
 def test_no_file_is_read_where_none_is_named(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("ringrift_core.config.loading.parse_node_conf", lambda *_: pytest.fail("read"))
     assert load_settings(environment={}).remarks == ()
+
+
+def test_a_line_that_loses_to_a_variable_is_named(tmp_path):
+    file = tmp_path / "loop.yaml"
+    file.write_text("node.peers: ['a:1', 'b:1']")
+    conf = tmp_path / "node.conf"
+    conf.write_text("RINGRIFT_P2P_PEERS=a:1,b:1")
+    assert load_settings(file, node_conf=conf, environment={}).remarks == ()
+    remarks = load_settings(file, node_conf=conf, environment={"RINGRIFT_P2P_PEERS": "c:1"}).remarks
+    assert [remark.partition(":")[0] for remark in remarks] == [str(file), str(conf)]

@@ -9,6 +9,7 @@ from managers.rental.ledger_updates import (
     record_order_unconfirmed,
     take_over_ledger,
 )
+from managers.rental.plan_edits import apply_plan_for_rent
 from managers.rental.provider import MachineStatus
 from managers.rental.rented_machine_ledger import Ledger, RentalPhase
 from ringrift_core.config.rental_section import RentalPlan
@@ -130,12 +131,24 @@ def test_only_who_wrote_the_ledger_under_the_last_grant_has_the_latest(node, bef
     assert (ledger.node, ledger.grant, ledger.trusted_from) == (node, 9, 1000.0 + lag_s)
 
 
-def test_a_changed_plan_of_the_settings_replaces_the_one_that_a_person_gave():
-    given = PLAN.model_copy(update={"budget_dollars": 99.0})
-    ledger = Ledger(cluster="0123abcd", node="a", plan=given, settings_plan=PLAN)
-    changed = PLAN.model_copy(update={"max_nodes": 9})
-    for plan, holds in ((PLAN, given), (RentalPlan(), given), (changed, changed)):
-        assert take_over_ledger(ledger, RenterRoleGrant("a", 1, 0), plan, 0.0, 0.0).plan == holds
+@pytest.mark.parametrize(
+    ("written", "at_start", "for_rent"),
+    [
+        ({}, (10, 2), (10, 2)),
+        ({"budget_dollars": 40.0}, (10, 2), (10, 2)),
+        ({"budget_dollars": 40.0, "max_nodes": 3}, (10, 3), (10, 3)),
+        ({"max_nodes": 0}, (10, 0), (10, 0)),
+        ({"budget_dollars": 50.0}, (10, 2), (50, 2)),
+    ],
+)
+def test_only_an_edit_for_rent_replaces_the_budget_that_an_admin_has_lowered(written, at_start, for_rent):
+    earlier = RentalPlan(budget_dollars=40.0, max_nodes=2)
+    lowered = RentalPlan(budget_dollars=10.0, max_nodes=2)
+    ledger = Ledger(cluster="0123abcd", node="a", plan=lowered, settings_plan=earlier)
+    ledger = take_over_ledger(ledger, RenterRoleGrant("a", 1, 0), RentalPlan(**written), 0.0, 0.0)
+    assert (ledger.plan.budget_dollars, ledger.plan.max_nodes) == at_start
+    ledger = apply_plan_for_rent(ledger, RentalPlan(**written))
+    assert (ledger.plan.budget_dollars, ledger.plan.max_nodes) == for_rent
 
 
 def test_a_machine_costs_its_listed_price_and_the_full_one_while_that_is_old():

@@ -1,17 +1,24 @@
 """Tokens: where they come from, what they are compared by, where they never show."""
 
+import os
 import pickle
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from managers.jobs.local.job_env_variables import build_job_environment
 from managers.state.ports import LaunchRequest
+from p2p.api.tls_and_token_setup import load_listener_security
 from p2p.auth.principals import Principal
 from p2p.auth.token_credentials import Credentials, SecretToken, load_credentials, parse_bearer_token
+from p2p.cli.commands.local_training_loop import load_cli_settings
+from p2p.doctor.local_node_probes import probe_tokens
+from p2p.local_cluster.child_process import node_environment
 from ringrift_core.config.environment import SECRETS, ConfigError, iter_env_overrides, read_secret
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 
 ADMIN, CLUSTER = "an-admin-token-0123", "a-cluster-token-0123"
 
@@ -157,3 +164,40 @@ def test_a_bearer_header_holds_a_token(header: str):
 )  # fmt: skip
 def test_any_other_header_holds_none(header: str):
     assert parse_bearer_token(header) is None
+
+
+@pytest.mark.parametrize(
+    ("variable", "setting"),
+    [("RINGRIFT_ADMIN_TOKEN", "admin_token_file"), ("RINGRIFT_CLUSTER_AUTH_TOKEN", "cluster_token_file")],
+)
+def test_a_token_file_that_loses_to_its_variable_is_reported(tmp_path, variable, setting):
+    node = NodeSettings(node_id="n", **{setting: token_file(tmp_path, ADMIN)})
+    access = load_listener_security(node, {variable: ADMIN})
+    assert not list(access.tls_and_reload_problems("n", 0.0))
+    token_file(tmp_path, CLUSTER)
+    access.reloader.reload_changed(force=True)
+    (condition,) = access.tls_and_reload_problems("n", 0.0)
+    assert variable in condition.message
+    assert not any(secret in condition.summary for secret in (ADMIN, CLUSTER, str(tmp_path)))
+    assert condition.message in [facts.conflict for facts in probe_tokens(Settings(node=node), {variable: ADMIN})]
+
+
+@pytest.mark.parametrize(
+    ("environment", "has_file", "expected"),
+    [
+        ({}, False, ADMIN),
+        ({"RINGRIFT_ADMIN_TOKEN": CLUSTER}, False, CLUSTER),
+        ({}, True, CLUSTER),
+        (node_environment({}), False, None),
+    ],
+    ids=["alone", "variable", "token file", "node of up"],
+)
+def test_the_token_in_node_conf_applies_without_systemd_or_is_reported(tmp_path, environment, has_file, expected):
+    conf = tmp_path / "node.conf"
+    conf.write_text(f"RINGRIFT_ADMIN_TOKEN={ADMIN}\n")
+    flags = {"node.admin_token_file": str(token_file(tmp_path, CLUSTER))} if has_file else {}
+    with patch.dict(os.environ, environment):
+        loaded = load_cli_settings(None, None, [], flags, None, conf)
+        admin = load_credentials(loaded.settings.node, os.environ).admin
+    assert (admin and admin.reveal()) == expected
+    assert len(loaded.remarks) == (expected != ADMIN)

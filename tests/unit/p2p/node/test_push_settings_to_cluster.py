@@ -13,7 +13,6 @@ from managers.state.commands import (
     FinalizeUpgrade,
     InitClusterId,
     Join,
-    RemoveMember,
     SetVoters,
     TakeRole,
 )
@@ -70,14 +69,20 @@ def cluster(tmp_path):
     ("steps", "expected"),
     [
         pytest.param([("a", {"seed": 3})], {"seed": 3}, id="changed flag"),
-        pytest.param([("a", {})], {}, id="removed flag"),
+        pytest.param([("a", {})], {"seed": 2}, id="removed flag"),
         pytest.param([("admin", {"seed": 4}), ("a", {"seed": 2, STEPS: 9})], {"seed": 4, STEPS: 9}, id="other flag"),
-        pytest.param([("admin", {"seed": 4}), ("a", {"seed": 3})], {"seed": 3}, id="flag changed after set"),
+        pytest.param([("admin", {"seed": 4}), ("a", {"seed": 3})], {"seed": 4}, id="flag changed after set"),
         pytest.param([("admin", {"seed": 2}), ("a", {})], {"seed": 2}, id="flag removed after set"),
         pytest.param([("b", {"seed": 7, STEPS: 9})] * 2, {"seed": 2}, id="joiner, restarted"),
         pytest.param([("b", {"seed": 7}), ("b", {})], {"seed": 2}, id="conflicting flag removed"),
         pytest.param([("b", {"seed": 2}), ("b", {})], {"seed": 2}, id="redundant flag removed"),
-        pytest.param([("b", {"seed": 2}), ("b", {}), ("a", {})], {}, id="removed everywhere"),
+        pytest.param([("b", {"seed": 2}), ("b", {}), ("a", {})], {"seed": 2}, id="removed everywhere"),
+        pytest.param(
+            [("admin", {STEPS: 4}), ("a", {"seed": 3, STEPS: 9})], {"seed": 3, STEPS: 4}, id="new flag after set"
+        ),
+        pytest.param(
+            [("b", {}), ("b", {"seed": 7}), ("a", {}), ("a", {"seed": 2})], {"seed": 7}, id="usual flag again"
+        ),
         pytest.param([("b", {}), ("b", {"seed": 7}), ("a", {"seed": 2})], {"seed": 7}, id="changed at a follower"),
         pytest.param([("b", {}), ("b", {"training.precision": "fp32"})], {"seed": 2}, id="a worker's hardware"),
     ],
@@ -88,11 +93,12 @@ def test_a_start_applies_only_what_has_changed_on_its_node(cluster, steps, expec
     assert cluster.values == expected
 
 
-def test_any_node_may_remove_the_flag_of_a_node_that_has_left(cluster):
-    cluster.start("b", {"seed": 2})
-    cluster.do(RemoveMember(node="a"))
-    cluster.start("b", {})
-    assert cluster.values == {}
+def test_a_start_names_what_it_keeps_and_what_it_may_not_overwrite(cluster):
+    assert not list(cluster.start("a", {"seed": 2}).start_notes())
+    cluster.set({STEPS: 4})
+    kept, conflict = cluster.start("a", {STEPS: 9}).start_notes()
+    assert "still apply: seed = 2" in kept
+    assert "training.steps is 9 (cluster: 4)" in conflict
 
 
 def test_a_node_that_may_not_write_only_reports(cluster):
@@ -119,7 +125,8 @@ def test_a_crash_neither_loses_a_change_nor_repeats_it(cluster, is_written, expe
         raise StorageError("no response")
 
     cluster.start("a", {"seed": 3}, write=crash)
-    cluster.set({"seed": 4})
+    cluster.start("b", {})
+    cluster.start("b", {"seed": 4})
     cluster.start("a", {"seed": 3})
     assert cluster.values == {"seed": expected}
 
@@ -169,7 +176,7 @@ def test_a_change_that_a_voter_refuses_is_reported(cluster, caplog):
 
 
 def test_a_damaged_file_reverts_nothing_and_is_replaced(cluster, caplog):
-    cluster.set({"seed": 4})
+    cluster.start("a", {"seed": 4})
     NodeFolder(cluster.root / "a").started_settings.write_text("{")
     assert cluster.start("a", {"seed": 2}).ignored == {"seed": 2}
     assert "is damaged" in caplog.text

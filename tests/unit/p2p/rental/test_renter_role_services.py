@@ -39,9 +39,9 @@ class Nodes:
         for name in names:
             self.cluster.join(name)
 
-    async def start(self, name: str, session: int = 1) -> RentalService:
+    async def start(self, name: str, session: int = 1, rental=RENTAL) -> RentalService:
         folder = SimpleNamespace(rental=self.folder / f"{name}.json")
-        node = StubNode(self.cluster, name, session, settings=Settings(rental=RENTAL), folder=folder)
+        node = StubNode(self.cluster, name, session, settings=Settings(rental=rental), folder=folder)
         self.running[name] = renting = RentalService(node, None, KEYS, self)
         await renting.__aenter__()
         return renting
@@ -119,6 +119,22 @@ def test_a_damaged_ledger_ends_everything(tmp_path):
         assert a.renter.ledger.plan.budget_dollars == 0
         assert [condition.reason for condition in a.conditions()] == ["LedgerUnreadable"]
         await a.set_budget(BudgetChangeRequest(budget_dollars=7.0))
+        assert not list(a.conditions())
+        await nodes.stop("a")
+
+    asyncio.run(run())
+
+
+def test_a_start_with_another_budget_than_the_admins_reports_the_conflict(tmp_path):
+    async def run():
+        nodes = Nodes(tmp_path, "a")
+        a = await nodes.start("a")
+        await a.set_budget(BudgetChangeRequest(budget_dollars=7.0))
+        await nodes.stop("a")
+        a = await nodes.start("a", rental=RENTAL.model_copy(update={"budget_dollars": 40.0}))
+        await a.set_budget(BudgetChangeRequest(max_nodes=1))
+        assert [condition.detail for condition in a.conditions()] == ["the cluster keeps rental.budget_dollars = 7"]
+        await a.set_budget(BudgetChangeRequest(budget_dollars=40.0))
         assert not list(a.conditions())
         await nodes.stop("a")
 
