@@ -2,15 +2,15 @@
 
     python -m benchmarks.ladder [GAME ...]
 
-The results of the matches are kept in docs/learning/ladder.jsonl, and only missing ones are played. That file also has
-pairs that are not fitted, for the reason given below. One fit of first places
-gives each player's distance from the reference. Lines that the table has already never change.
+The results of the matches are kept in docs/learning/ladder.jsonl, and only missing ones are played. One fit of first
+places gives each player's distance from the reference. Lines that the table has already never change.
 """
 
 import argparse
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
+from itertools import pairwise
 from pathlib import Path
 from time import process_time
 from zlib import crc32
@@ -29,16 +29,13 @@ from ringrift_core.evaluation.ratings.joint_elo_fit import ANCHOR_ELO
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.factory import load_agent
 from ringrift_core.players.ladder import LADDER_SEARCH, RATED_PLAYERS, REFERENCE, TABLE_FILE
+from ringrift_core.players.names import NOISY_EXPERTS
 
 RESULTS_FILE = Path(__file__).parents[1] / "docs" / "learning" / "ladder.jsonl"
-RUNGS = ("random:8", "random:64", "expert-v2:4", "expert-v2:16", REFERENCE, "expert-v2:256")
+SMALL_BOARDS = ("square8", "hex8")
+NO_NET = "random:64"
 # The first player meets copies of the second, as a rated net meets a rung.
 EXPERT_PAIRS = ((REFERENCE, "expert-v2:16"), (REFERENCE, "expert-v2:4"), ("expert-v2:16", "expert-v2:4"))
-# A short search misses wins within a turn, so it loses to `random:64` more often than an equally strong net with the
-# full search does. It places that rung only where the reference costs too much, or never loses.
-SMALL_BOARD_PAIRS = (("expert-v2:256", REFERENCE), (REFERENCE, "random:64"), ("random:64", "random:8"))
-LARGE_BOARD_PAIRS = (("expert-v2:16", "random:64"),)
-EXTRA_PAIRS = {"hex8_2p": LARGE_BOARD_PAIRS}
 LEVEL_PAIRS = (("expert-v2:4", "level:advanced"), ("level:advanced", "level:intermediate"))
 PAIRS_WITHOUT_SEARCH = (
     ("level:intermediate", "level:novice"),
@@ -63,14 +60,27 @@ class PairResult:
     cpu_s: int
 
 
+def lower_rungs(key: ConfigKey) -> list[str]:
+    """The rungs between `expert-v2:16` and the search without a net, the strongest first.
+
+    A short search misses wins within a turn, so it loses some games to any full search and overrates weak nets. It is
+    a rung only where the full search costs too much.
+    """
+    if key.board_type not in SMALL_BOARDS:
+        return ["expert-v2:4"]
+    # With more players, the search without a net is only about 300 Elo below the reference.
+    return list(NOISY_EXPERTS)[: 3 if key.players == 2 else 2]
+
+
 def plan_matches(key: ConfigKey) -> Iterator[tuple[str, str, int]]:
     """The matches of a game: player, opponent and number of games."""
-    pairs = [*EXPERT_PAIRS, *LEVEL_PAIRS, *EXTRA_PAIRS.get(str(key), ())]
-    if key.board_type in {"square8", "hex8"}:
-        pairs += SMALL_BOARD_PAIRS
+    pairs = [*EXPERT_PAIRS, *LEVEL_PAIRS]
+    if key.board_type in SMALL_BOARDS:
+        pairs += pairwise(["expert-v2:256", REFERENCE, *lower_rungs(key), NO_NET])
+        pairs.append((REFERENCE, NO_NET))
         games = 500 if key.players == 2 else 180
     else:
-        pairs += LARGE_BOARD_PAIRS
+        pairs.append(("expert-v2:16", NO_NET))
         games = 64 if key.players == 2 else 36
     yield from ((player, opponent, games) for player, opponent in pairs)
     # With more players a game says less, and these games are cheap.
@@ -128,10 +138,11 @@ def fit_distances(results: Sequence[PairResult], players: int) -> dict[str, tupl
     return {REFERENCE: (0.0, 0.0), **dict(zip(names, fitted, strict=True))}
 
 
-def format_lines(game: str, distances: dict[str, tuple[float, float]], reference_elo: float) -> dict[str, str]:
+def format_lines(key: ConfigKey, distances: dict[str, tuple[float, float]], reference_elo: float) -> dict[str, str]:
     """The table's line for each player, the weakest first."""
+    rungs = {"expert-v2:256", REFERENCE, "expert-v2:16", *lower_rungs(key), NO_NET}
     return {
-        name: f"{game},{name},{reference_elo + distance:.0f},{margin:.0f},{'yes' if name in RUNGS else 'no'}\n"
+        name: f"{key},{name},{reference_elo + distance:.0f},{margin:.0f},{'yes' if name in rungs else 'no'}\n"
         for name, (distance, margin) in sorted(distances.items(), key=lambda item: item[1])
     }
 
@@ -144,7 +155,7 @@ def main() -> None:
         distances = fit_distances(play_missing(key, list(plan_matches(key)), RESULTS_FILE), key.players)
         known = RATED_PLAYERS.get(str(key), {})
         reference_elo = known[REFERENCE].elo if known else round(ANCHOR_ELO - distances["heuristic"][0])
-        lines = format_lines(str(key), distances, reference_elo)
+        lines = format_lines(key, distances, reference_elo)
         print(*lines.values(), sep="", flush=True)
         with TABLE_FILE.open("a") as table:
             table.writelines(line for name, line in lines.items() if name not in known)

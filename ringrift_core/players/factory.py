@@ -1,9 +1,10 @@
 """Creates players and evaluators from the names in commands and job specs.
 
 The name of an evaluator is `random`, `heuristic`, `expert`, `expert-vN` or the path of a checkpoint. The name of a
-player is one of these, `greedy`, `beginner`, `casual`, a level such as `level:advanced`, or an evaluator followed by
-`:N` for a search with N simulations, `:0` for its policy alone, or `:Ns` for a search of N seconds. Search options may
-follow (names.py). These searches have no noise. torch is imported only to load a checkpoint.
+player is one of these, `greedy`, `beginner`, `casual`, a level such as `level:advanced`, a rung such as
+`expert-v2-noise1`, or an evaluator followed by `:N` for a search with N simulations, `:0` for its policy alone, or
+`:Ns` for a search of N seconds. Search options may follow (names.py). These searches have no exploration noise. torch
+is imported only to load a checkpoint.
 """
 
 import hashlib
@@ -21,14 +22,15 @@ from ringrift_core.players import names
 from ringrift_core.players import protocol_and_baselines as baselines
 from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
+from ringrift_core.players.ladder import LADDER_SEARCH
 from ringrift_core.players.names import EXPERT_V1, format_search_options, parse_search_options
 from ringrift_core.players.names import SECONDS_MAX as SECONDS_MAX  # noqa: PLC0414 - released under this module
 from ringrift_core.players.names import SIMS_MAX as SIMS_MAX  # noqa: PLC0414
 from ringrift_core.players.policy_sampling_player import create_level_player
 from ringrift_core.players.protocol_and_baselines import Player
 from ringrift_core.players.search_player import SearchPlayer
-from ringrift_core.search.evaluator import Evaluator, UniformEvaluator, runs_on_gpu
-from ringrift_core.search.settings import NEWEST_SEARCH
+from ringrift_core.search.evaluator import Evaluator, NoisyEvaluator, UniformEvaluator, runs_on_gpu
+from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
 
 PLAYER_FACTORIES: dict[str, Callable[[np.random.Generator], Player]] = {
     "random": baselines.RandomPlayer,
@@ -142,6 +144,9 @@ def load_agent(
     if sims is None and name.startswith(LEVEL_PREFIX):
         expert = load_evaluator(EXPERT_V1, key, device=device, deterministic=deterministic)
         return _create_level_agent(name, key, expert)
+    if sims is None and name in names.NOISY_EXPERTS:
+        expert = load_evaluator(names.EXPERT_V2, key, device=device, deterministic=deterministic)
+        return _create_noisy_agent(name, expert)
     if sims is None and name in names.BUILT_IN_PLAYERS:
         known = names.BUILT_IN_PLAYERS[name]
         return Agent(MatchAgent(name=known.label, sha256=known.sha256, sims=None), PLAYER_FACTORIES[name])
@@ -182,11 +187,25 @@ def _create_level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Ag
     return Agent(MatchAgent(name=name, sha256=sha256, sims=None), player, expert)
 
 
+def _create_noisy_agent(name: str, expert: NamedEvaluator) -> Agent:
+    """An agent that errs as a weak net does: it has the full search, and misjudges positions."""
+    sigma = names.NOISY_EXPERTS[name]
+
+    def player(rng: np.random.Generator) -> Player:
+        evaluator = NoisyEvaluator(expert.evaluator, sigma, rng)
+        return SearchPlayer(name, evaluator, names.NET_SIMS, rng, default_settings(LADDER_SEARCH))
+
+    sha256 = hashlib.sha256(f"{expert.sha256} noise {sigma}".encode()).hexdigest()
+    return Agent(MatchAgent(name=name, sha256=sha256, sims=None), player, expert)
+
+
 def _load_searchable_evaluator(
     name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False
 ) -> NamedEvaluator:
     if name.startswith(LEVEL_PREFIX):
         raise InvalidArgumentError(f"{name} has a fixed strength; {EXPERT_V1}:16 is the same net with 16 simulations")
+    if name in names.NOISY_EXPERTS:
+        raise InvalidArgumentError(f"{name} has a fixed strength; {names.EXPERT_V2} is the same net without noise")
     if name in names.BUILT_IN_PLAYERS.keys() - {"random", "heuristic"}:
         raise InvalidArgumentError(
             f"{name} has no search, so it takes no number of simulations; use a player that does, such as heuristic:64"

@@ -53,8 +53,10 @@ EXPERT_V2 = "expert-v2"  # the expert of 0.4.0; it never changes, because the la
 VERSIONED_EXPERTS = (EXPERT_V1, EXPERT_V2)
 NEWEST_EXPERT = VERSIONED_EXPERTS[-1]  # what `expert` means in this release
 EXPERTS = (EXPERT, *VERSIONED_EXPERTS)
+# The lower rungs of the ladder, with the standard deviation of the noise on the net's logits. They never change.
+NOISY_EXPERTS = {f"{EXPERT_V2}-noise{sigma}": sigma for sigma in (1, 2, 3)}
 NETS_FOLDER = Path(__file__).with_name("nets")
-_NAMES = "|".join(["human", *BUILT_IN_PLAYERS, *EXPERTS])
+_NAMES = "|".join(["human", *BUILT_IN_PLAYERS, *EXPERTS, *NOISY_EXPERTS])
 NAMED_PLAYER = re.compile(f"({_NAMES})(:[0-9]+([.][0-9]+)?s?)?|{LEVEL_PREFIX}[a-z]+")  # not a file; with its effort
 OPTION = re.compile(r"[\w-]+=[^/\\]*")
 
@@ -106,7 +108,8 @@ def parse_player(text: str) -> PlayerSpec:
     name, effort = _split_name_and_budget(player)
     if _split_options(name)[1]:
         raise InvalidArgumentError(f"{text!r}: search options go last, as in {EXPERT}:64:search=1")
-    if options and (effort == 0 or (effort is None and (name in BUILT_IN_PLAYERS or name.startswith(LEVEL_PREFIX)))):
+    has_fixed_strength = name in BUILT_IN_PLAYERS or name in NOISY_EXPERTS or name.startswith(LEVEL_PREFIX)
+    if options and (effort == 0 or (effort is None and has_fixed_strength)):
         raise InvalidArgumentError(
             f"{player} takes no search options; use a player such as {EXPERT}:64 or heuristic:64"
         )

@@ -69,6 +69,11 @@ class NoisyEvaluator:
     sigma: float
     rng: np.random.Generator
 
+    @property
+    def device(self) -> object:
+        """The device of the evaluator, if it has one."""
+        return getattr(self.evaluator, "device", None)
+
     def evaluate(self, positions: Positions) -> Evaluation:
         """Evaluate the positions, with new noise each time."""
         exact = self.evaluator.evaluate(positions)

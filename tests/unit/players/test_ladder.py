@@ -4,13 +4,16 @@ import hashlib
 
 import pytest
 
-from benchmarks.ladder import RESULTS_FILE, fit_distances, plan_matches, play_missing
-from ringrift_core.game.config_key import CONFIG_KEYS
+from benchmarks.ladder import RESULTS_FILE, fit_distances, plan_matches, play_missing, play_pair
+from ringrift_core.errors import InvalidArgumentError
+from ringrift_core.evaluation.matches.variant_elo_significance import count_wins
+from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
+from ringrift_core.players.factory import load_agent
 from ringrift_core.players.ladder import RATED_PLAYERS, REFERENCE, TABLE_FILE, ladder_rungs
-from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS, NEWEST_EXPERT
+from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS, NEWEST_EXPERT, NOISY_EXPERTS
 
-FROZEN_LINES = 169
-FROZEN_DIGEST = "16e982dce686652cf9b4a175579a03d0b814093d604d0a4ef6b37fc64c695bc0"
+FROZEN_LINES = 177
+FROZEN_DIGEST = "69ab3df0f0f1ea0f3511edc461a5cabb6edf561b222b13c2609c06ee98b52e18"
 
 
 def test_lines_are_only_added():
@@ -34,3 +37,15 @@ def test_the_table_agrees_with_the_recorded_matches(key, monkeypatch):
     for player in table.values():
         distance, _ = distances[player.name]
         assert player.elo - table[REFERENCE].elo == pytest.approx(distance, abs=player.margin / 2)
+
+
+def test_a_noisy_rung_is_another_agent_than_its_net_and_loses_to_it():
+    key = ConfigKey.parse("square8_2p")
+    assert len({load_agent(name, key).identity.sha256 for name in (REFERENCE, *NOISY_EXPERTS)}) == 4
+    assert count_wins(play_pair(key, "expert-v2-noise3", REFERENCE, 24).blocks) <= 6
+
+
+@pytest.mark.parametrize("suffix", [":16", ":search=1", ":64:search=1"])
+def test_a_noisy_rung_has_a_fixed_search(suffix):
+    with pytest.raises(InvalidArgumentError, match=r"fixed strength|no search options"):
+        load_agent(f"expert-v2-noise1{suffix}", CONFIG_KEYS[0])
