@@ -30,6 +30,19 @@ class GuestShardLog:
         self._is_loaded = False
         self._lock = Lock()
 
+    @classmethod
+    def read_producers(cls, path: Path) -> dict[str, str]:
+        """The guest that made each shard, by stem. It never repairs the file, to which a node may be appending."""
+        log = cls(path)
+        log._read()
+        return {stem: line.split(" ")[2] for (_, stem), line in log._lines.items()}
+
+    def record_producer(self, game: str, stem: str, guest: str) -> None:
+        """Remember who made a shard, without counting it; StorageError when it cannot be stored."""
+        with self._lock:
+            self._load()
+            self._append_entry(game, stem, guest, SelfplayCount(), SelfplayCount())
+
     def counts_by_guest(self, game: str) -> Mapping[str, SelfplayCount]:
         """What each guest has made of a configuration, as far as this node counts it."""
         with self._lock:
@@ -46,7 +59,7 @@ class GuestShardLog:
     def record_uncounted_copy(self, ref: FileRef) -> None:
         """Remember who made a shard that another node has read; StorageError when it cannot be stored."""
         if ref.guest is not None:
-            self.count_guest_shard(ref, ref.guest, SelfplayCount(), SelfplayCount())
+            self.record_producer(ref.game, ref.stem, ref.guest)
 
     def count_guest_shard(self, ref: FileRef, guest: str, made: SelfplayCount, known: SelfplayCount) -> None:
         """Add what a shard has to the counts of its maker; `known` are those in the state.
@@ -80,15 +93,19 @@ class GuestShardLog:
         """Read the file, the first time only; what a crash cut off is removed, and what is beyond SHARDS_MAX."""
         if self._is_loaded:
             return
+        content = self._read()
+        if content != (kept := "".join(self._lines.values())):
+            write_atomic(self._path, kept.encode())
+        self._is_loaded = True
+
+    def _read(self) -> str:
         try:
             content = self._path.read_text("ascii", "replace") if exists(self._path) else ""
         except OSError as error:
             raise StorageError(f"{self._path}: cannot be read: {error.strerror}") from error
         for line in content.splitlines(keepends=True):
             self._apply_line(line)
-        if content != (kept := "".join(self._lines.values())):
-            write_atomic(self._path, kept.encode())
-        self._is_loaded = True
+        return content
 
     def _apply_line(self, line: str) -> None:
         fields = line.split(" ")

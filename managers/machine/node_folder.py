@@ -96,7 +96,7 @@ class NodeFolder:
 
     @property
     def rental(self) -> Path:
-        """What the cluster has rented, if this node has a key for it."""
+        """What the cluster has rented and spent."""
         return self.root / "data" / "rental.json"
 
     @property

@@ -168,6 +168,11 @@ class Ledger(StateRecord):
         return FORMAT if version == FORMAT_1 else version
 
     @property
+    def updated_at(self) -> float:
+        """When it last recorded a charge or an order; of two copies, the later one is the newer."""
+        return max([self.charged_at, *(rental.planned_at for rental in self.rentals.values())])
+
+    @property
     def listing_allowance_s(self) -> float:
         """How long it may take to list this many machines."""
         return LISTING_S * len(self.rentals)

@@ -26,7 +26,7 @@ class SpendingHistory(StateRecord):
     """The file data/spending.json."""
 
     format: Literal["ringrift.spending/1"] = "ringrift.spending/1"
-    ledgers: dict[str, Dollars] = Field(default_factory=dict)  # totals by cluster; a restored one starts a new ledger
+    ledgers: dict[str, Dollars] = Field(default_factory=dict)  # totals by `Ledger.cluster`
     points: Annotated[tuple[Point, ...], Field(max_length=POINTS_MAX)] = ()  # unix seconds, and the sum until then
 
     @property

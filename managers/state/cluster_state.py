@@ -13,6 +13,7 @@ from managers.state.records.invitations_and_access_tokens import AdminTokenRecor
 from managers.state.records.jobs import JobTable
 from managers.state.records.learners import Learner
 from managers.state.records.members import LEADER, Halt, Member, NodeTrustOrigin, RoleLease
+from managers.state.records.withdrawals import WithdrawalRecord
 from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
 
 SMALL_CLUSTER_MAX = 12  # nodes that all read each other's lists of files
@@ -104,6 +105,8 @@ class ClusterState(StateRecord):
     former_members: dict[str, NodeTrustOrigin] = field_added_in_schema(2, {})  # those whose games are counted
     unconfirmed_rentals: tuple[Name, ...] = field_added_in_schema(2, ())  # schema 1 guests, perhaps in fact invited
     experiments: dict[int, Experiment] = field_added_in_schema(2, {})  # oldest first
+    withdrawals: dict[str, WithdrawalRecord] = field_added_in_schema(3, {})  # by guest
+    last_rental_at: Time | None = field_added_in_schema(3, None)  # of the latest order; older ledgers are incomplete
     schema1_members: dict[str, tuple[int, Member]] = field_added_in_schema(2, {})  # private to schema1/; never written
     schema1_roles: dict[str, tuple[int, RoleLease]] = field_added_in_schema(2, {})  # likewise
 

@@ -31,6 +31,7 @@ from managers.state.records.members import MEMBERS_MAX, NodeTrustOrigin
 from managers.state.records.net_names_and_notes import NetName, NetNote
 from managers.state.records.tasks import GauntletOptions, JobOutcome, Task
 from managers.state.records.training_run_history import LossCurve
+from managers.state.records.withdrawals import WithdrawalRecord
 from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import SyncStrategyName
@@ -183,6 +184,16 @@ class ConfirmRentals(StateRecord):
 
     kind: Literal["confirm_rentals"] = "confirm_rentals"
     nodes: Annotated[tuple[GuestName, ...], Field(max_length=MEMBERS_MAX)]
+
+
+class SetWithdrawal(StateRecord):
+    """Withdraw the games and results of a guest, or reinstate them."""
+
+    SINCE = 3
+
+    kind: Literal["set_withdrawal"] = "set_withdrawal"
+    node: GuestName
+    withdrawal: WithdrawalRecord
 
 
 class AddViewToken(StateRecord):
@@ -464,7 +475,7 @@ CommandPayload = Annotated[
     | RevokeAdminToken | ReportTrustedAddress | SetSyncStrategy | StartExperiment | ReportExperimentSlots
     | DiscardNodeTrials | EndExperiment | AdoptVariant | TakeRole | YieldRole | SetVoters | ReportSelfplayCount
     | QualifyCandidate | QueueGauntlet | AddNet | Promote | RollBack | SuspendAutoRollbacks | HaltAll | ResumeAll
-    | ChangeSettings | SetBaseline | LabelNet | FinalizeUpgrade,
+    | ChangeSettings | SetBaseline | LabelNet | SetWithdrawal | FinalizeUpgrade,
     Field(discriminator="kind"),
 ]  # fmt: skip
 

@@ -47,6 +47,11 @@ def _is_trusted_sender(_: commands.SetBaseline, node: str, state: ClusterState) 
     return not state.is_guest(node)
 
 
+def _can_withdraw(payload: commands.SetWithdrawal, node: str, state: ClusterState) -> bool:
+    """Any own node may be the one that verifies a guest's games."""
+    return not state.is_guest(node) and state.is_guest(payload.node)
+
+
 def _can_report_data_count(payload: commands.ReportSelfplayCount, node: str, state: ClusterState) -> bool:
     return payload.node == node or (not state.is_guest(node) and state.is_known_guest(payload.node))
 
@@ -126,6 +131,7 @@ RIGHTS: Mapping[type, RightCheck] = {
     commands.Join: _is_own_join,
     commands.ReportTrustedAddress: _is_about_trusted_sender,
     commands.SetBaseline: _is_trusted_sender,
+    commands.SetWithdrawal: _can_withdraw,
     commands.Invite: _holds_renter_role,
     commands.ConfirmRentals: _was_last_renter_role_holder,
     commands.RevokeAdminToken: _is_about_sender,

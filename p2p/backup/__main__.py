@@ -10,7 +10,7 @@ from pathlib import Path
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.replicated_state_machine import StateMachine
-from p2p.backup.writer import BackupInProgressError, MissingChampionError, write_backup
+from p2p.backup.writer import BackupInProgressError, IncompleteBackupError, MissingChampionError, write_backup
 from p2p.transport.client.unix_socket_client import NodeNotRunningError, fetch_blocking
 from ringrift_core.errors import RingriftError, StorageError
 
@@ -25,7 +25,7 @@ def main() -> None:
     os.nice(NICE)
     try:
         _back_up(root, target)
-    except (NodeNotRunningError, MissingChampionError, BackupInProgressError) as error:
+    except (NodeNotRunningError, MissingChampionError, IncompleteBackupError, BackupInProgressError) as error:
         sys.stderr.write(f"{error}\n")
         sys.exit(os.EX_TEMPFAIL)
     except (RingriftError, OSError) as error:
@@ -48,9 +48,6 @@ def _back_up(root: Path, target: Path) -> None:
         raise StorageError(f"{target} no longer exists: connect its drive")
     at = time.time()  # noqa: TID251 - a program's start
     report = write_backup(NodeFolder(root), state, target, at, progress=report_progress)
-    for game, learner in state.learners.items():
-        if learner.champion in report.missing:
-            raise MissingChampionError(f"the champion of {game} is missing or damaged on this node")
     sys.stderr.writelines(f"a file of this node cannot be restored: {damage}\n" for damage in report.damaged)
 
 

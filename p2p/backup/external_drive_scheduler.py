@@ -38,7 +38,7 @@ BACKUP = DutySpec(
     "backup",
     ConditionType.BACKUP_STALLED,
     "The backup",
-    "Check that the drive of exchange.backup_folder is connected, writable and not full.",
+    "Fix the reported error, or check that the drive of exchange.backup_folder is connected, writable and not full.",
     failures_max=1,
 )
 

@@ -1,18 +1,23 @@
 """Makes the data folder of a new cluster from a backup: the node that is started there leads it, and others can join.
 
-Damaged files are left out. The state is written last, so that an interrupted restore can be repeated.
+Damaged files and withdrawn games are left out. The state is written last, so an interrupted restore can be repeated.
 """
 
 import secrets
 import shutil
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from managers.essentials import is_ledger_complete
 from managers.log.disk_io_layer import DiskFolder
 from managers.log.durable_log import DurableLog
 from managers.machine.node_folder import NodeFolder
-from managers.rental.spending_history import copy_spending_if_newer
+from managers.rental.ledger_storage import write_ledger
+from managers.rental.rented_machine_ledger import Ledger
+from managers.rental.restored_ledger import build_restored_ledger
+from managers.rental.spending_history import copy_spending_if_newer, read_spending
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandEnvelope, RemoveMember
 from managers.state.peek_schema_version import read_snapshot_schema
@@ -21,7 +26,8 @@ from managers.state.reducers.apply_command import apply
 from managers.state.replicated_state_machine import StateMachine
 from p2p.backup.backed_up_files import DataFile, list_backup_subfolders
 from p2p.backup.header import read_backup_header
-from p2p.backup.verify import PREVIOUS, read_verified_contents
+from p2p.backup.records import restore_guest_records
+from p2p.backup.verify import PREVIOUS, BackupContents, read_verified_contents
 from p2p.membership.repair.quorum_recovery import ID_BYTES, SEQ_LEAP, read_earlier_cluster_ids, write_lineage
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.shard_errors import ShardError
@@ -43,10 +49,12 @@ class RestoreResult:
     damaged: tuple[str, ...]  # what was left out, and why
     games: tuple[str, ...]  # that the old cluster has learned
     has_settings: bool = False  # whether the backup includes the cluster's settings, and so its list of games
+    spent_dollars: float | None = None  # that count against the budget; None: nothing was ever rented
+    rented_machines: tuple[str, ...] = ()  # of the old cluster, which the new one destroys
 
 
-def restore(backup: Path, folder: NodeFolder) -> RestoreResult:
-    """Fill a folder from a backup; blocks on the disk.
+def restore(backup: Path, folder: NodeFolder, now: float = 0.0) -> RestoreResult:
+    """Fill a folder from a backup; blocks on the disk. Rented machines are charged until `now`, in unix seconds.
 
     RingriftError if the backup is missing, or if a node has already used the folder. StorageError if a disk fails, or
     if the state in the backup is damaged.
@@ -57,14 +65,24 @@ def restore(backup: Path, folder: NodeFolder) -> RestoreResult:
     make_writable_folder(folder.root)
     copied = _copy_missing(_drop_superseded_shards(contents.files), folder.root)
     copy_spending_if_newer(NodeFolder(contents.root), folder)
+    restore_guest_records(contents.records, contents.files, folder)
+    ledger = _restore_ledger(contents, folder, max(now, contents.header.at, contents.state.now))
     if (latest := read_backup_header(contents.root)) is None:  # else its files would pass for damaged ones
         raise StorageError(f"{backup} was unmounted or removed during the restore: reconnect it and try again")
-    new = build_new_cluster_state(contents.state, secrets.token_hex(ID_BYTES))
-    earlier = (path.name for path in list_folder(contents.root / PREVIOUS))
+    new = build_new_cluster_state(contents.state, secrets.token_hex(ID_BYTES), contents.records.withdrawals)
+    earlier = (path.name.partition("-")[0] for path in list_folder(contents.root / PREVIOUS))
     write_lineage(folder, new.cluster_id, {latest.cluster_id, *earlier})
     _write_initial_state_log(folder, StateMachine().dump(new))
     games = sorted(game for game, learner in new.learners.items() if learner.nets or learner.total_data.games)
-    return RestoreResult(new.cluster_id, copied, tuple(contents.problems), tuple(games), new.settings is not None)
+    return RestoreResult(
+        cluster_id=new.cluster_id,
+        copied=copied,
+        damaged=tuple(contents.problems),
+        games=tuple(games),
+        has_settings=new.settings is not None,
+        spent_dollars=ledger.spent_dollars if ledger else None,
+        rented_machines=tuple(ledger.rentals) if ledger else (),
+    )
 
 
 def is_restored_from_cluster(folder: NodeFolder, state: ClusterState, cluster_id: str) -> bool:
@@ -76,7 +94,7 @@ def is_restored_from_cluster(folder: NodeFolder, state: ClusterState, cluster_id
     return has_its_games or cluster_id in read_earlier_cluster_ids(folder, state.cluster_id)
 
 
-def build_new_cluster_state(state: ClusterState, cluster_id: str) -> ClusterState:
+def build_new_cluster_state(state: ClusterState, cluster_id: str, withdrawn: Collection[str] = ()) -> ClusterState:
     """The state without the old nodes: their jobs wait in the queue, and their games still count.
 
     The seq leaps ahead, so that old results and launch requests are never taken for new ones.
@@ -85,14 +103,31 @@ def build_new_cluster_state(state: ClusterState, cluster_id: str) -> ClusterStat
     for number, node in enumerate((*state.members, *state.invitations, *state.view_tokens), 1):
         envelope = CommandEnvelope(client=CLIENT, sequence=number, at=alone.now, body=RemoveMember(node=node))
         alone, _ = apply(alone, envelope)
-    learners = {game: _merge_node_data_counts(learner, state.cluster_id) for game, learner in alone.learners.items()}
+    learners = {
+        game: _merge_node_data_counts(learner, state.cluster_id, withdrawn) for game, learner in alone.learners.items()
+    }
     leap = {"cluster_id": cluster_id, "learners": learners, "answered": {}, "seq": alone.seq + SEQ_LEAP}
     return alone.model_copy(update=leap)
 
 
-def _merge_node_data_counts(learner: Learner, cluster_id: str) -> Learner:
-    """Count the data of all old nodes under one name, since a new node with an old name counts from zero."""
-    data = {f"{CLIENT}.{cluster_id}": learner.total_data}
+def _restore_ledger(contents: BackupContents, folder: NodeFolder, now: float) -> Ledger | None:
+    """Write the new cluster's ledger, unless nothing shows that the old one has rented."""
+    spending = read_spending(folder)
+    ledger = contents.records.ledger
+    if ledger is None and not spending.total_dollars and is_ledger_complete(contents.state, None):
+        return None
+    ledger = build_restored_ledger(ledger, spending, contents.state.cluster_id, now)
+    write_ledger(folder.rental, ledger)
+    return ledger
+
+
+def _merge_node_data_counts(learner: Learner, cluster_id: str, withdrawn: Collection[str]) -> Learner:
+    """Count the data of all old nodes under one name, since a new node with an old name counts from zero.
+
+    Withdrawn guests keep their names, by which reports leave their games out.
+    """
+    data = {node: count for node, count in learner.data.items() if node in withdrawn}
+    data[f"{CLIENT}.{cluster_id}"] = learner.total_data_without_nodes(withdrawn)
     return learner.model_copy(update={"data": data}) if learner.data else learner
 
 

@@ -7,17 +7,22 @@ from typing import Literal
 
 from pydantic import BaseModel, ValidationError
 
+from managers.essentials import describe_missing
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.replicated_state_machine import StateMachine
 from p2p.backup.backed_up_files import DataFile, list_files
 from p2p.backup.header import HEADER, STATE, BackupHeader, read_backup_header
+from p2p.backup.records import RECORDS, BackupRecords, read_records
+from p2p.exchange.audits.withdrawal_file import (
+    replicated_withdrawals,
+)
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.storage import exists, read_bounded
 
 INVENTORY = "inventory.json"
-PREVIOUS = "previous"  # has a folder for each cluster that this backup belonged to before
+PREVIOUS = "previous"  # has a folder for each earlier cluster, and for each earlier schema
 FILE_BYTES_MAX = 1 << 30  # of the state and of the inventory
 
 
@@ -28,6 +33,7 @@ class BackupInventory(BaseModel):
     at: float  # equals that of backup.json, unless the backup was interrupted or an earlier release has written since
     state_sha256: str
     files: dict[str, str]  # the checksum of each file that was intact when it was copied, by name
+    has_records: bool = False  # False before 0.5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,9 +43,10 @@ class BackupContents:
     root: Path  # the folder with the files
     header: BackupHeader
     state: ClusterState
-    files: list[DataFile]  # the intact ones
+    files: list[DataFile]  # the intact ones, without withdrawn games
     problems: list[str]  # one for each damaged or missing file
     has_inventory: bool
+    records: BackupRecords
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,12 +102,26 @@ def read_verified_contents(backup: Path) -> BackupContents:
             problems.append(damage)
         else:
             intact.append(file)
-    missing = {folder.root / name: "missing or incomplete" for name in expected}
-    for game, learner in state.learners.items():
-        if learner.champion and not exists(folder.net(learner.champion)):
-            missing[folder.net(learner.champion)] = f"the champion of {game} is missing"
-    problems += [f"{path}: {text}" for path, text in missing.items()]
-    return BackupContents(folder.root, header, state, intact, problems, inventory is not None)
+    problems += [f"{folder.root / name}: missing or incomplete" for name in expected]
+    try:
+        records = _require_records(folder.root, inventory)
+    except StorageError as error:
+        problems.append(str(error))
+        records = BackupRecords(withdrawals=replicated_withdrawals(state))
+        if any(withdrawal.why for withdrawal in records.withdrawals.values()):
+            problems.append(f"{folder.fetched}: without {RECORDS}, these games cannot be told from withdrawn ones")
+            intact = [file for file in intact if file.kind != "shard"]
+    nets = {file.path.stem for file in intact if file.kind == "net"}
+    problems += describe_missing(state, nets, records.ledger)
+    usable = [file for file in intact if not records.is_withdrawn(file)]
+    return BackupContents(folder.root, header, state, usable, problems, inventory is not None, records)
+
+
+def _require_records(root: Path, inventory: BackupInventory | None) -> BackupRecords:
+    records = read_records(root)
+    if records is None and inventory is not None and inventory.has_records:
+        raise StorageError(f"{root / RECORDS}: missing")
+    return records or BackupRecords()
 
 
 def read_inventory(backup: Path) -> BackupInventory | None:

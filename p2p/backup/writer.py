@@ -7,18 +7,21 @@ adds files and replaces the state last, so the folder can be restored from where
 import fcntl
 import hashlib
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from managers.essentials import describe_missing, essential_nets, retained_nets
 from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import copy_spending_if_newer
 from managers.state.cluster_state import ClusterState
+from managers.state.peek_schema_version import SchemaTooNewError
 from managers.state.replicated_state_machine import StateMachine
 from p2p.backup.backed_up_files import LAYOUT, DataFile, list_backup_subfolders, list_files, select_newest_shards
 from p2p.backup.header import HEADER, STATE, BackupHeader, read_backup_header
 from p2p.backup.mount_check import describe_unmounted_drive, record_mount_point
+from p2p.backup.records import RECORDS, update_records
 from p2p.backup.restore import is_restored_from_cluster
 from p2p.backup.verify import FILE_BYTES_MAX, INVENTORY, PREVIOUS, BackupInventory, read_inventory
 from ringrift_core import storage
@@ -47,8 +50,21 @@ class BackupReport:
     copied: int  # files
     copied_bytes: int
     present: int  # files that an earlier backup has copied
-    missing: tuple[str, ...]  # digests of champions and current nets that this node does not have
+    missing: tuple[str, ...]  # digests of retained nets (managers/essentials.py) that the backup lacks
     damaged: tuple[str, ...] = ()  # the faults of files that are damaged on this node, so they cannot be restored
+
+
+class IncompleteBackupError(StorageError):
+    """The backup was written, but it lacks something that must survive."""
+
+    def __init__(self, problems: Sequence[str], report: BackupReport) -> None:
+        super().__init__(
+            f"the backup is incomplete: {'; '.join(problems)}. A running node fetches these from the others: try "
+            "again in a minute, or also back up a node that has them to this folder. If a named net is lost, remove "
+            "its name with `ringrift-p2p models label`"
+        )
+        self.problems = tuple(problems)
+        self.report = report
 
 
 def write_backup(
@@ -63,6 +79,7 @@ def write_backup(
 
     `games_bytes`: only the newest games of this size; None: all. RingriftError if the folder has the backup of an
     unrelated cluster. StorageError or OSError if a disk fails; the earlier backup is still usable then.
+    IncompleteBackupError or MissingChampionError if something that must survive is on neither the node nor the drive.
     """
     if problem := describe_unmounted_drive(folder, target):
         raise StorageError(problem)
@@ -74,10 +91,18 @@ def write_backup(
         header = read_backup_header(target)
         if header is not None and header.cluster_id != state.cluster_id:
             _archive_previous_cluster(folder, state, target, header)
-        elif header is not None:
-            state = _choose_newer_state(state, target)
+        elif header is not None and (stored := _read_stored_state(target, state.cluster_id)) is not None:
+            if _is_newer(stored, state):
+                logger.warning("keeping the state in %s, which is newer than this node's", target)
+                state = stored
+            elif stored.schema_version < state.schema_version:  # the only way back to the earlier release
+                _archive_state(target, header, f"{stored.cluster_id}-schema{stored.schema_version}")
         writer = _BackupWriter(folder, target)
+        update_records(folder, state, target)  # also now, so that an interrupted backup knows who made its shards
         copy_spending_if_newer(folder, NodeFolder(target))
+        for sha256 in essential_nets(state):
+            writer.recheck_net(sha256)
+            progress()
         for _ in range(PASSES):
             for file in _select_files(folder, games_bytes):
                 writer.add_file(file)
@@ -99,19 +124,30 @@ def lock_backup(target: Path) -> Iterator[None]:
             for subfolder in list_backup_subfolders(target):
                 storage.remove_temporary_files(subfolder)
             for path in storage.list_folder(target):  # the user's own files may be here, too
-                if path.name.startswith(tuple(storage.TEMP_PREFIX + name for name in (HEADER, STATE, INVENTORY))):
+                if path.name.startswith(
+                    tuple(storage.TEMP_PREFIX + name for name in (HEADER, STATE, INVENTORY, RECORDS))
+                ):
                     path.unlink()
         yield
 
 
 class _BackupWriter:
     def __init__(self, folder: NodeFolder, target: Path) -> None:
+        self._folder = folder
         self._target = target
         self._devices = {path: path.stat().st_dev for path in (folder.root, target, target / LOCK)}
         self._checksums = _read_inventory_checksums(target)  # of the intact files in the backup
         self._copied: dict[str, int] = {}  # sizes by name
         self._present = set[str]()
         self._damaged: dict[str, str] = {}
+
+    def recheck_net(self, sha256: str) -> None:
+        """Read the backup's copy of a net, so that it is replaced if it has been damaged since it was written."""
+        name = str(LAYOUT.net(sha256))
+        if DataFile("net", self._target / name, name).find_damage():
+            self._checksums.pop(name, None)
+        else:
+            self._checksums[name] = ""
 
     def add_file(self, file: DataFile) -> None:
         """Copy a file and read it back, unless the backup has it or the node has deleted it."""
@@ -138,8 +174,10 @@ class _BackupWriter:
     def commit_state(self, state: ClusterState, at: float, *, is_first: bool) -> BackupReport:
         """Replace the state, once all copies are on the disk."""
         self._require_drives_mounted()
-        nets = dict.fromkeys(net for learner in state.learners.values() for net in (learner.current, learner.champion))
-        missing = tuple(net for net in nets if net and not self._has_net(net))
+        records = update_records(self._folder, state, self._target)
+        retained = retained_nets(state)
+        nets = {sha256 for sha256 in retained if str(LAYOUT.net(sha256)) in self._checksums}
+        missing = tuple(sorted(retained - nets))
         for game, learner in state.learners.items():
             if learner.champion in missing and not is_first:
                 raise MissingChampionError(
@@ -149,7 +187,9 @@ class _BackupWriter:
         for subfolder in list_backup_subfolders(self._target):
             storage.fsync_folder(subfolder)
         snapshot = StateMachine().dump(state)
-        inventory = BackupInventory(at=at, state_sha256=hashlib.sha256(snapshot).hexdigest(), files=self._checksums)
+        inventory = BackupInventory(
+            at=at, state_sha256=hashlib.sha256(snapshot).hexdigest(), files=self._checksums, has_records=True
+        )
         for name, content in (
             (INVENTORY, inventory.model_dump_json().encode()),
             (STATE, snapshot),
@@ -158,17 +198,16 @@ class _BackupWriter:
             self._require_drives_mounted()
             storage.write_atomic(self._target / name, content)
             storage.fsync_folder(self._target)
-        return BackupReport(
+        report = BackupReport(
             copied=len(self._copied),
             copied_bytes=sum(self._copied.values()),
             present=len(self._present),
             missing=missing,
             damaged=tuple(self._damaged.values()),
         )
-
-    def _has_net(self, sha256: str) -> bool:
-        name = str(LAYOUT.net(sha256))
-        return name not in self._damaged and storage.exists(self._target / name)
+        if problems := describe_missing(state, nets, records.ledger):
+            raise IncompleteBackupError(problems, report)
+        return report
 
     def _require_drives_mounted(self) -> None:
         """Without its drive, the source would look empty, and the target would be created again on another disk."""
@@ -199,17 +238,23 @@ def _read_inventory_checksums(target: Path) -> dict[str, str]:
     return {file.name: checksums[file.name] for file in list_files(NodeFolder(target)) if file.name in checksums}
 
 
-def _choose_newer_state(state: ClusterState, target: Path) -> ClusterState:
-    """A member that was stopped or cut off must not turn back the state that another one has backed up."""
+def _read_stored_state(target: Path, cluster_id: str) -> ClusterState | None:
+    """The state in a backup; None if it is damaged or of another cluster."""
     try:
         stored = StateMachine().load(storage.read_bounded(target / STATE, FILE_BYTES_MAX))
+    except (storage.UnreadableError, SchemaTooNewError):  # it may be intact
+        raise
     except StorageError as error:
         logger.warning("replacing the state in %s, which cannot be read: %s", target, error)
-        return state
-    if stored.cluster_id != state.cluster_id or stored.seq <= state.seq or stored.now <= state.now:
-        return state
-    logger.warning("keeping the state in %s, which is newer than this node's", target)
-    return stored
+        return None
+    return stored if stored.cluster_id == cluster_id else None
+
+
+def _is_newer(stored: ClusterState, state: ClusterState) -> bool:
+    """A member that was stopped or cut off must not turn back the state that another one has backed up."""
+    if stored.schema_version != state.schema_version:
+        return stored.schema_version > state.schema_version
+    return stored.seq > state.seq and stored.now > state.now
 
 
 def _archive_previous_cluster(folder: NodeFolder, state: ClusterState, target: Path, header: BackupHeader) -> None:
@@ -218,7 +263,11 @@ def _archive_previous_cluster(folder: NodeFolder, state: ClusterState, target: P
         raise RingriftError(
             f"{target} contains a backup of another cluster ({header.cluster_id}): choose another folder"
         )
-    archive = target / PREVIOUS / (header.cluster_id if header.cluster_id.isalnum() else "unnamed")
+    _archive_state(target, header, header.cluster_id if header.cluster_id.isalnum() else "unnamed")
+
+
+def _archive_state(target: Path, header: BackupHeader, archive_name: str) -> None:
+    archive = target / PREVIOUS / archive_name
     if read_backup_header(archive) != header:  # else an interrupted backup archived it, and may have replaced the state
         storage.make_folder(archive)
         storage.remove_temporary_files(archive)

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from managers.files.corrupt_shards import verify_or_set_aside
 from managers.files.file_ref import SIZE_MAX, FileKind, FileRef
 from managers.files.incremental_folder_scanner import SCAN_S, FileStamp, ScannedFolder, file_stamp
 from managers.files.local_shard_inventory import ShardTable
@@ -24,7 +25,7 @@ from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.selfplay.shard_manifest import STEM, STEM_DIGITS
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, STEM, STEM_DIGITS
 from ringrift_core.storage import UnreadableError
 
 RECORD = ".json"  # suffix of matches, gauntlets and parts of them
@@ -144,6 +145,8 @@ class FileCatalogue:
             except StorageError:
                 return None
             if ref.sha256 != sha256:
+                if path == self.shards.find_path(sha256):  # or it would keep counting as a copy
+                    verify_or_set_aside(path.with_suffix(ARRAYS_SUFFIX))
                 return None
             with self._lock:
                 self._cache_chunk_digests(path, chunk_bytes, stamp, chunks)

@@ -19,13 +19,13 @@ from managers.files.file_ref import SIZE_MAX, BasePeerMessage, FileRef
 from managers.state.printable_line import Line
 from managers.state.records.base import Digest, Game, Time
 from managers.state.records.invitations_and_access_tokens import GUEST_NAME
+from managers.state.records.withdrawals import WITHDRAWALS_MAX
 from ringrift_core.blob_digest import CHUNK_BYTES
 
 NET_CHUNK_BYTES = 1 << 17  # chunks of nets: small, because each node passes them on to the next
 CHUNK_BYTES_MIN = 1 << 16  # bytes of the smallest chunks that a node can request
 CHUNKS_MAX = SIZE_MAX // CHUNK_BYTES_MIN
 PAGE_MAX = 500  # references in a page
-WITHDRAWALS_MAX = 1000  # that a node remembers, the latest
 CURSOR = re.compile(r"(\d{1,12})-([0-9a-f]{64})")
 CHANGES_MAX = 256  # that are remembered: most come a second after the other
 

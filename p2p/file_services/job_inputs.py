@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from managers.files.corrupt_shards import verify_or_set_aside
 from managers.files.file_ref import FileRef
 from managers.files.local_shard_inventory import shard_path
 from managers.jobs.lost_games_detection import GamesLostError, min_samples_to_start
@@ -26,11 +27,11 @@ from managers.state.records.tasks import TrainingHelperTask, TrainingTask, effec
 from p2p.exchange.audits.guest_shard_fetching import GuestShardSource
 from p2p.exchange.file_exchange_context import FileExchangeContext
 from p2p.exchange.replication.shard_replica_placement import Holders, holder_names
-from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.training.ddp_invitation import fetch_invitation
 from p2p.training.peer_checkpoint_restorer import RunRestorer
 from ringrift_core.errors import StorageError
+from ringrift_core.selfplay.shard_manifest import STEM_DIGITS
 from ringrift_core.storage import UnreadableError
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
 from ringrift_core.training.run_files.folder_layout_and_lock import WINDOW_FILE, read_window_shard_digests
@@ -125,7 +126,13 @@ class JobInputFetcher:
     def _list_missing_shards(self, run: Path, game: str) -> list[str] | None:
         """Return the shards that a run reads and that are not here; None if no run has begun in this folder."""
         named = dict.fromkeys(it for path in run.rglob(WINDOW_FILE) for it in read_window_shard_digests(path.parent))
-        return [it for it in named if find_local_file(self._node.folder, it, "shard", game) is None] if named else None
+        return self._list_unusable_shards(game, named) if named else None
+
+    def _list_unusable_shards(self, game: str, digests: Iterable[str]) -> list[str]:
+        return [sha256 for sha256 in digests if not self._has_intact_shard(game, sha256)]
+
+    def _has_intact_shard(self, game: str, sha256: str) -> bool:
+        return verify_or_set_aside(shard_path(self._node.folder, game, sha256[:STEM_DIGITS]))
 
     async def _find_shard_holders(self, game: str, job_id: str = "") -> Holders:
         """Return the shards of other nodes that a training may read, by digest."""
@@ -157,7 +164,7 @@ class JobInputFetcher:
         mine = {ref.sha256: ref for ref in await self._files.purge_withdrawn_shards() if ref.game == game}
         known = {**{sha256: found[0][1] for sha256, found in locations.items()}, **mine}  # 100,000 or more
         chosen = await asyncio.to_thread(lambda: selector.select_shards(selector.order_by_priority(known.values())))
-        wanted = [it.sha256 for it in chosen if it.sha256 not in mine]
+        wanted = await asyncio.to_thread(self._list_unusable_shards, game, [ref.sha256 for ref in chosen])
         return chosen, await self._fetch_shards(game, wanted, locations)
 
     async def _require_enough_games(self, job: Job, task: TrainingTask) -> None:
@@ -171,12 +178,9 @@ class JobInputFetcher:
                 raise GamesLostError(available)
 
     def _count_local_games(self, task: TrainingTask, refs: Iterable[FileRef]) -> SelfplayCount:
-        def exists(ref: FileRef) -> bool:  # the table notices only that a manifest is deleted
-            return shard_path(self._node.folder, ref.game, ref.stem).exists()
-
         selector = ShardSelector.from_run(task)
         ordered = selector.order_by_priority([ref for ref in refs if ref.game == task.game])
-        chosen = selector.select_shards(ordered, exists)
+        chosen = selector.select_shards(ordered, lambda ref: self._has_intact_shard(ref.game, ref.sha256))
         return SelfplayCount(games=sum(ref.games for ref in chosen), rows=sum(ref.rows for ref in chosen))
 
     async def _refresh_manifests(self, nodes: Collection[str]) -> None:

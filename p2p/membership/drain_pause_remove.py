@@ -5,7 +5,6 @@ the next step that is possible and says what is left, so the caller repeats it u
 between, so a change of leader makes no difference.
 """
 
-import asyncio
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Annotated
 
@@ -129,7 +128,7 @@ class MemberAdmin:
         if state.find_node(node) is not None:
             await self._write_command(RemoveMember(node=node))
         reason = "it was removed manually, with its results"
-        await asyncio.to_thread(self._exchange.withdrawn.set_withdrawal, node, reason)
+        await self._exchange.withdrawn.withdraw(node, reason)
         text = f"{node} was removed; all nodes will delete its games within a few minutes"
         return MemberActionProgress(node=node, done=True, text=text)
 

@@ -2,7 +2,7 @@
 
 GET  /costs
 POST /admin/budget         {"budget_dollars": 20, "max_nodes": 12}
-GET  /cluster/rental       the ledger, for other nodes with keys
+GET  /cluster/rental       the ledger, for other own nodes
 GET  /cluster/traffic      this machine's network counters, for the node that rents
 GET  /package/{digest}     the RingRift that rented machines install; only their orders have the digest
 """

@@ -1,7 +1,7 @@
 """RentalService: the services of a node that has keys for providers of machines.
 
-One node rents at a time: it holds the role RENTER, a lease in the replicated state. Others with keys copy its ledger,
-and one of them takes over when the lease expires. A copy may lack the latest machines, so the new node first waits
+One node rents at a time: it holds the role RENTER, a lease in the replicated state. All own nodes copy its ledger,
+and one with keys takes over when the lease expires. A copy may lack the latest machines, so the new node first waits
 until lists have all of them.
 """
 
@@ -14,11 +14,13 @@ from typing import Any, Self
 
 from pydantic import ValidationError
 
+from managers.essentials import is_ledger_complete
 from managers.local_node import LocalNode
 from managers.rental import cost_report
 from managers.rental.cluster_view_builder import RenterObservations
 from managers.rental.cost_report import BudgetChangeRequest, CostReport, build_cost_report, is_all_destroyed
 from managers.rental.due_machine_actions import explain_runaway_cost_risk
+from managers.rental.ledger_storage import BYTES_MAX
 from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
 from managers.rental.plan_edits import describe_plan_values, find_plan_differences
 from managers.rental.provider import MachineLaunchSpec, Provider
@@ -35,7 +37,7 @@ from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.membership.drain_pause_remove import MemberAdmin
 from p2p.rental.container_launch_spec import build_launch_spec
 from p2p.rental.guest_invite_and_drain import ORDER_S, LiveClusterAdapter
-from p2p.rental.ledger_file import BYTES_MAX, LedgerFile
+from p2p.rental.ledger_file import LedgerFile
 from p2p.rental.providers.provider_factory import URLS, open_provider_client
 from p2p.rental.rent_and_destroy_machines import Renter, poll_interval_s
 from p2p.rental.rented_guest_check import demote_guests_not_in_ledger
@@ -91,12 +93,11 @@ class RentalService:
         self.renter: Renter | None = None  # while this node has the role
         self.package: SourcePackage | None = None  # that rented machines download from this node
         self._duty = node.duties.register(
-            RENTAL, STEP_S, is_pending=lambda: bool(self.ledger.rentals) and self.other_renting_node is None
+            RENTAL, STEP_S, is_pending=lambda: bool(keys and self.ledger.rentals) and self.other_renting_node is None
         )
 
     async def __aenter__(self) -> Self:
-        if self._keys:
-            self._saved_ledger = await self._load_ledger()
+        self._saved_ledger = await self._load_ledger()
         if self._keys and self._settings.source is None:
             try:
                 self.package = await asyncio.to_thread(build_source_package)
@@ -185,6 +186,7 @@ class RentalService:
             await self._acquire_role()
 
     async def _acquire_role(self) -> None:
+        await self.copy_ledger()
         before = self._role.lease
         if reason := await self._role.acquire():
             logger.warning("this node is not allowed to rent machines right now: %s", reason)
@@ -240,10 +242,27 @@ class RentalService:
         try:
             return await self._file.read() or self._saved_ledger
         except StorageError as error:
+            if not self._keys:
+                logger.warning("%s; waiting for another node's copy", error)
+                return self._saved_ledger
             logger.error("%s; shutting down all rented machines until a new budget is set", error)  # noqa: TRY400
             self._read_error = str(error)
             changes = {"settings_plan": self._settings.plan, "end_all_at": self._node.clock()}
             return self._saved_ledger.model_copy(update=changes)
+
+    async def copy_ledger(self, source: str | None = None) -> None:
+        """Copy the ledger from `source`; while it is incomplete, also from the last renter and the voters."""
+        if self.renter is not None:
+            return
+        if source is not None:
+            await self._fetch_ledger_from_peer(source)
+        node = self._node
+        last_renter = [lease.node] if (lease := self._role.lease) else []
+        for peer in dict.fromkeys([*last_renter, *node.state.acting_voters]):
+            if is_ledger_complete(node.state, self.ledger):
+                return
+            if peer not in {node.name, source, *node.silent_nodes}:
+                await self._fetch_ledger_from_peer(peer)
 
     async def _fetch_ledger_from_peer(self, node: str) -> None:
         try:
@@ -252,7 +271,8 @@ class RentalService:
         except (CallError, ValidationError) as error:
             logger.info("could not copy the rental ledger from %s: %s", node, error)
             return
-        if ledger != self._saved_ledger:
+        is_newer = node == self.other_renting_node or ledger.updated_at > self._saved_ledger.updated_at
+        if is_newer and self.renter is None and ledger != self._saved_ledger:
             await self._save_ledger(ledger)
 
     # ---- for people ----

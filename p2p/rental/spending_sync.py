@@ -24,7 +24,7 @@ logger = logging.getLogger(__name__)
 
 
 class SpendingSync:
-    """Keeps this node's data/spending.json up to date."""
+    """Keeps this node's data/spending.json and its copy of the ledger up to date."""
 
     def __init__(self, node: LocalNode, renting: RentalService, calls: SignedRequestSender) -> None:
         self._node, self._renting, self._calls = node, renting, calls
@@ -39,7 +39,10 @@ class SpendingSync:
             return
         stored = spending = await asyncio.to_thread(read_spending, node.folder)
         source = renter or (None if next(self._passes) % IDLE_PASSES else current_leader(node.state))
-        if source and source != node.name and node.state.schema_version > 1:  # 0.3.0 lacks the route
+        if source == node.name:
+            source = None
+        await self._renting.copy_ledger(source)
+        if source and node.state.schema_version > 1:  # 0.3.0 lacks the route
             spending = max(stored, await self._fetch(source), key=lambda copy: copy.total_dollars)
         if renter is None and self._renting.has_provider_key:
             spending = spending.record(self._renting.ledger.cluster, self._renting.ledger.spent_dollars, node.clock())

@@ -164,6 +164,8 @@ DELIBERATE = {
         "Training makes nets of version 2, except for a cluster on state schema 1.",
     ),
     "0.5.0": (
+        "`backup` and `backup --verify` fail if something that must survive is missing; `missing` lists more nets.",
+        "A restored cluster keeps its spending, ends the old one's machines, and rents only once a budget is set.",
         "A gauntlet without a champion, and `ringrift gate` for a net, also play the ablations.",
         "The Elo of champions, levels and built-in players is on the ladder. Candidates and dry runs have none.",
         "A champion's Elo is null until its rating job ends; commands that wait for a champion also wait for that.",

@@ -12,6 +12,7 @@ import pytest
 from managers.files.local_shard_inventory import ShardTable
 from managers.machine.format_versions import check_and_record_versions
 from managers.machine.node_folder import NodeFolder
+from managers.state.cluster_state import ClusterState
 from managers.state.ports import LaunchError
 from p2p.consensus.nonvoter.state_backup_file import read_state_copy
 from p2p.exchange.audits.guest_game_blocklist import GuestGameBlocklist
@@ -140,7 +141,7 @@ def test_a_guest_is_not_accused_when_the_auditor_cannot_read(manifest):
 
 
 def test_an_unreadable_list_of_withdrawn_guests_is_not_replaced(folder):
-    node = SimpleNamespace(folder=folder, clock=lambda: 1.0)
+    node = SimpleNamespace(folder=folder, clock=lambda: 1.0, state=ClusterState())
     GuestGameBlocklist(node).set_withdrawal("guest.0000000a", "false games")
     with unreadable(folder.withdrawn):
         withdrawn = GuestGameBlocklist(node)

@@ -539,6 +539,7 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     commands.ReportTrustedAddress: _set_trusted_address,
     commands.Invite: _wrap_plain_reducer(membership_and_tokens.add_invitation),
     commands.ConfirmRentals: _wrap_plain_reducer(membership_and_tokens.demote_unlisted_rentals),
+    commands.SetWithdrawal: _wrap_plain_reducer(membership_and_tokens.set_withdrawal),
     commands.AddViewToken: _wrap_plain_reducer(membership_and_tokens.add_view_token),
     commands.SetAdminToken: _wrap_plain_reducer(membership_and_tokens.set_admin_token),
     commands.RevokeAdminToken: _wrap_plain_reducer(membership_and_tokens.revoke_admin_token),

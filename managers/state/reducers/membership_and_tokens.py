@@ -4,10 +4,11 @@ from typing import TypeVar
 
 from managers.state.cluster_state import ClusterState
 from managers.state.command_refusal_codes import CommandRefused, RefusalCode
-from managers.state.commands import AddViewToken, ConfirmRentals, Invite, RevokeAdminToken, SetAdminToken
+from managers.state.commands import AddViewToken, ConfirmRentals, Invite, RevokeAdminToken, SetAdminToken, SetWithdrawal
 from managers.state.records import members
 from managers.state.records.invitations_and_access_tokens import AdminTokenRecord, GuestInvitation, ViewToken
 from managers.state.records.members import Member, NodeTrustOrigin
+from managers.state.records.withdrawals import add_withdrawal
 
 T = TypeVar("T")
 Node = TypeVar("Node", Member, GuestInvitation)
@@ -17,6 +18,8 @@ def add_invitation(state: ClusterState, payload: Invite, now: float) -> ClusterS
     """Add an invitation."""
     _require_free_name(state, payload.node)
     invitation = GuestInvitation(**payload.model_dump(exclude={"kind"}), created_at=now)
+    if payload.origin is NodeTrustOrigin.RENTED and state.schema_version >= 3:
+        state = state.model_copy(update={"last_rental_at": now})
     return state.model_copy(update={"invitations": {**state.invitations, payload.node: invitation}})
 
 
@@ -74,6 +77,11 @@ def demote_unlisted_rentals(state: ClusterState, payload: ConfirmRentals, _now: 
 
     tables = {"members": demote(state.members), "invitations": demote(state.invitations), "unconfirmed_rentals": ()}
     return state.model_copy(update=tables)
+
+
+def set_withdrawal(state: ClusterState, payload: SetWithdrawal, _now: float) -> ClusterState:
+    """Withdraw or reinstate a guest, which may have left."""
+    return state.model_copy(update={"withdrawals": add_withdrawal(state.withdrawals, payload.node, payload.withdrawal)})
 
 
 def set_admin_token(state: ClusterState, payload: SetAdminToken, _now: float) -> ClusterState:

@@ -264,7 +264,7 @@ PEER_ROUTES = (
     deny_guests(
         get(
             "/cluster/rental",
-            "the ledger of rented machines, for other nodes that have provider API keys",
+            "the ledger of rented machines, for the cluster's own nodes",
             Ledger,
             NODES,
         )

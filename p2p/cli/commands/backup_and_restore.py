@@ -12,8 +12,8 @@ from p2p.cli.shared_options import JsonOption, now_s
 
 if TYPE_CHECKING:
     from managers.state.cluster_state import ClusterState
+    from p2p.backup.restore import RestoreResult
     from p2p.backup.verify import BackupVerification
-    from p2p.backup.writer import BackupReport
 
 GB = 1_000_000_000
 STATE_S = 60.0  # for the node to send its state
@@ -48,7 +48,7 @@ def backup(
 
     source, result = context.get_parameter_source("data_dir"), dict[str, object]()
     if not verify or games_gb is not None or (source is not None and source.name != "DEFAULT"):
-        result |= asdict(_run_backup(data_dir.absolute(), target.absolute(), games_gb, is_quiet=as_json))
+        result |= _run_backup(data_dir.absolute(), target.absolute(), games_gb, is_quiet=as_json)
     if verify:
         verification = verify_backup(target.absolute())
         result |= asdict(verification)
@@ -73,9 +73,10 @@ def restore(
     from p2p.backup.restore import restore as restore_folder
 
     folder = NodeFolder(data_dir.absolute())
-    done = restore_folder(source.absolute(), folder)
+    done = restore_folder(source.absolute(), folder, now_s())
     for text in done.damaged:
         typer.echo(f"left out: {text}", err=True)
+    _print_restored_spending(done)
     if as_json:
         typer.echo(json.dumps(asdict(done)))
     else:
@@ -84,20 +85,44 @@ def restore(
         typer.echo(f"start it: {shlex.join(['ringrift-p2p', '--data-dir', str(folder.root), *games])}")
 
 
-def _run_backup(root: Path, target: Path, games_gb: float | None, *, is_quiet: bool) -> "BackupReport":
+def _run_backup(root: Path, target: Path, games_gb: float | None, *, is_quiet: bool) -> dict[str, object]:
+    from dataclasses import asdict
+
     from managers.machine.node_folder import NodeFolder
-    from p2p.backup.writer import write_backup
+    from p2p.backup.writer import IncompleteBackupError, write_backup
 
     games_bytes = int(games_gb * GB) if games_gb is not None and math.isfinite(games_gb * GB) else None
-    report = write_backup(NodeFolder(root), _read_cluster_state(root), target, now_s(), games_bytes)
+    failure = None
+    try:
+        report = write_backup(NodeFolder(root), _read_cluster_state(root), target, now_s(), games_bytes)
+    except IncompleteBackupError as error:
+        failure = error
+        report = error.report
     if not is_quiet:
         size = f"{report.copied_bytes / 1e6:.1f} MB"
         typer.echo(f"copied {report.copied} files ({size}); {report.present} were already in the backup")
-    for sha256 in report.missing:
-        typer.echo(f"the net {sha256[:DIGITS]} is not on this node yet: run the backup again later", err=True)
+    if report.missing:
+        nets = ", ".join(sha256[:DIGITS] for sha256 in report.missing)
+        typer.echo(f"warning: these nets are neither on this node nor in the backup: {nets}", err=True)
     for damage in report.damaged:
         typer.echo(f"warning: a file of this node cannot be restored: {damage}", err=True)
-    return report
+    if failure is None:
+        return asdict(report)
+    typer.echo(f"error: {failure}", err=True)
+    return {**asdict(report), "problems": failure.problems}
+
+
+def _print_restored_spending(restored: "RestoreResult") -> None:
+    if restored.spent_dollars is None:
+        return
+    lines = [f"{restored.spent_dollars:.2f} dollars still count against the budget"]
+    if restored.rented_machines:
+        lines.append(f"machines that are assumed to have run on after the backup: {len(restored.rented_machines)}")
+    lines += [
+        "a node with an API key will destroy the old cluster's machines, so rehearse a restore without one",
+        "renting is off: check your provider's bill for later spending, then run `ringrift-p2p rent FILE`",
+    ]
+    typer.echo("\n".join(lines), err=True)
 
 
 def _print_backup_check(verification: "BackupVerification") -> None:
@@ -109,7 +134,7 @@ def _print_backup_check(verification: "BackupVerification") -> None:
     for problem in verification.problems:
         typer.echo(problem, err=True)
     if verification.problems:
-        typer.echo("a restore would leave out these files: delete the damaged ones, then back up again", err=True)
+        typer.echo("a restore would lack these: delete any damaged files, then back up again", err=True)
     else:
         typer.echo("no problems found")
 

@@ -94,7 +94,7 @@ class AuditDispatcher:
         logger.log(level, "%s has audited %s: %s", audit.auditor, guest, result)
         if fault:
             logger.warning("withdrawing all games of %s: %s", guest, fault)
-            await asyncio.to_thread(self._files.withdrawn.set_withdrawal, guest, fault)
+            await self._files.withdrawn.withdraw(guest, fault)
 
     async def _request_audit(self, audit: AuditAssignment) -> AuditResult:
         if audit.auditor == self._node.name:

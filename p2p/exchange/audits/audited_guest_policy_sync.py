@@ -1,7 +1,7 @@
 """AUDIT_POLICY: tells every node which guests are audited, and whose games are withdrawn.
 
-Players, trainers and voters must agree on this, so all take withdrawals from the leader and `jobs.trained_by` from the
-cluster settings. Until an upgrade is finalized, they take both from the leader. A node of an earlier release would then
+Players, trainers and voters must agree on this, so all take withdrawals and `jobs.trained_by` from the
+replicated state. Until an upgrade is finalized, they take both from the leader. A node of an earlier release would then
 neither train on the games of audited guests nor accept their counts: while such a node may train, no guest is audited.
 """
 
@@ -18,7 +18,8 @@ from managers.local_node import LocalNode
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import periodic_service
 from managers.state.records.members import LEADER, NodeTrustOrigin
-from p2p.exchange.audits.guest_game_blocklist import BYTES_MAX, GuestGameBlocklist
+from p2p.exchange.audits.guest_game_blocklist import GuestGameBlocklist
+from p2p.exchange.audits.withdrawal_file import BYTES_MAX
 from p2p.exchange.file_manifest_messages import Withdrawals
 from p2p.transport.client.signed_calls import CallError, SignedClient
 
@@ -105,6 +106,8 @@ class AuditPolicySync:
     async def poll_leader(self) -> None:
         """Adopt the leader's policy now; the last one stays if the leader does not respond."""
         state = self._node.state
+        if self._withdrawn.is_replicated and state.settings is not None:
+            return
         leader = state.roles.get(LEADER)
         if leader is None or leader.node == self._node.name or not any(map(state.is_guest, state.members)):
             return

@@ -179,7 +179,7 @@ class VerifyingShardFetcher:
 
     async def _withdraw_guest(self, guest: str, ref: FileRef, fault: str) -> NoReturn:
         self._compared.pop(guest, None)
-        await asyncio.to_thread(self._files.withdrawn.set_withdrawal, guest, fault)
+        await self._files.withdrawn.withdraw(guest, fault)
         raise FetchError(f"discarded shard {ref.stem} and all other shards from {guest}: {fault}")
 
     async def _replay_and_audit(self, guest: str, manifest: ShardManifest, path: Path) -> ShardCheckResponse:

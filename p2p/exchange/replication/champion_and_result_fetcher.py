@@ -3,8 +3,8 @@
 The leader also fetches the current nets, the next champions, and the matches of their gauntlets, so it knows that these
 files exist. A net that no node can send for LOST_S is lost, and the leader continues without it; a download that makes
 progress, or waits for its turn, does not count. Rented machines skip large champions
-(learning/rental_traffic_budgets.py). Voters also fetch the nets that users have named, so that these outlive any one
-machine.
+(learning/rental_traffic_budgets.py). Own nodes also fetch the other nets that must survive (managers/essentials.py), so
+that each of them can make a complete backup.
 
 A node that lacks a champion fetches it as its sync strategy says (`FileExchangeContext.fetch_net`); every strategy also
 works without a leader. MODEL_DISTRIBUTION (managers/promotion/champion_file_installer.py) installs the files, and
@@ -23,6 +23,7 @@ from managers.cluster.champion_download_reports import PendingNetDownload
 from managers.deciders.audit.job_trust_and_quarantine import node_that_trained_net
 from managers.deciders.learning.promotion_controller import newest_passed_net
 from managers.deciders.learning.rental_traffic_budgets import should_install_champions
+from managers.essentials import essential_nets
 from managers.files.file_ref import FileKind
 from managers.local_node import LocalNode
 from managers.machine.node_folder import NodeFolder
@@ -172,7 +173,9 @@ class ModelReplicator:
         files = {file.name: file for file in wanted}
         if self._node.name in state.acting_voters:
             tested = (MissingFile("net", game, net, None) for net, game in experiment_nets(state).items())
-            files |= {file.name: file for file in chain(user_named_nets(state), tested) if file.name not in files}
+            files |= {file.name: file for file in tested if file.name not in files}
+        if not state.is_guest(self._node.name):
+            files |= {file.name: file for file in files_own_nodes_need(state) if file.name not in files}
         folder = self._node.folder
         return [file for file in files.values() if find_local_file(folder, file.name, file.kind, file.game) is None]
 
@@ -265,13 +268,11 @@ def files_all_nodes_need(state: ClusterState) -> Iterator[MissingFile]:
             yield MissingFile("gauntlet", learner.game, net.gauntlet, _find_gauntlet_node(state, net.gauntlet))
 
 
-def user_named_nets(state: ClusterState) -> Iterator[MissingFile]:
-    """Yield the nets that users have named. Pure."""
-    for game, learner in state.learners.items():
-        for net in learner.nets.values():
-            if net.name:
-                trainer = node_that_trained_net(state, game, net.sha256)
-                yield MissingFile("net", game, net.sha256, trainer, is_archival=True)
+def files_own_nodes_need(state: ClusterState) -> Iterator[MissingFile]:
+    """Yield the nets that must survive. Pure."""
+    for sha256, net in essential_nets(state).items():
+        trainer = node_that_trained_net(state, net.game, sha256)
+        yield MissingFile("net", net.game, sha256, trainer, is_archival=True)
 
 
 def files_leader_needs(state: ClusterState, folder: NodeFolder) -> Iterator[MissingFile]:

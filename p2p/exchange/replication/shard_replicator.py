@@ -108,6 +108,7 @@ class ShardReplicator:
             await self._files.catalogue.current_snapshot()  # others request this manifest when gossip reports a change
         await self._files.peers.poll_neighbours(polled)
         await asyncio.to_thread(self._files.withdrawn.reinstate_restored)
+        await self._files.withdrawn.publish()
         here, withdrawn = await self._table.list_shards(), self._files.withdrawn
         seen = here, self._files.peers.version, alive, frozenset(self._node.state.members), withdrawn.known
         if seen == self._settled:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from managers.deciders.audit.job_trust_and_quarantine import node_that_trained_net
 from managers.deciders.learning.promotion_controller import passed_nets
+from managers.essentials import ANCHORS, retained_nets
 from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.tasks import required_nets
@@ -16,7 +17,6 @@ NEWEST = 20  # nets of a configuration that stay on an own node, whatever became
 NEWEST_MIN = 2  # where more would exceed NEWEST_BYTES
 NEWEST_BYTES = 2_000_000_000  # for all configurations together
 RENTED_CACHE_BYTES = 2_000_000_000  # of nets that a rented machine does not need now
-ANCHORS = 2  # former champions that gauntlets and canaries use by default
 
 
 def choose_evicted_nets(
@@ -39,14 +39,14 @@ def choose_evicted_nets(
 
 
 def unneeded_nets(state: ClusterState) -> frozenset[str]:
-    """The nets that are not new, named, promotable or former champions, and that no job or experiment needs."""
+    """The nets that are not new, promotable or retained, and that no job or experiment needs."""
     old = set[str]()
     for learner in state.learners.values():
         nets = list(learner.nets.values())
         fitting = NEWEST_BYTES // len(state.learners) // max([1, *(net.size_bytes for net in nets[-NEWEST:])])
-        needed = {*_current_and_pending_nets(learner), *(reign.sha256 for reign in learner.reigns)}
+        needed = set(_pending_nets(learner))
         old |= {net.sha256 for net in nets[: -min(NEWEST, max(NEWEST_MIN, fitting))]} - needed
-    return frozenset(old - _nets_used_by_jobs(state) - experiment_nets(state).keys())
+    return frozenset(old - retained_nets(state) - _nets_used_by_jobs(state) - experiment_nets(state).keys())
 
 
 def experiment_nets(state: ClusterState) -> dict[str, str]:
@@ -67,7 +67,12 @@ def _pinned_nets_on_rented(state: ClusterState, node: str) -> Iterator[str | Non
 
 def _current_and_pending_nets(learner: Learner) -> Iterator[str | None]:
     yield learner.current
-    yield from (net.sha256 for net in learner.nets.values() if net.name or net.status is NetStatus.CANDIDATE)
+    yield from (net.sha256 for net in learner.nets.values() if net.name)
+    yield from _pending_nets(learner)
+
+
+def _pending_nets(learner: Learner) -> Iterator[str]:
+    yield from (net.sha256 for net in learner.nets.values() if net.status is NetStatus.CANDIDATE)
     yield from (net.sha256 for net in passed_nets(learner))
 
 

@@ -1,4 +1,4 @@
-"""Games that were deleted, or lost with their machine, are played again."""
+"""Games that were deleted, corrupted, or lost with their machine, are played again."""
 
 import shutil
 
@@ -32,12 +32,18 @@ async def play(world: ExchangeCluster, node: str, numbers: range) -> None:
     world.mesh.cluster.apply_decision(world[node].counter.decide_count_updates(world.mesh.state))
 
 
+def damage(path, cut_bytes=0):
+    path.write_bytes(path.read_bytes()[cut_bytes:][::-1])
+
+
 def queue_training(cluster: StateBuilder) -> list:
     return cluster.apply_decision(TrainingCoordinator(SETTINGS).decide(cluster.state, cluster.advance(2 * PAUSE_S)))
 
 
 @pytest.mark.parametrize("has_net", [False, True])
-@pytest.mark.parametrize(("loss", "left"), [("folder", 0), ("arrays", 0), ("most", 2), ("index", 0), ("machine", 0)])
+@pytest.mark.parametrize(
+    ("loss", "left"), [("folder", 0), ("arrays", 0), ("most", 2), ("index", 0), ("machine", 0), ("corrupt", 0)]
+)
 def test_lost_games_are_played_again(tmp_path, loss, left, has_net):
     async def test(world: ExchangeCluster) -> None:
         cluster, node = world.mesh.cluster, world["n1"]
@@ -50,6 +56,9 @@ def test_lost_games_are_played_again(tmp_path, loss, left, has_net):
         shards, world.silent = node.folder.shards(GAME), {"n2"}
         for path in {"arrays": shards.glob("*.npz"), "most": sorted(shards.glob("*.json"))[1:]}.get(loss, ()):
             path.unlink()
+        if loss == "corrupt":
+            for path in shards.glob("*.npz"):
+                damage(path)
         if loss in {"folder", "index"}:
             shutil.rmtree(shards)
         if loss == "index":
@@ -96,3 +105,32 @@ def test_unreadable_games_are_not_written_off(tmp_path):
             await world["n1"].exchange.inputs.fetch(job)
 
     run(tmp_path, test, ("n1",))
+
+
+@pytest.mark.parametrize(("suffix", "cut_bytes"), [(".npz", 0), (".npz", 9), (".json", 0)])
+def test_a_run_replaces_a_corrupt_shard_with_the_copy_of_another_node(tmp_path, suffix, cut_bytes):
+    async def test(world: ExchangeCluster) -> None:
+        await play(world, "n1", range(4))
+        world.silent.clear()
+        await world.look()
+        (job,) = queue_training(world.mesh.cluster)
+        path = min(world["n2"].folder.fetched_shards(GAME).glob(f"*{suffix}"))
+        intact = path.read_bytes()
+        damage(path, cut_bytes)
+        await world["n2"].exchange.inputs.fetch(job)
+        assert path.read_bytes() == intact
+        assert len(list(path.parent.glob("*.damaged"))) == 2, "only the files of this shard"
+
+    run(tmp_path, test, ("n1", "n2"))
+
+
+def test_a_node_stops_offering_a_corrupt_shard(tmp_path):
+    async def test(world: ExchangeCluster) -> None:
+        await play(world, "n1", range(2))
+        corrupt, intact = world["n1"].folder.shards(GAME).glob("*.npz")
+        damage(corrupt)
+        world.silent.clear()
+        await world.look()
+        assert world["n1"].shards() == world["n2"].shards() == {intact.stem}
+
+    run(tmp_path, test, ("n1", "n2"))

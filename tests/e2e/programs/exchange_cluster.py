@@ -148,6 +148,9 @@ class StubLocalNode:
     def state(self) -> Any:
         return self.world.mesh.state
 
+    async def write(self, body: Any) -> Any:
+        return self.world.mesh.cluster.submit(body, client=f"{self.name}/1/ADMIN")
+
     @property
     def is_leader(self) -> bool:
         return current_leader(self.state) == self.name

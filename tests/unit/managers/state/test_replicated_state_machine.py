@@ -133,6 +133,8 @@ def _join_fully(cluster: StateBuilder) -> None:
     cluster.do(asked.SetSyncStrategy(game=GAME, sha256="a" * 64, strategy="broadcast"))
     cluster.do(asked.ReportTrustedAddress(node="n1", session=3, address="10.0.0.1", gpu_model="RTX 4090"))
     cluster.invite("guest.00000001")
+    cluster.invite("guest.aaaaaaaa")
+    cluster.do(asked.SetWithdrawal(node="guest.aaaaaaaa", withdrawal={"at": 5, "reason": "false games"}))
     cluster.do(asked.Drain(node="guest.00000001"))
     cluster.do(asked.AddViewToken(name="guest.00000002", digest="A" * 43, expires_at=2_000_000))
     cluster.do(asked.SetAdminToken(digest=digest(1), node="n1", session=3))

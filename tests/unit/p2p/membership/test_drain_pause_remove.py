@@ -39,8 +39,10 @@ class Leader:
         self.told: list[tuple[str, object]] = []
         self.withdrawn: list[str] = []
         self.refusal = ""  # code with which nodes refuse calls
-        withdrawn = SimpleNamespace(set_withdrawal=lambda node, _why: self.withdrawn.append(node))
-        self.orders = MemberAdmin(self, self, SimpleNamespace(handover=self, withdrawn=withdrawn), self)
+        self.orders = MemberAdmin(self, self, SimpleNamespace(handover=self, withdrawn=self), self)
+
+    async def withdraw(self, node: str, _reason: str) -> None:
+        self.withdrawn.append(node)
 
     @property
     def state(self):

@@ -39,10 +39,10 @@ class Nodes:
         for name in names:
             self.cluster.join(name)
 
-    async def start(self, name: str, session: int = 1, rental=RENTAL) -> RentalService:
+    async def start(self, name: str, session: int = 1, rental=RENTAL, keys=KEYS) -> RentalService:
         folder = SimpleNamespace(rental=self.folder / f"{name}.json")
         node = StubNode(self.cluster, name, session, settings=Settings(rental=rental), folder=folder)
-        self.running[name] = renting = RentalService(node, None, KEYS, self)
+        self.running[name] = renting = RentalService(node, None, keys, self)
         await renting.__aenter__()
         return renting
 
@@ -51,7 +51,7 @@ class Nodes:
 
     async def request(self, node, method, path, body=b"", *, timeout_s, bytes_max) -> bytes:
         if node not in self.running:
-            raise CallError(f"{node} is silent")
+            raise CallError(node, "it is silent")
         return self.running[node].ledger.model_dump_json().encode()
 
 
@@ -72,6 +72,27 @@ def test_one_node_rents_and_the_next_one_goes_on_with_a_copy_of_its_ledger(tmp_p
         assert b.renter.ledger.plan.budget_dollars == 7.0
         assert b.renter.ledger.trusted_from == nodes.cluster.now + 300  # its copy may lack the latest machines
         await nodes.stop("b")
+
+    asyncio.run(run())
+
+
+def test_the_spending_outlives_the_renter_on_a_node_without_keys(tmp_path):
+    async def run():
+        nodes = Nodes(tmp_path, "abc")
+        nodes.cluster.do(SetVoters(voters=("b",)))
+        nodes.cluster.invite("guest.aaaaaaaa")
+        ledger = Ledger(cluster="0" * 8, node="a", past_dollars=6, charged_at=nodes.cluster.now)
+        await LedgerFile(tmp_path / "a.json").write(ledger)
+        await nodes.start("a")
+        b = await nodes.start("b", keys={})
+        c = await nodes.start("c")
+        await b.copy_ledger("a")
+        await b.copy_ledger("c")  # whose ledger is empty
+        await nodes.stop("a")
+        await nodes.start("b", keys={})
+        await c.set_budget(BudgetChangeRequest(budget_dollars=7.0))
+        await nodes.stop("c")
+        assert c.ledger.spent_dollars == 6
 
     asyncio.run(run())
 

@@ -4,6 +4,7 @@ import asyncio
 import csv
 from itertools import pairwise
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
@@ -93,7 +94,9 @@ def test_a_node_that_takes_over_the_renting_continues_the_spending(tmp_path):
 
     def sync(name, renter, dollars):
         ledger = Ledger(cluster="0" * 8, node=name, past_dollars=dollars)
-        renting = SimpleNamespace(other_renting_node=renter, has_provider_key=True, ledger=ledger)
+        renting = SimpleNamespace(
+            other_renting_node=renter, has_provider_key=True, ledger=ledger, copy_ledger=AsyncMock()
+        )
         node = StubNode(cluster, name, folder=NodeFolder(tmp_path / name))
         cluster.advance(60)
         asyncio.run(SpendingSync(node, renting, SimpleNamespace(request=serve)).sync())
