@@ -154,7 +154,7 @@ class Pipeline:
         self.promotions = PromotionController(settings, self.evidence.read_result, self.evidence.find_promotion_blocker)
 
         # nets that people promote or roll back
-        self.intake = NetImporter(node.folder, clock, inputs=files.inputs)
+        self.intake = NetImporter(node.folder, clock, inputs=files.inputs, get_state=lambda: node.state)
         proposer = node.leader_proposer("PROMOTION_DESK")
         self.promotion = ManualPromotion(consensus, proposer, self.intake, node.installer, self.promotions, clock)
         self.rollback = ManualRollback(settings, consensus, node.proposer("requests"), node.installer, clock)

@@ -4,14 +4,17 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
 
 from managers.deciders.scheduling.experiment_trial_scheduler import SHARES_MAX, admitted_experiments
+from managers.experiments.base_settings import find_changed_values, read_base_values
 from managers.experiments.cost_and_size_planner import format_cost
 from managers.experiments.request_and_report_models import ExperimentReport, TrialReport, VariantReport
-from managers.experiments.request_to_arms import stable_net_name
+from managers.experiments.request_to_arms import format_values, stable_net_name
 from managers.report.text_format import count_with_noun
 from managers.state.cluster_state import ClusterState
 from managers.state.reason_code_messages import describe_job_end_reason
 from managers.state.records.experiments import Experiment, ExperimentPlan, ExperimentStatus
 from managers.state.records.jobs import ASSIGNED
+from ringrift_core.config.cluster_settings_patch import Values
+from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation.matches.variant_elo_significance import (
     POWER,
     compare_across_seeds,
@@ -26,10 +29,14 @@ from ringrift_core.game.config_key import ConfigKey
 WITH_VERDICT = frozenset({ExperimentStatus.FINISHED, ExperimentStatus.FAILED})
 
 
-def build_report(state: ClusterState, experiment: Experiment) -> ExperimentReport:
+def build_report(state: ClusterState, experiment: Experiment, settings: Settings) -> ExperimentReport:
     """The report on an experiment, which need not be in the state yet."""
     plan, design, usage = experiment.plan, experiment.plan.design, experiment.usage
-    variants = tuple(_build_variant_report(experiment, number) for number in range(1, len(plan.arms)))
+    base = read_base_values(state, experiment)
+    changed = find_changed_values(state, settings, experiment)
+    variants = tuple(
+        _add_base(_build_variant_report(experiment, number), base, changed) for number in range(1, len(plan.arms))
+    )
     better = [variant for variant in variants if variant.verdict == "better"]
     winner = max(better, key=lambda variant: variant.wins, default=None)
     used_share = usage.used_s / usage.capacity_s if usage.capacity_s else 0.0
@@ -45,7 +52,7 @@ def build_report(state: ClusterState, experiment: Experiment) -> ExperimentRepor
         created_at=experiment.created_at,
         ended_at=experiment.ended_at,
         summary=summary,
-        plan=tuple(_describe_plan(state, plan)),
+        plan=tuple(_describe_plan(state, plan, base)),
         cost=f"Cost: {used} (budget: {budget}), on {used_share:.0%} of the cluster (share: {plan.share:.0%}).",
         variants=variants,
         winner=None if winner is None else winner.number,
@@ -81,6 +88,18 @@ def _build_variant_report(experiment: Experiment, number: int) -> VariantReport:
     return VariantReport(number=number, **dict(arms[number]), **asdict(comparison), text=text, diverged=diverged)
 
 
+def _add_base(variant: VariantReport, base: Values, changed: Values) -> VariantReport:
+    """Add what the variant was compared with, and a warning if the cluster has moved on to other values."""
+    untested = {key: value for key, value in changed.items() if (key, value) not in variant.settings.items()}
+    text = variant.text
+    if untested:
+        before = format_values({key: base[key] for key in untested})
+        text += f" The base had {before}, but the cluster now has {format_values(untested)}."
+    replaced = {key: base.get(key) for key in variant.settings}
+    outdated = any(key in untested for key in replaced)
+    return variant.model_copy(update={"base_settings": replaced, "outdated": outdated, "text": text})
+
+
 def _build_trial_reports(experiment: Experiment) -> Iterator[TrialReport]:
     for number, result in sorted(experiment.results.items()):
         games, wins = count_games(result.outcome.counts[0]), tuple(map(count_wins, result.outcome.counts))
@@ -102,7 +121,7 @@ def _detectable_elo(plan: ExperimentPlan) -> float:
     return min_detectable_elo(design.trials * design.blocks * players, players, len(plan.arms) - 1, seeds)
 
 
-def _describe_plan(state: ClusterState, plan: ExperimentPlan) -> Iterator[str]:
+def _describe_plan(state: ClusterState, plan: ExperimentPlan, base_values: Values) -> Iterator[str]:
     design, learner = plan.design, state.learner(plan.design.game)
     games = design.blocks * ConfigKey.parse(design.game).players
     variants = count_with_noun(len(plan.arms) - 1, "variant")
@@ -113,6 +132,8 @@ def _describe_plan(state: ClusterState, plan: ExperimentPlan) -> Iterator[str]:
         search = effort if effort.endswith("s") else count_with_noun(int(effort), "simulation")
         yield f"Each of {design.trials} seeds trains the base and {variants} from {start} on the same games."
         yield f"The base trains for {count_with_noun(base.steps, 'step')} of {base.batch:,} samples."
+        tested = {key: base_values.get(key) for arm in plan.arms for key in arm.settings}
+        yield f"The base has {format_values(tested)}."
         yield f"Each variant then plays {games:,} games of {design.game} against it, with {search} per decision."
         if len({run.size for run in design.runs}) > 1 and not effort.endswith("s"):
             yield "Equal simulations favour the larger net; set seconds per decision to compare at equal time."

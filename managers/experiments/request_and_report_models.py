@@ -40,7 +40,7 @@ class AdoptRequest(StateRecord):
     """The variant whose settings the cluster should use."""
 
     variant: int | None = Field(default=None, description="its number, from 1; default: the winner")
-    force: StrictBool = Field(default=False, description="adopt it even if it was not shown to be better")
+    force: StrictBool = Field(default=False, description="adopt it even if it is outdated or not shown to be better")
 
 
 class VariantReport(StateRecord):
@@ -57,6 +57,8 @@ class VariantReport(StateRecord):
     low: float | None = None
     high: float | None = None
     diverged: int = 0  # seeds; their games count as lost
+    base_settings: dict[str, SettingValue] = Field(default_factory=dict)  # the base's values of `settings`
+    outdated: bool = False  # adopting it would replace a value that it was not compared with
 
 
 class TrialReport(StateRecord):

@@ -1,18 +1,24 @@
 """Turns the players or settings of a request into the arms of an experiment; RulesError or ConfigError if invalid."""
 
-import re
 from dataclasses import dataclass
 
 from managers.deciders.learning.auto_steps_and_sims import BATCH_MIN, StepsAndBatch
 from managers.deciders.learning.net_size_growth_policy import FIRST_SIZE
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.experiments.request_and_report_models import ExperimentRequest
+from managers.promotion.net_resolver import (
+    NO_PARENT,
+    UnknownNetError,
+    bundled_net_name,
+    list_known_nets,
+    resolve_net,
+    split_player,
+)
 from managers.report.learning.job_duration_estimates import USUAL_STEPS
 from managers.state.cluster_state import ClusterState
 from managers.state.records.experiments import ExperimentArm
 from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import Learner, NetRecord
-from managers.state.records.net_names_and_notes import find_named_net
 from managers.state.records.tasks import NET_FREE_EVALUATORS, TrainingTask, TrialPlayer
 from ringrift_core.config.cluster_settings_patch import (
     Values,
@@ -28,17 +34,24 @@ from ringrift_core.config.settings_catalog import format_yaml_value
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.architecture_presets import NetArch
+from ringrift_core.nn.formats.file_type_detection import read_net_size
 from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERTS, NET_SIMS, normalize_player_name, parse_player
+from ringrift_core.players.names import (
+    BUILT_IN_PLAYERS,
+    EXPERT,
+    NET_SIMS,
+    expert_net_path,
+    normalize_player_name,
+    parse_player,
+)
+from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.text_normalization import normalize_keyword
 
 # These limits pace the loop. A trial's nets have no descendants, and may learn from the games of a stopped cluster.
 UNLIMITED = {"training.passes": 1000.0, "training.max_age_hours": 0.0}
 RUN_SETTINGS = (*Hyperparameters.model_fields, "size", "net_version", "steps", "batch_size", "ema_decay")
 TESTABLE = tuple(key for name in RUN_SETTINGS if (key := f"training.{name}") not in UNLIMITED)
-DIGEST_PREFIX = re.compile("[0-9a-f]{6,64}")
-SEARCH = re.compile(r"\s*:\s*([0-9]|\w+\s*=).*")  # what follows a name, which may itself have spaces and capitals
-NO_PARENT = "none"
+RELEASED_DIGITS_MIN = 6  # of a digest: experiments of 0.4.0 accept fewer than the resolver
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,27 +65,28 @@ class PlannedArm:
 
 
 def find_net(learner: Learner, typed: str) -> NetRecord:
-    """The net with a role, a name, a version such as v12, or a digest that starts with some digits."""
-    name, nets = normalize_keyword(typed), learner.nets.values()
-    roles = {"champion": learner.champion, "current": learner.player}
-    if name in roles:
-        if (net := learner.nets.get(roles[name] or "")) is None:
-            raise PreconditionError(f"{learner.game} has no {name} net yet; wait for one, or name another net")
-        return net
-    if typed and (exact := find_named_net([learner], typed)):
-        return exact
-    is_digest = DIGEST_PREFIX.fullmatch(name) is not None
-    by_name = [net for net in nets if net.name and normalize_keyword(net.name) == name]
-    matches = by_name or [it for it in nets if name == f"v{it.version}" or (is_digest and it.sha256.startswith(name))]
-    if not matches:
-        raise InvalidArgumentError(
-            f"unknown {learner.game} net {typed!r}; use champion, current, a net's name, a version such as v12, "
-            "or the start of a digest"
-        )
-    if len(matches) > 1:
-        example = matches[-1].sha256[:12]
-        raise InvalidArgumentError(f"{typed} matches {len(matches)} nets; use a digest, such as {example}")
-    return matches[0]
+    """The net that a text means; a bundled one need not be in the state yet."""
+    nets = list_known_nets(learner)
+    if bundled := bundled_net_name(nets, typed):
+        return _describe_bundled_net(learner, bundled)
+    try:
+        return learner.nets[resolve_net(nets, typed).sha256]
+    except UnknownNetError:
+        digits = normalize_keyword(typed)
+        matches = [net for net in learner.nets.values() if net.sha256.startswith(digits)]
+        if len(digits) < RELEASED_DIGITS_MIN or len(matches) != 1:
+            raise
+        return matches[0]
+
+
+def _describe_bundled_net(learner: Learner, bundled: str) -> NetRecord:
+    """Its record in the state, or else one that suffices for planning."""
+    path = expert_net_path(ConfigKey.parse(learner.game), bundled)
+    sha256 = file_sha256(path) or ""
+    return learner.nets.get(sha256) or NetRecord(
+        sha256=sha256, arch=read_net_size(path) or FIRST_SIZE, size_bytes=path.stat().st_size, version=0, parent=None,
+        at=0.0, samples_total=0, evaluations=0, job=None,
+    )  # fmt: skip
 
 
 def stable_net_name(learner: Learner, net: NetRecord) -> str:
@@ -92,19 +106,24 @@ def plan_match_arms(request: ExperimentRequest, learner: Learner) -> list[Planne
 
 
 def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedArm:
-    text = normalize_player_name(SEARCH.sub(lambda search: "".join(search[0].lower().split()), typed.strip()))
-    name, effort, *_ = parse_player(text)
-    search = text.removeprefix(name)
+    nets = list_known_nets(learner)
+    typed_net, search = split_player(nets, typed)
+    name = normalize_player_name(typed_net)
+    stand_in = name if name in BUILT_IN_PLAYERS else EXPERT  # the parser would split a name that has a colon
+    parsed_name, effort, _options = parse_player(stand_in + search)
+    if parsed_name != stand_in:
+        raise InvalidArgumentError(f"{typed!r} has an invalid search; use one such as {name}:64 or {name}:0.5s")
     if name.startswith(LEVEL_PREFIX):
         find_level(ConfigKey.parse(learner.game), name.removeprefix(LEVEL_PREFIX))
     if name in BUILT_IN_PLAYERS or name.startswith(LEVEL_PREFIX):
         if search and name not in NET_FREE_EVALUATORS:
             raise InvalidArgumentError(f"{name} has a fixed strength; remove {search}")
-        return PlannedArm(ExperimentArm(label=text), TrialPlayer(built_in=name, search=search), None)
+        return PlannedArm(ExperimentArm(label=name + search), TrialPlayer(built_in=name, search=search), None)
     search = search if effort is not None else default_search + search
-    if name in EXPERTS:
-        return PlannedArm(ExperimentArm(label=name + search), TrialPlayer(built_in=name, search=search), FIRST_SIZE)
-    net = find_net(learner, name)
+    if bundled := bundled_net_name(nets, name):
+        player = TrialPlayer(built_in=bundled, search=search)
+        return PlannedArm(ExperimentArm(label=bundled + search), player, FIRST_SIZE)
+    net = find_net(learner, typed_net)
     arm = ExperimentArm(label=stable_net_name(learner, net) + search)
     return PlannedArm(arm, TrialPlayer(net=net.sha256, search=search), net.arch)
 
@@ -132,13 +151,18 @@ def plan_training_arms(
     player, arms = TrialPlayer(search=_default_search_suffix(request)), list[PlannedArm]()
     for typed in ({}, *request.variants):
         values = _parse_variant(typed, settings)
-        label = ", ".join(f"{key}={format_yaml_value(value)}" for key, value in values.items()) or "the base"
+        label = format_values(values) or "the base"
         run = _build_variant_training(values, settings, learner, parent, base)
         if twin := next((other for other in arms if other.run == run), None):
             raise InvalidArgumentError(f"{label} would train exactly like {twin.arm.label}; choose another value")
         size = run.size or (parent.arch if parent else FIRST_SIZE)
         arms.append(PlannedArm(ExperimentArm(label=label, settings=dict(values)), player, size, run))
     return arms
+
+
+def format_values(values: Values) -> str:
+    """Settings as `--set` takes them, separated by commas."""
+    return ", ".join(f"{key}={format_yaml_value(value)}" for key, value in values.items())
 
 
 def _parse_variant(typed: Values, settings: Settings) -> Values:

@@ -230,7 +230,6 @@ class ManualPromotion:
         if isinstance(command, str):
             return command
         if net.sha256 not in self._consensus.state.learner(command.game).nets:
-            await self._importer.require_readable_by_members(net, self._consensus.state)
             await self._proposer.propose(AddNet(game=command.game, **net.model_dump(exclude={"rules_digest"})))
         response = await self._proposer.propose(command)
         return "" if response.accepted else response.reason

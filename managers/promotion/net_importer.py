@@ -1,9 +1,10 @@
 """NetImporter: registers nets that people submit or other nodes send; a child process reads those not yet verified.
 
-A request can name only files under the node's `models/`, and the expert.
+A request can name only files under the node's `models/`, and what net_resolver.py finds.
 """
 
 import asyncio
+import os
 import re
 import subprocess
 import sys
@@ -14,15 +15,18 @@ from typing import TypeVar
 
 from pydantic import ValidationError
 
-from managers.deciders.learning.net_size_growth_policy import require_known_size
 from managers.machine.node_folder import NodeFolder
+from managers.promotion.net_resolver import UnknownNetError, bundled_net_name, list_known_nets, resolve_net
+from managers.promotion.net_version_resolver import NetVersionResolver
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import NO_INPUTS, JobInputs
-from managers.state.schema import require_schema
+from managers.state.schema import NotFinalizedError
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.formats.file_type_detection import needs_conversion, read_net_version
+from ringrift_core.nn.architecture_presets import ARCHS
+from ringrift_core.nn.formats.file_type_detection import needs_conversion, read_net_size, read_net_version
 from ringrift_core.players.names import EXPERTS, expert_net_path
+from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.import_user_checkpoint import ADAPT, RECHECK, AdmittedNet, register_verified_net
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
 
@@ -32,6 +36,7 @@ HOLDERS_MAX = 100  # latest nets whose offering node is remembered
 CONVERSIONS_MAX = 100  # that are remembered
 READ_S = 180.0  # for one net; importing torch takes most of it on a busy machine
 TEXT_CHARS_MAX = 500
+NEW_NETS_SCHEMA = 2  # releases with this state schema read nets of version 2, and of any size
 
 T = TypeVar("T")
 
@@ -46,11 +51,14 @@ class NetImporter:
         command: Sequence[str] = COMMAND,
         inputs: JobInputs = NO_INPUTS,
         is_read: Callable[[str], bool] = lambda _: False,
+        get_state: Callable[[], ClusterState] | None = None,
     ) -> None:
         """`clock` returns unix seconds; `command` starts the child process, with its arguments appended.
 
         `is_read`: whether another node has read the whole net with a digest.
+        With `get_state`, nets are also found by name, and refused if some members could not read them.
         """
+        self._get_state = get_state
         self._folder = folder
         self._clock = clock
         self._command = tuple(command)
@@ -95,6 +103,7 @@ class NetImporter:
         because a reader takes a thread, hundreds of megabytes and some seconds, which the learning loop needs. So a
         reader continues when its caller is cancelled, and the next one waits: it may find that the net is registered.
         """
+        model_path = await asyncio.to_thread(self._resolve_name, model_path, key)
         await self._fetch_missing(model_path, key)
         return await self._run_in_thread_locked(self._register_file, model_path, key)
 
@@ -102,12 +111,10 @@ class NetImporter:
         """Register an uploaded file, of any game if `key` is None; StorageError if it is not a usable net."""
         return await self._run_in_thread_locked(self._read_in_subprocess, path, key)
 
-    async def require_readable_by_members(self, net: AdmittedNet, state: ClusterState) -> None:
-        """NotFinalizedError if members may still run a release that cannot read this registered net."""
-        require_known_size(state, net.arch)
-        if state.schema_version < 2:
-            version = await asyncio.to_thread(read_net_version, self._folder.net(net.sha256))
-            require_schema(state.schema_version, 1 if version == 1 else 2, f"a net of version {version}")
+    def require_readable_by_members(self, path: Path) -> None:
+        """As `require_readable_net`, for this cluster; a net that is not on this node passes. Reads the disk."""
+        if self._get_state is not None and path.exists():
+            require_readable_net(path, self._get_state().schema_version)
 
     async def revalidate(self, sha256: str, key: ConfigKey) -> None:
         """Read a registered net again; StorageError if it is unusable."""
@@ -136,7 +143,25 @@ class NetImporter:
         if not reading.cancelled():
             reading.exception()  # counts as seen, if the caller is gone
 
+    def _resolve_name(self, model_path: str, key: ConfigKey | None) -> str:
+        """The `model_path` of the net that a text means, if it is not that of a file."""
+        is_file = model_path not in EXPERTS and os.path.isfile(self._folder.models / model_path)
+        if self._get_state is None or is_file or VERSION.search(model_path):
+            return model_path
+        state = self._get_state()
+        registry = ModelRegistry(self._folder.models)
+        nets = []
+        for learner in state.learners.values() if key is None else [state.learner(str(key))]:
+            nets += list_known_nets(learner, NetVersionResolver(learner, registry).listed)
+        if key is not None and (bundled := bundled_net_name(nets, model_path)):
+            return bundled
+        try:
+            return model_path_for_digest(resolve_net(nets, model_path).sha256)
+        except UnknownNetError:
+            return model_path
+
     def _locate_file(self, model_path: str, key: ConfigKey | None) -> tuple[Path, str]:
+        model_path = self._resolve_name(model_path, key)
         if (missing := missing_net_digest(self._folder, model_path)) is not None:
             return self._folder.net(missing), missing
         path = resolve_model_path(self._folder, model_path, key)
@@ -146,6 +171,7 @@ class NetImporter:
 
     def _register_file(self, model_path: str, key: ConfigKey) -> AdmittedNet:
         path = resolve_model_path(self._folder, model_path, key)
+        self.require_readable_by_members(path)
         now = datetime.fromtimestamp(self._clock(), UTC)
         is_download = path.parent == self._folder.incoming_nets.resolve()
         if needs_conversion(path):
@@ -168,6 +194,7 @@ class NetImporter:
 
     def _read_in_subprocess(self, path: Path, key: ConfigKey | None, *flags: str) -> AdmittedNet:
         """Have a child process read a net whole and register it."""
+        self.require_readable_by_members(path)
         now = datetime.fromtimestamp(self._clock(), UTC)
         arguments = (str(self._folder.models), str(path), str(key or ""), now.isoformat(), *flags)
         try:
@@ -185,6 +212,17 @@ class NetImporter:
             return AdmittedNet.model_validate_json(child.stdout)
         except ValidationError:
             raise StorageError(f"{path}: cannot be read: the reader process returned an invalid result") from None
+
+
+def require_readable_net(path: Path, schema: int) -> None:
+    """NotFinalizedError if a cluster on this state schema may go back to a release that cannot read a net's file."""
+    if schema >= NEW_NETS_SCHEMA:
+        return
+    if (version := read_net_version(path)) > 1:
+        alternative = "train a net of version 1, with `--set training.net_version=1`"
+        raise NotFinalizedError(f"a net of version {version}", NEW_NETS_SCHEMA, schema, alternative)
+    if (size := read_net_size(path)) not in {None, *ARCHS}:
+        raise NotFinalizedError(f"a net of size {size}", NEW_NETS_SCHEMA, schema, "use a named size, such as nano")
 
 
 def model_path_for_digest(sha256: str) -> str:

@@ -28,10 +28,10 @@ FINALIZE_HINT = (
 class NotFinalizedError(RingriftError):
     """A feature needs a newer schema than the cluster uses."""
 
-    def __init__(self, feature: str, needed: int, current: int) -> None:
+    def __init__(self, feature: str, needed: int, current: int, alternative: str = "") -> None:
         super().__init__(
             f"{feature} needs state schema {needed}, but this cluster uses schema {current}: "
-            f"upgrade all nodes, then run `{FINALIZE_COMMAND}`"
+            f"upgrade all nodes, then run `{FINALIZE_COMMAND}`" + (f"; or {alternative}" if alternative else "")
         )
 
 

@@ -1,10 +1,8 @@
 """NetClient: uploads, downloads, labels and tests the nets of a cluster, through any of its nodes. Blocking."""
 
 import hashlib
-import re
 import time
-import unicodedata
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, TypeVar
@@ -12,9 +10,10 @@ from typing import BinaryIO, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from managers.machine.node_folder import NodeFolder
+from managers.promotion.net_resolver import DIGEST_PREFIX, normalize_name, resolve_net
 from managers.promotion.results_and_gauntlet_plans import PromotionResult, dry_run_result
 from managers.report.learning.model_and_elo_listings import ModelRow
-from managers.state.records.net_names_and_notes import NOTE_CHARS_MAX, normalize_name
+from managers.state.records.net_names_and_notes import NOTE_CHARS_MAX
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from p2p.api.schemas.net_upload_and_label import CHUNK_BYTES_MAX, NetTransferStatus, UploadStatus
 from p2p.api.schemas.responses import GauntletPlanResponse, JobResponse, ModelsResponse, QueuedJobResponse
@@ -32,7 +31,6 @@ CHUNK_BYTES_MIN = 16 << 10
 RETRY_S = 1.0
 RETRIES_MAX = 30  # in a row; enough for an election
 TRANSIENT = frozenset({408, 503})  # HTTP statuses
-DIGEST_PREFIX = re.compile("[0-9a-fA-F]{8,64}")
 REFUSALS = (NodeRefusal, RequestError)  # over HTTP, and through the Unix socket
 
 Response = TypeVar("Response", bound=BaseModel)
@@ -51,6 +49,10 @@ class NetClient:
         label = {"default_name": _to_valid_unicode(path.stem), **_validate_label_fields(name, note)}
         sent = self.upload_without_adding(path, game)
         return self._add_to_cluster({"game": sent.game, "model_path": sent.model_path, **label})
+
+    def add_bundled(self, bundled: str, game: str, name: str | None = None, note: str | None = None) -> ModelRow:
+        """Add one of the nets that come with the node's release to the cluster."""
+        return self._add_to_cluster({"game": game, "model_path": bundled, **_validate_label_fields(name, note)})
 
     def upload_without_adding(self, path: Path, game: str | None = None) -> UploadStatus:
         """Copy a file to the node and have it validated there, without adding it to the cluster."""
@@ -96,33 +98,26 @@ class NetClient:
             time.sleep(RETRY_S)
         return model
 
-    def find(self, net: str, game: str | None = None) -> ModelRow:
-        """The net with a name, 8 or more digits of a digest, a version such as `v3`, or the role `champion`."""
+    def find(self, net: str, game: str | None = None, preferred_games: Collection[str] = ()) -> ModelRow:
+        """The net with a name, a role, a version such as `v3`, or a digest that starts with these digits."""
         if DIGEST_PREFIX.fullmatch(net):
             return self._request("GET", f"/models/{net}", ModelRow)
         query = "" if game is None else f"?game={ConfigKey.parse_typed(game)}"
-        models, text = self._request("GET", f"/models{query}", ModelsResponse).models, unicodedata.normalize("NFC", net)
-        matches = [model for model in models if model.name and model.name == text] or [
-            model for model in models if text.lower() in {model.role, f"v{model.version}", str(model.version)}
-        ]
-        if not matches:
-            raise InvalidArgumentError(
-                f"unknown net {net!r}; `ringrift-p2p models` lists the names, versions and digests"
-            )
-        if len(matches) > 1:
-            choices = ", ".join(f"{model.sha256[:12]} ({model.game})" for model in matches[:5])
-            raise InvalidArgumentError(f"{net!r} matches several nets; use a digest, such as {choices}")
-        return matches[0]
+        return resolve_net(self._request("GET", f"/models{query}", ModelsResponse).models, net, preferred_games)
 
     def set_label(self, sha256: str, name: str | None = None, note: str | None = None) -> ModelRow:
         """Set the name or the note of a net; "" removes it."""
         return self._request("POST", f"/admin/models/{sha256}/label", ModelRow, _validate_label_fields(name, note))
 
+    def fetch_to_node(self, sha256: str) -> None:
+        """Wait until the node has the file of a net."""
+        while not self._request_with_retries("POST", f"/models/{sha256}/fetch", NetTransferStatus).done:
+            time.sleep(RETRY_S)
+
     def download(self, sha256: str, path: Path) -> None:
         """Write a net to a file, after checking its digest."""
         self._show_progress("downloading the net")
-        while not self._request_with_retries("POST", f"/models/{sha256}/fetch", NetTransferStatus).done:
-            time.sleep(RETRY_S)
+        self.fetch_to_node(sha256)
         if self._http is None:
             content = read_bounded(NodeFolder(self._data_dir).net(sha256), SIZE_MAX)
         else:

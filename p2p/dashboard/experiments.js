@@ -86,8 +86,8 @@ function buildAdoptAction(report, variant) {
     return ['Undo', { title: 'Undo adoption', path: `${path}/undo`, after: 'The previous settings were restored.',
       text: 'This restores the previous settings. Nets that were trained in the meantime are kept.' }];
   }
-  const force = variant.verdict !== 'better';
-  const warnings = [force && 'This variant was not shown to be better.',
+  const force = variant.verdict !== 'better' || Boolean(variant.outdated);
+  const warnings = [force && 'This variant was not shown to be better than the current settings.',
     'training.size' in variant.settings && 'A net that has grown does not shrink again.'].filter(Boolean);
   return [force ? 'Adopt anyway' : 'Adopt', { title: `Adopt variant ${variant.number}`, path: `${path}/adopt`,
     text: [`Training runs of all games will use ${variant.label}.`, ...warnings].join(' '),

@@ -6,16 +6,11 @@ broken library kills this process, or a disk hangs, the doctor lacks only these 
 
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from managers.runtime.condition import Condition
 from p2p.doctor.check_result import fail, warn
 from p2p.doctor.facts import DataFolderFacts, LibraryFacts
 from ringrift_core.config.version import full_version
-
-if TYPE_CHECKING:
-    from managers.machine.node_folder import NodeFolder
-    from managers.state.cluster_state import ClusterState
 
 FAULTS_MAX = 20
 TORCH_FAILURES = (ImportError, OSError, RuntimeError, AttributeError, ValueError)  # of a broken installation
@@ -69,6 +64,7 @@ def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
     """Examine a data folder without changing it; `held`: a process uses it, so its log is not read."""
     from managers.deciders.audit import implausible_records as checks  # noqa: PLC0415
     from managers.machine.node_folder import NodeFolder  # noqa: PLC0415 - takes seconds to load
+    from p2p.membership.repair.stored_state import read_stopped_node_state  # noqa: PLC0415
     from ringrift_core.errors import StorageError  # noqa: PLC0415
 
     paths = NodeFolder(root)
@@ -96,34 +92,6 @@ def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
         if installed.get(game) != sha256
     ]
     return facts.model_copy(update={"faults": faults, "not_installed": tuple(not_installed)})
-
-
-def read_stopped_node_state(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[str, ...]]":
-    """The state of a stopped node, the number of commands that led to it, and damaged snapshots of its log.
-
-    It comes from the log of a cluster of one, from that of a voter, or from the copy of a non-voter.
-    StorageError if it is unreadable.
-    """
-    from managers.log.disk_io_layer import DiskFolder  # noqa: PLC0415
-    from managers.log.log_recovery import read_log_folder  # noqa: PLC0415
-    from managers.state.replicated_state_machine import StateMachine  # noqa: PLC0415
-    from p2p.consensus.nonvoter.state_backup_file import read_state_copy  # noqa: PLC0415
-    from p2p.consensus.raft.log_store import RaftStore  # noqa: PLC0415
-    from p2p.membership.repair.quorum_recovery import replay_log  # noqa: PLC0415
-
-    machine, store = StateMachine(), RaftStore(DiskFolder(paths.group))
-    if paths.group.exists():
-        store.load_read_only()
-    if not store.has_no_snapshot:
-        return *replay_log(store)[:2], ()
-    found = read_log_folder(DiskFolder(paths.log))
-    if found is None:
-        copy = read_state_copy(paths.state_copy)
-        return (machine.initial(), 0, ()) if copy is None else (machine.load(copy.content), copy.version, ())
-    state = machine.initial() if found.snapshot is None else machine.load(found.snapshot)
-    for record in found.records:
-        state, _ = machine.apply(state, record)
-    return state, found.number + len(found.records), found.damaged
 
 
 def verify_model_registry(path: Path, *, held: bool) -> tuple[tuple[Condition, ...], dict[str, str]]:

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import typer
 
-from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.request_tickets import PromotionRequest
 from managers.promotion.results_and_gauntlet_plans import PromotionResult
 from managers.state.records.tasks import AblationResult, OpponentResult
@@ -30,11 +29,10 @@ from ringrift_core.config.loading import load_settings
 from ringrift_core.config.readers.node_env_file import NODE_CONF
 from ringrift_core.config.readers.strict_yaml import Plain
 from ringrift_core.config.schema import Settings
-from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError, RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError
 from ringrift_core.evaluation.ratings.estimates import EloScale, format_elo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint_metadata import parse_description, parse_zip_comment
-from ringrift_core.players.names import EXPERTS, normalize_player_name
 from ringrift_core.registry.model_files import SIZE_MAX
 from ringrift_core.storage import read_bounded
 
@@ -85,30 +83,6 @@ def promote_net(
             where = run_interruptible(wait_for_champion_install(settings, request.config_key, result.sha256, http))
         typer.echo(f"--sync-to-cluster: {where}", err=True)
     return 0 if result.succeeded else 1
-
-
-def ensure_net_on_remote_node(http: NodeHttp, path: Path, key: ConfigKey, *, any_game: bool) -> tuple[Path, ConfigKey]:
-    """Make sure that a remote node can find the net of --model; returns its path there, and its game.
-
-    A file on the node has priority over a local one, as in releases without uploads.
-    """
-    if normalize_player_name(str(path)) in EXPERTS:
-        return path, key
-    with progress_display() as line:
-        client, game = NetClient(http, show_progress=line.show), None if any_game else str(key)
-        if client.node_has_net_file(str(path), key):
-            if path.is_file():
-                line.print_warning(f"note: using {path} on the node; `ringrift-p2p models upload` sends the local file")
-            return path, key
-        if path.exists():
-            sent = client.upload_without_adding(path, game)
-            return Path(str(sent.model_path)), ConfigKey.parse(str(sent.game))
-        try:
-            net = client.find(str(path), game)
-        except RulesError as error:
-            message = f"{path}: this file does not exist, here or in models/ on the node; {error}"
-            raise InvalidArgumentError(message) from None
-        return Path(model_path_for_digest(net.sha256)), ConfigKey.parse(game or net.game)
 
 
 def choose_rollback_game(

@@ -16,7 +16,7 @@ from ringrift_core.nn.formats.onnx_safetensors_export import export_net
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.parameter_and_flop_counts import count_parameters
 from ringrift_core.nn.weight_transfer import adapt_net_to_game, grow_net, upgrade_net_version
-from ringrift_core.players.names import EXPERT, EXPERTS, expert_net_path, normalize_player_name
+from ringrift_core.players.names import EXPERT, EXPERTS, expert_net_path, net_file_path, normalize_player_name
 from ringrift_core.text_normalization import normalize_keyword
 
 
@@ -32,7 +32,7 @@ def create_net_file(
     if path.exists():
         raise StorageError(f"{path} already exists; choose another name")
     torch.manual_seed(seed)
-    source = None if start is None else load_checkpoint(start)
+    source = None if start is None else load_checkpoint(net_file_path(start, key))
     if source is None:
         net = Net(key, normalize_keyword(size or "nano"), version or 1)
     elif version is not None and version < source.net.arch.version:

@@ -8,12 +8,15 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.commands.play import parse_agent_names
+from ringrift_core.errors import PreconditionError
 from ringrift_core.evaluation.digest_named_json import replace_unprintable
+from ringrift_core.evaluation.matches.match_file_format import fits_v1_format
 from ringrift_core.evaluation.matches.tournament import TournamentSpec, play_tournament
 from ringrift_core.evaluation.ratings import leaderboard
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.registry import ModelRegistry
+from ringrift_core.search.settings import NEWEST_SEARCH
 
 BASELINES = ("random", "heuristic")
 NEWEST_NETS = 3  # nets that play besides the champion
@@ -29,6 +32,7 @@ class TournamentArguments:
     seed: int
     baselines: bool  # whether random and heuristic play too
     nets: tuple[str, ...] = ()  # files of nets that play too
+    needs_format_1: bool = False  # the matches go to a node that may return to release 0.3.0
 
 
 def run_tournament_command(arguments: TournamentArguments, out: Path, report: Callable[[str], None]) -> None:
@@ -38,7 +42,12 @@ def run_tournament_command(arguments: TournamentArguments, out: Path, report: Ca
     entrants: dict[str, Agent] = {}
     typed: dict[str, str] = {}
     for name in [*names, *(BASELINES if arguments.baselines else ())]:
-        agent = load_agent(name, key)
+        agent = load_agent(name, key, search=1 if arguments.needs_format_1 else NEWEST_SEARCH)
+        if arguments.needs_format_1 and not fits_v1_format([agent.identity]):
+            raise PreconditionError(
+                f"the node's previous release could not read the matches of {name}; remove the search options, "
+                "use --out instead of --data-dir, or run `ringrift-p2p upgrade finalize`"
+            )
         if agent.identity.id not in entrants:
             entrants[agent.identity.id], typed[agent.identity.id] = agent, name
         elif name in names:

@@ -101,6 +101,12 @@ def expert_net_path(key: ConfigKey, name: str = EXPERT) -> Path:
     return next((path for path in replaced if path.exists()), NETS_FOLDER / f"{key}.pth")
 
 
+def net_file_path(typed: Path, key: ConfigKey) -> Path:
+    """The file that a user means: an existing one, or else that of one of the EXPERTS."""
+    name = normalize_keyword(str(typed))
+    return expert_net_path(key, name) if name in EXPERTS and not typed.is_file() else typed
+
+
 def parse_player(text: str) -> PlayerSpec:
     """Split a player's text into its parts; InvalidArgumentError if the effort or an option is invalid."""
     player, options = _split_options(text)

@@ -7,6 +7,7 @@ import pytest
 from pydantic import BaseModel, Field, ValidationError
 
 from tests.contract.differences import Accepted, find_problems
+from tests.contract.format_marks import find_unreadable
 from tests.contract.observation import compare, field_types
 from tests.contract.released_clients import simplify, validate
 
@@ -71,3 +72,10 @@ def test_an_exception_may_become_a_subclass_of_the_recorded_one():
     assert list(compare(recorded, subclass)) == []
     assert list(compare(recorded, other)) == [("raises", "RulesError", "StorageError")]
     assert list(compare(recorded, {"raises": None})) == [("raises", "RulesError", None)]
+
+
+def test_the_scan_finds_formats_that_are_too_new(tmp_path):
+    (tmp_path / "match.json").write_text('{"form": "ringrift.match/2"}')
+    (tmp_path / "job.json").write_text('{"version": 2}')
+    assert find_unreadable(tmp_path, "0.4.0") == ["job.json: job.json/2"]
+    assert find_unreadable(tmp_path, "0.3.0") == ["job.json: job.json/2", "match.json: match/2"]

@@ -17,7 +17,7 @@ from tests.contract.runner import Part, run_parts
 from tests.contract.scenario import FRESH_PARTS
 
 RELEASES = recorded_releases()
-SCHEMAS = {"unfinalized": "stored.run", "finalized": "stored.run_finalized"}
+SCHEMAS = {"unfinalized": "stored.run_unfinalized", "finalized": "stored.run_finalized"}
 
 pytestmark = pytest.mark.timeout(900)  # the first test runs the whole scenario
 
@@ -45,7 +45,10 @@ def check(release, part, result):
 @pytest.mark.parametrize("schema", SCHEMAS)
 @pytest.mark.parametrize("release", RELEASES)
 def test_a_node_on_released_data_behaves_as_the_release_did(results, release, schema):
-    check(release, "stored", results[f"{release}-{schema}"])
+    result = results[f"{release}-{schema}"]
+    check(release, "stored", result)
+    unreadable = result["returned"]
+    assert bool(unreadable) == (schema == "finalized"), f"only finalizing may end the way back: {unreadable}"
 
 
 @pytest.mark.parametrize("part", FRESH_PARTS)

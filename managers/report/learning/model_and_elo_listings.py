@@ -6,6 +6,7 @@ from typing import Annotated
 
 from pydantic import ConfigDict, Field
 
+from managers.promotion.net_resolver import net_role
 from managers.promotion.net_version_resolver import NetVersionResolver
 from managers.state.cluster_state import ClusterState
 from managers.state.reason_code_messages import net_status_reason
@@ -143,20 +144,6 @@ def _list_old_scale_rows(state: ClusterState, learner: Learner) -> list[EloRow]:
         )
         for it in learner.ratings
     ]
-
-
-def net_role(learner: Learner, sha256: str) -> str | None:
-    """The role of a net in its configuration; None when it has none."""
-    if sha256 == learner.champion:
-        return "champion"
-    if sha256 in learner.blocked:
-        return "blocked"
-    if sha256 == learner.current:
-        return "current"
-    if sha256 == learner.rollback_target:
-        return "previous"
-    net = learner.nets.get(sha256)
-    return "candidate" if net is not None and net.status in {"candidate", "passed"} else None
 
 
 def _build_model_row(learner: Learner, sha256: str, numbers: NetVersionResolver) -> ModelRow:

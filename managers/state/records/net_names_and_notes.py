@@ -1,21 +1,16 @@
 """The names and notes that users give to nets. A name is unique in the cluster, and its net is never deleted."""
 
-import re
-import unicodedata
 from collections.abc import Iterable, Mapping
-from itertools import chain, count
 from typing import Annotated
 
 from pydantic import Field
 
 from managers.state.command_refusal_codes import CommandRefused, RefusalCode
 from managers.state.records.learners import Learner, NetRecord, require_net, with_net
-from ringrift_core.errors import InvalidArgumentError
 
 NAME_CHARS_MAX = 60
 NOTE_CHARS_MAX = 1000
 LABELLED_MAX = 200  # nets of one game with a name or a note
-RESERVED_NAME = re.compile(r"[0-9a-f]{8,}|v?\d+|champion|current|expert|heuristic|greedy|random", re.IGNORECASE)
 
 NetName = Annotated[str, Field(max_length=NAME_CHARS_MAX)]
 NetNote = Annotated[str, Field(max_length=NOTE_CHARS_MAX)]
@@ -41,26 +36,3 @@ def has_label_capacity(learner: Learner) -> bool:
 def find_named_net(learners: Iterable[Learner], name: str) -> NetRecord | None:
     """The net with exactly this name."""
     return next((net for learner in learners for net in learner.nets.values() if net.name == name), None)
-
-
-def normalize_name(text: str) -> str:
-    """A typed name as it is stored; InvalidArgumentError if invalid. Not for reducers: Unicode versions differ."""
-    name = " ".join(unicodedata.normalize("NFC", text).split())
-    if len(name) > NAME_CHARS_MAX:
-        raise InvalidArgumentError(f"a name can have at most {NAME_CHARS_MAX} characters; use a note for more")
-    if any(unicodedata.category(character) in {"Cc", "Cs"} for character in name):
-        raise InvalidArgumentError("a name cannot contain control characters")
-    if RESERVED_NAME.fullmatch(name):
-        raise InvalidArgumentError(
-            f"{name!r} could be mistaken for a version, a digest or a built-in player; use another name"
-        )
-    return name
-
-
-def choose_free_name(learners: Mapping[str, Learner], suggestion: str) -> str:
-    """An unused, valid name that resembles the suggestion, such as `candidate-2`."""
-    printable = "".join(filter(str.isprintable, unicodedata.normalize("NFC", suggestion)))
-    stem = " ".join(printable[: NAME_CHARS_MAX - 10].split()) or "upload"
-    stem = f"net-{stem}" if RESERVED_NAME.fullmatch(stem) else stem
-    taken = {net.name for learner in learners.values() for net in learner.nets.values()}
-    return next(name for name in chain([stem], (f"{stem}-{number}" for number in count(2))) if name not in taken)

@@ -11,9 +11,10 @@ from managers.experiments import request_and_report_models as schemas
 from managers.experiments.cost_and_size_planner import plan_experiment
 from managers.experiments.request_to_arms import TESTABLE
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import AdoptVariant, CommandPayload, EndExperiment, StartExperiment
+from managers.state.commands import AddNet, AdoptVariant, CommandPayload, EndExperiment, StartExperiment
 from managers.state.records.cluster_settings_revisions import SettingsChangeSource
 from managers.state.records.experiments import Experiment, ExperimentStatus
+from managers.state.records.tasks import TrialDesign
 from managers.state.schema import require_schema
 from p2p.api.admin.cluster_settings import SettingsApi
 from p2p.api.node_facade import NodeFacade
@@ -23,7 +24,9 @@ from p2p.transport.server.error_responses import RequestError, parse_request_bod
 from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.config.cluster_settings_patch import SettingsPatch
 from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
+from ringrift_core.game.config_key import ConfigKey
 
 
 class ExperimentsApi:
@@ -48,7 +51,9 @@ class ExperimentsApi:
     async def _list_experiments(self, _request: web.Request) -> web.Response:
         state = self._node.state
         newest_first = list(reversed(state.experiments.values()))
-        reports = await asyncio.to_thread(_build_reports, state, newest_first) if newest_first else ()
+        reports = (
+            await asyncio.to_thread(_build_reports, state, self._node.settings, newest_first) if newest_first else ()
+        )
         return json_response(schemas.ExperimentList(experiments=reports, testable=TESTABLE))
 
     async def _show_experiment(self, request: web.Request) -> web.Response:
@@ -65,9 +70,16 @@ class ExperimentsApi:
             # The first report is slow. If the client gives up meanwhile, nothing has started.
             report = await self._build_report(Experiment(id=0, plan=plan, created_at=node.clock()))
             if not body.dry_run:
+                await self._add_bundled_parent(body.parent, plan.design)
                 await self._commit_or_refuse(StartExperiment(plan=plan))
                 report = await self._build_report(node.state.experiments[max(node.state.experiments)])
         return json_response(report)
+
+    async def _add_bundled_parent(self, parent: str | None, design: TrialDesign) -> None:
+        """Trials fetch their parent by its digest, so it must be one of the cluster's nets."""
+        if parent and design.runs[0].parent not in {None, *self._node.state.learner(design.game).nets}:
+            net = await self._node.intake.register(parent, ConfigKey.parse(design.game))
+            await self._commit_or_refuse(AddNet(game=design.game, **net.model_dump(exclude={"rules_digest"})))
 
     async def _cancel(self, request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)
@@ -101,7 +113,7 @@ class ExperimentsApi:
         return experiment
 
     async def _build_report(self, experiment: Experiment) -> schemas.ExperimentReport:
-        return (await asyncio.to_thread(_build_reports, self._node.state, [experiment]))[0]
+        return (await asyncio.to_thread(_build_reports, self._node.state, self._node.settings, [experiment]))[0]
 
     async def _commit_or_refuse(self, command: CommandPayload) -> None:
         result = await self._node.local.write(command)
@@ -109,10 +121,12 @@ class ExperimentsApi:
             raise RequestError(result.reason, 409)
 
 
-def _build_reports(state: ClusterState, experiments: Iterable[Experiment]) -> tuple[schemas.ExperimentReport, ...]:
+def _build_reports(
+    state: ClusterState, settings: Settings, experiments: Iterable[Experiment]
+) -> tuple[schemas.ExperimentReport, ...]:
     from managers.experiments.report_builder import build_report  # noqa: PLC0415 - statistics take a second to import
 
-    return tuple(build_report(state, experiment) for experiment in experiments)
+    return tuple(build_report(state, experiment, settings) for experiment in experiments)
 
 
 def _choose_variant_to_adopt(report: schemas.ExperimentReport, request: schemas.AdoptRequest) -> schemas.VariantReport:
@@ -129,4 +143,6 @@ def _choose_variant_to_adopt(report: schemas.ExperimentReport, request: schemas.
     variant = report.variants[number - 1]
     if variant.verdict != "better" and not request.force:
         raise RequestError(f"{variant.label} was not shown to be better; use --force to adopt it anyway", 409)
+    if variant.outdated and not request.force:
+        raise RequestError(f"{variant.text} Repeat the experiment, or use --force to adopt it anyway.", 409)
     return variant

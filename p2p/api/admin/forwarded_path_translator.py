@@ -73,12 +73,12 @@ class NetPathTranslator:
             return content
         path, sha256 = await find_net_file(self._node, body.model_path, body.config_key)
         self._node.promotion.log.remember_path(ticket_number(sha256), body.model_path)
-        return patch_json(content, {"model_path": self._share_as_digest_path(path, sha256)})
+        return patch_json(content, {"model_path": await self._share_as_digest_path(path, sha256)})
 
     async def _rewrite_add_net_body(self, content: bytes) -> bytes:
         body = parse_json_body(content, AddNetRequest, lenient=True)
         path, sha256 = await find_net_file(self._node, body.model_path, ConfigKey.parse_typed(body.game))
-        return patch_json(content, {"model_path": self._share_as_digest_path(path, sha256)})
+        return patch_json(content, {"model_path": await self._share_as_digest_path(path, sha256)})
 
     async def _rewrite_distribute_body(self, content: bytes) -> bytes:
         body = parse_json_body(content, DistributeRequest, lenient=True)
@@ -88,10 +88,11 @@ class NetPathTranslator:
         if body.force:
             self._node.promotion.log.remember_path(ticket_number(sha256), body.model_path)
         game = {"board_type": key.board_type, "num_players": key.players}
-        return patch_json(content, {"model_path": self._share_as_digest_path(path, sha256), **game})
+        return patch_json(content, {"model_path": await self._share_as_digest_path(path, sha256), **game})
 
-    def _share_as_digest_path(self, path: Path, sha256: str) -> str:
+    async def _share_as_digest_path(self, path: Path, sha256: str) -> str:
         """A path that names a net by its digest; it also lets other nodes fetch the file from now on."""
+        await asyncio.to_thread(self._node.intake.require_readable_by_members, path)  # fetching registers it there
         self._catalogue.add_unlisted_file(sha256, path)
         return model_path_for_digest(sha256)
 

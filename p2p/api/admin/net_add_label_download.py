@@ -7,15 +7,14 @@ from functools import partial
 from aiohttp import web
 
 from managers.promotion.net_importer import VERSION
+from managers.promotion.net_resolver import choose_free_name, normalize_name
 from managers.promotion.results_and_gauntlet_plans import manual_gauntlet_options
 from managers.report.learning.model_and_elo_listings import ModelRow
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import AddNet, CommandPayload, LabelNet, QueueGauntlet
 from managers.state.records.net_names_and_notes import (
-    choose_free_name,
     find_named_net,
     has_label_capacity,
-    normalize_name,
 )
 from managers.state.records.tasks import is_dry_run_gauntlet
 from managers.state.reducers.apply_command import derive_seed
@@ -24,7 +23,7 @@ from p2p.api.admin.chunked_net_uploads import POLL_S, PolledOperations
 from p2p.api.admin.promote_and_rollback import find_net_file
 from p2p.api.leader_forwarder import FORWARDED_BY, SUSPECT_LEADER_S
 from p2p.api.node_facade import NodeFacade
-from p2p.api.public.net_list_and_lineage import find_model_by_prefix, list_models
+from p2p.api.public.net_list_and_lineage import find_model
 from p2p.api.schemas.net_upload_and_label import AddNetRequest, DryRunGauntletRequest, LabelRequest, NetTransferStatus
 from p2p.api.schemas.responses import QueuedJobResponse
 from p2p.exchange.file_exchange_context import FileExchangeContext
@@ -66,7 +65,7 @@ class NetsApi:
         if label.name is None and body.default_name is not None:
             label = label.model_copy(update={"name": self._choose_name(label, body.default_name)})
         await self._write_label(label)
-        return json_response(NetTransferStatus(done=True, model=await self._find_net(sha256)))
+        return json_response(NetTransferStatus(done=True, model=await find_model(self._node, sha256)))
 
     async def _validate_and_register(self, model_path: str, key: ConfigKey) -> None:
         try:
@@ -76,7 +75,6 @@ class NetsApi:
         except StorageError as error:
             raise RequestError(str(error)) from error
         if net.sha256 not in self._node.state.learner(str(key)).nets:
-            await self._node.intake.require_readable_by_members(net, self._node.state)
             await self._commit_or_refuse(AddNet(game=str(key), **net.model_dump(exclude={"rules_digest"})))
 
     def _choose_name(self, label: LabelNet, suggestion: str) -> str | None:
@@ -89,9 +87,10 @@ class NetsApi:
         return choose_free_name(state.learners, suggestion)
 
     async def _set_label(self, request: web.Request) -> web.Response:
-        body, net = await parse_request_body(request, LabelRequest), await self._find_net(request.match_info["sha256"])
+        body = await parse_request_body(request, LabelRequest)
+        net = await find_model(self._node, request.match_info["sha256"])
         await self._write_label(self._build_label_command(net.game, net.sha256, body))
-        return json_response(await self._find_net(net.sha256))
+        return json_response(await find_model(self._node, net.sha256))
 
     def _build_label_command(self, game: str, sha256: str, body: LabelRequest) -> LabelNet:
         """Checks the name early, so that a net is not added when its name is then refused."""
@@ -108,7 +107,7 @@ class NetsApi:
 
     async def _queue_dry_run_gauntlet(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, DryRunGauntletRequest)
-        net = await self._find_net(request.match_info["sha256"])
+        net = await find_model(self._node, request.match_info["sha256"])
         state, settings = self._node.state, self._node.settings
         require_schema(state.schema_version, 2, "a dry run on the cluster")
         if state.halt is not None:
@@ -122,10 +121,6 @@ class NetsApi:
         assert result.job is not None, "an accepted QueueGauntlet queues a job"
         return json_response(QueuedJobResponse(job=result.job), 202)
 
-    async def _find_net(self, prefix: str) -> ModelRow:
-        """Bypasses the cache of `GET /models`, because the net may just have been added or changed."""
-        return find_model_by_prefix(await asyncio.to_thread(list_models, self._node), prefix.lower())
-
     async def _commit_or_refuse(self, command: CommandPayload) -> CommandResult:
         result = await self._node.local.write(command)
         if not result.accepted:
@@ -133,12 +128,12 @@ class NetsApi:
         return result
 
     async def _prefetch_net(self, request: web.Request) -> web.Response:
-        net = await self._find_net(request.match_info["sha256"])
+        net = await find_model(self._node, request.match_info["sha256"])
         done = await self._fetch_and_await_file(net, POLL_S)
         return json_response(NetTransferStatus(done=done, model=net if done else None))
 
     async def _serve_net_file(self, request: web.Request) -> web.StreamResponse:
-        net = await self._find_net(request.match_info["sha256"])
+        net = await find_model(self._node, request.match_info["sha256"])
         if not await self._fetch_and_await_file(net, DOWNLOAD_WAIT_S):
             raise RequestError("this node is still fetching the net from another node; try again", 503)
         headers = {"Content-Disposition": f'attachment; filename="{net.filename}"'}

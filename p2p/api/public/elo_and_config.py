@@ -21,8 +21,6 @@ from ringrift_core.game.config_key import ConfigKey
 
 CACHE_TTL_S = 1.0  # how long a list of nets or ratings is cached
 THREAD_S = 30.0  # for a thread to be free and the disk to respond
-DIGITS_MIN = 8  # of a digest
-HEX_DIGITS = frozenset("0123456789abcdef")
 
 T = TypeVar("T")
 
@@ -50,17 +48,17 @@ class ResultCache:
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
         self._monotonic = monotonic
-        self._entries: dict[str, tuple[float, object]] = {}
+        self._entries: dict[str, tuple[float, object, object]] = {}
         self._locks: dict[str, asyncio.Lock] = {}
 
-    async def get_or_compute(self, name: str, make: Callable[[], T]) -> T:
-        """The cached result, or a new one made in a thread. Nothing is evicted, so there must be few names."""
+    async def get_or_compute(self, name: str, make: Callable[[], T], version: object = None) -> T:
+        """The cached result of this `version`, or a new one made in a thread. No name is evicted, so use few."""
         async with self._locks.setdefault(name, asyncio.Lock()):
-            at, found = self._entries.get(name, (-CACHE_TTL_S, None))
-            if self._monotonic() - at >= CACHE_TTL_S:
-                found = await run_in_thread(make)
-                self._entries[name] = (self._monotonic(), found)
-            return found  # type: ignore[return-value]
+            at, cached_version, result = self._entries.get(name, (-CACHE_TTL_S, None, None))
+            if self._monotonic() - at >= CACHE_TTL_S or cached_version != version:
+                result = await run_in_thread(make)
+                self._entries[name] = (self._monotonic(), version, result)
+            return result  # type: ignore[return-value]
 
 
 async def build_response_in_thread(make: Callable[[], BaseModel]) -> web.Response:
@@ -87,10 +85,3 @@ def parse_choice_param(request: web.Request, name: str, choices: tuple[str, ...]
     if (choice := match_choice(text, choices)) is None:
         raise RequestError(f"query parameter {name} is {text[:40]!r}; use one of {', '.join(choices)}")
     return choice
-
-
-def parse_digest_prefix(text: str) -> str:
-    """The first digits of a digest; RequestError if the text is not a digest prefix."""
-    if not (DIGITS_MIN <= len(text) <= 64 and HEX_DIGITS.issuperset(text.lower())):
-        raise RequestError(f"{text[:80]!r} is not a digest; use at least {DIGITS_MIN} of its 64 hex digits")
-    return text.lower()

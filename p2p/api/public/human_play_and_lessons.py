@@ -11,12 +11,13 @@ from functools import partial
 import orjson
 from aiohttp import web
 
+from managers.promotion.net_resolver import bundled_net_name, list_known_nets
 from managers.report.learning.model_and_elo_listings import ModelRow, list_model_rows
 from managers.serving.champion_ratings import build_player_rating
 from managers.serving.play_subprocess_client import PlayProcessClient
 from p2p.api.node_facade import NodeFacade
 from p2p.api.public.elo_and_config import parse_game_param, run_in_thread
-from p2p.api.public.net_list_and_lineage import find_model_by_prefix
+from p2p.api.public.net_list_and_lineage import resolve_model
 from p2p.api.public.recorded_and_live_games import GameLookupApi, json_or_raise, parse_from_ply_param
 from p2p.api.schemas.requests import (
     EmptyBody,
@@ -34,7 +35,7 @@ from ringrift_core.play.http_api_models import LessonRow, LessonsResponse, Oppon
 from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS
 from ringrift_core.players.difficulty_levels import CHAMPION, LEVEL_PREFIX, LEVELS, DifficultyLevel, find_level
 from ringrift_core.players.ladder import EXPERT_ELOS, RATED_PLAYERS
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERTS, NET_SIMS
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
 
 COURSE = LessonsResponse(
@@ -154,13 +155,13 @@ class HumanPlayApi:
             name = _level_display_name(find_level(key, seat.who.removeprefix(LEVEL_PREFIX)))
             return {"who": seat.who, "row": SeatInfo(name=name).model_dump()}
         sims = NET_SIMS if seat.sims is None and seat.seconds is None else seat.sims
-        if seat.who in EXPERTS:
-            info = SeatInfo(name=seat.who, sims=sims, seconds=seat.seconds, search=NEWEST_SEARCH)
-            return {"who": seat.who, "row": info.model_dump()}
-        sha256 = self._node.state.learner(str(key)).champion if seat.who == CHAMPION else seat.who
-        if sha256 is None:
+        learner = self._node.state.learner(str(key))
+        if bundled := bundled_net_name(list_known_nets(learner), seat.who):
+            info = SeatInfo(name=bundled, sims=sims, seconds=seat.seconds, search=NEWEST_SEARCH)
+            return {"who": bundled, "row": info.model_dump()}
+        if seat.who == CHAMPION and learner.champion is None:
             raise RequestError(f"{key} has no champion yet; play against {EXPERT} for now", 409)
-        net = find_model_by_prefix(await self._list_nets(key), sha256)
+        net = resolve_model(await self._list_nets(key), seat.who)
         path = self._node.folder.net(net.sha256)
         if not await asyncio.to_thread(path.exists):
             try:

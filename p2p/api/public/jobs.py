@@ -22,10 +22,10 @@ from p2p.api.peer_query_forwarder import PeerQueryForwarder
 from p2p.api.public.elo_and_config import (
     build_response_in_thread,
     parse_choice_param,
-    parse_digest_prefix,
     parse_game_param,
     run_in_thread,
 )
+from p2p.api.public.net_list_and_lineage import parse_model_param
 from p2p.api.schemas.requests import NO_REASON, CancelJobRequest
 from p2p.api.schemas.responses import JobResponse, JobsResponse, LossCurvePoint, LossCurveResponse
 from p2p.transport.server.error_responses import RequestError, parse_request_body
@@ -42,8 +42,9 @@ def job_handlers(source: NodeFacade, peers: PeerQueryForwarder) -> Handlers:
     """The handlers, by route."""
 
     async def jobs(request: web.Request) -> web.Response:
+        wanted = await _parse_job_filter(source, request)
         state, work, limit = source.state, source.job_activity, parse_limit_param(request)
-        eta, wanted = build_eta_estimator(state, source.settings, source.clock(), work), _parse_job_filter(request)
+        eta = build_eta_estimator(state, source.settings, source.clock(), work)
 
         def make() -> JobsResponse:
             found, total = job_details.list_job_rows(eta, work, wanted, limit)
@@ -87,10 +88,10 @@ def job_handlers(source: NodeFacade, peers: PeerQueryForwarder) -> Handlers:
     }
 
 
-def _parse_job_filter(request: web.Request) -> job_details.JobFilter:
+async def _parse_job_filter(source: NodeFacade, request: web.Request) -> job_details.JobFilter:
     status, kind = parse_choice_param(request, "status", STATUSES), parse_choice_param(request, "kind", KINDS)
-    net, game, node = get_query_param(request, "model"), parse_game_param(request), get_query_param(request, "node")
-    return job_details.JobFilter(status, game, kind, node, None if net is None else parse_digest_prefix(net))
+    net = await parse_model_param(source, request)
+    return job_details.JobFilter(status, parse_game_param(request), kind, get_query_param(request, "node"), net)
 
 
 def require_job(source: NodeFacade, request: web.Request) -> Job:

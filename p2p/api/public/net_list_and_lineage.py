@@ -3,7 +3,7 @@
 What the replicated state has forgotten may be in files of some node: of this one, else of one that holds them.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Protocol
@@ -11,6 +11,7 @@ from typing import Protocol
 from aiohttp import web
 
 from managers.files.file_ref import FileKind, FileRef
+from managers.promotion.net_resolver import DIGEST_PREFIX, AmbiguousNetError, UnknownNetError, resolve_net
 from managers.report.learning import gate_results_and_lineage as provenance
 from managers.report.learning.model_and_elo_listings import ModelRow, list_model_rows
 from managers.runtime.live_settings import list_cluster_games
@@ -21,13 +22,12 @@ from p2p.api.peer_query_forwarder import PeerQueryForwarder
 from p2p.api.public.elo_and_config import (
     ResultCache,
     build_response_in_thread,
-    parse_digest_prefix,
     parse_game_param,
     run_in_thread,
 )
 from p2p.api.schemas.responses import GauntletReportResponse, LineageResponse, ModelsResponse
 from p2p.transport.server.error_responses import RequestError
-from p2p.transport.server.json_io import Handlers, json_response
+from p2p.transport.server.json_io import Handlers, get_query_param, json_response
 from ringrift_core.errors import StorageError
 
 HOLDERS_MAX = 3  # nodes that are queried for the same thing
@@ -56,21 +56,27 @@ def model_handlers(
         return await build_response_in_thread(lambda: ModelsResponse(models=tuple(rows)))
 
     async def model(request: web.Request) -> web.Response:
-        return json_response(await find_model(request))
+        return json_response(await requested_model(request))
 
     async def gate(request: web.Request) -> web.Response:
-        found = await history.fetch_gate_report(await find_model(request), may_query=SENDER not in request)
+        found = await history.fetch_gate_report(await requested_model(request), may_query=SENDER not in request)
         return json_response(GauntletReportResponse(**dict(found)))
 
     async def parents(request: web.Request) -> web.Response:
-        found = await history.fetch_lineage(await find_model(request), may_query=SENDER not in request)
+        found = await history.fetch_lineage(await requested_model(request), may_query=SENDER not in request)
         return json_response(LineageResponse(nets=found))
 
-    async def find_model(request: web.Request) -> ModelRow:
-        return find_model_by_prefix(await all_models(), request.match_info["sha256"].lower())
+    async def requested_model(request: web.Request) -> ModelRow:
+        typed = request.match_info["sha256"]
+        if DIGEST_PREFIX.fullmatch(typed):
+            return resolve_model(await all_models(), typed)
+        return await find_model(source, typed)
 
     async def all_models() -> tuple[ModelRow, ...]:
-        return await cache.get_or_compute("models", partial(list_models, source))
+        # Clients resolve names in this list, so a new name or champion must be in it at once.
+        learners = source.state.learners.values()
+        names = tuple((learner.champion, *(net.name for net in learner.nets.values())) for learner in learners)
+        return await cache.get_or_compute("models", partial(list_models, source), version=names)
 
     return {
         "GET /models": models,
@@ -141,12 +147,28 @@ def explain_missing_gauntlet(row: ModelRow) -> str:
     return f"none of its gauntlets has ended with a verdict{f': {row.reason}' if row.reason else ''}"
 
 
-def find_model_by_prefix(rows: Sequence[ModelRow], prefix: str) -> ModelRow:
-    """The net whose digest begins with `prefix`; RequestError if there is none, or several."""
-    prefix = parse_digest_prefix(prefix)
-    found = [row for row in rows if row.sha256.startswith(prefix)]
-    if not found:
-        raise RequestError(f"no net has a digest that begins with {prefix}", 404)
-    if len({row.sha256 for row in found}) > 1:
-        raise RequestError(f"several nets have a digest that begins with {prefix}; give more digits", 409)
-    return found[0]
+def resolve_model(rows: Sequence[ModelRow], typed: str, preferred_games: Collection[str] = ()) -> ModelRow:
+    """As `resolve_net`, with HTTP errors: 409 if ambiguous, 404 for an unknown digest, and 400 for other text."""
+    try:
+        return resolve_net(rows, typed, preferred_games)
+    except AmbiguousNetError as error:
+        raise RequestError(str(error), 409) from None
+    except UnknownNetError as error:
+        raise RequestError(str(error), 404 if DIGEST_PREFIX.fullmatch(typed) else 400) from None
+
+
+async def find_model(node: NodeFacade, typed: str, game: str | None = None) -> ModelRow:
+    """The net that a text means. Bypasses the cache of `GET /models`: names and roles may just have changed."""
+    rows = [row for row in await run_in_thread(partial(list_models, node)) if game in {None, row.game}]
+    return await run_in_thread(partial(resolve_model, rows, typed, list_cluster_games(node.state, node.settings)))
+
+
+async def find_digest_prefix(node: NodeFacade, typed: str, game: str | None = None) -> str:
+    """The digest of a net. Digits are taken as they are, because games and jobs outlive the records of their nets."""
+    return typed.lower() if DIGEST_PREFIX.fullmatch(typed) else (await find_model(node, typed, game)).sha256
+
+
+async def parse_model_param(node: NodeFacade, request: web.Request) -> str | None:
+    """The digest, or its start, of the net in the query parameter `model`."""
+    typed = get_query_param(request, "model")
+    return None if typed is None else await find_digest_prefix(node, typed, parse_game_param(request))

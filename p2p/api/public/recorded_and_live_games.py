@@ -22,7 +22,8 @@ from managers.serving.play_subprocess_client import PlayProcessClient, WorkerHtt
 from managers.state.records.tasks import GauntletTask
 from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
-from p2p.api.public.elo_and_config import parse_choice_param, parse_digest_prefix, parse_game_param
+from p2p.api.public.elo_and_config import parse_choice_param, parse_game_param
+from p2p.api.public.net_list_and_lineage import find_digest_prefix, parse_model_param
 from p2p.api.single_flight_cache import SingleFlightCache
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.client.signed_calls import CallError
@@ -72,7 +73,9 @@ class GameLookupApi:
         }
 
     async def _list_recorded_games(self, request: web.Request) -> web.Response:
-        query = parse_games_query(request)
+        query = parse_games_query(request, await parse_model_param(self._node, request))
+        if query.model is not None:  # other nodes may number their nets differently, or accept only digests
+            request = request.clone(rel_url=request.rel_url.update_query(model=query.model))
         own = json_or_raise(await self._play.request("games", **query._asdict()))
         if SENDER in request:
             return json_io.raw_json_response(own)
@@ -115,7 +118,8 @@ class GameLookupApi:
         return await self._unwrap_or_query_holders(response, f"/games/{game_id}?from={first}", (), own_only=own_only)
 
     async def _get_decisive_positions(self, request: web.Request) -> web.Response:
-        new, old = (parse_digest_prefix(request.match_info[name]) for name in ("sha256", "other"))
+        new = await find_digest_prefix(self._node, request.match_info["sha256"])
+        old = await find_digest_prefix(self._node, request.match_info["other"])
         response = await self._play.request("against", new=new, old=old)
         gauntlet_nodes = self._find_gauntlet_nodes(new)
         path = f"/models/{new}/against/{old}"
@@ -169,9 +173,9 @@ class GameLookupApi:
                 yield job.node
 
 
-def parse_games_query(request: web.Request) -> GamesQuery:
+def parse_games_query(request: web.Request, model: str | None) -> GamesQuery:
     """The filters and page of a request; RequestError if a parameter is not valid."""
-    cursor, model = json_io.get_query_param(request, "cursor"), json_io.get_query_param(request, "model")
+    cursor = json_io.get_query_param(request, "cursor")
     try:
         after = None if cursor is None else parse_cursor(cursor)
     except ValueError:
@@ -182,7 +186,7 @@ def parse_games_query(request: web.Request) -> GamesQuery:
     return GamesQuery(
         game=parse_game_param(request),
         kind=cast("GameKind | None", parse_choice_param(request, "kind", KINDS)),
-        model=None if model is None else parse_digest_prefix(model),
+        model=model,
         after=after,
         limit=json_io.parse_limit_param(request),
         result=cast("ResultFilter | None", result),

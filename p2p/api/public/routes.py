@@ -52,7 +52,7 @@ JOB_PARAMS = (
     QueryParam("node", "only jobs that are assigned to this node, or were last assigned to it"),
     QueryParam(
         "model",
-        "only jobs that trained or tested this net, or started playing with it (8 or more digits of its digest)",
+        "only jobs that trained or tested this net, or started playing with it (its digest, name, version or role)",
     ),
     LIMIT,
 )
@@ -68,7 +68,7 @@ LOG_PARAMS = (
 GAMES = (
     QueryParam("game", "a configuration"),
     QueryParam("kind", "selfplay, gauntlet or person"),
-    QueryParam("model", "8 or more digits of a net's digest: only games in which it played"),
+    QueryParam("model", "a net's digest, name, version or role: only games in which it played"),
     QueryParam("result", "won or lost (by `model`), or what decided the game: ring, territory or other"),
     QueryParam("plies_min", "only games with at least this many plies", number=True),
     QueryParam("plies_max", "only games with at most this many plies", number=True),
@@ -166,7 +166,7 @@ PUBLIC_ROUTES = (
     ),
     get("/jobs/{id}/curve", "losses and speed of a training run, at most 500 points", responses.LossCurveResponse),
     get("/models", "nets of all configurations", responses.ModelsResponse, queries=GAME),
-    get("/models/{sha256}", "one net, by 8 or more digits of its digest", ModelRow),
+    get("/models/{sha256}", "one net, by its digest, name, version or role", ModelRow),
     get(
         "/models/{sha256}/gate",
         "the latest gauntlet of a net; 404 with the reason if it has no result",

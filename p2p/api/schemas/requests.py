@@ -94,7 +94,7 @@ class RollbackBaselineRequest(StateRecord):
 class SeatPlayerSpec(StateRecord):
     """Who plays for a seat."""
 
-    who: Annotated[str, Field(min_length=1, max_length=64)]  # person, champion, expert, a digest or a built-in player
+    who: Annotated[str, Field(min_length=1, max_length=64)]  # person, a net or a built-in player
     sims: Annotated[int, Field(ge=0, le=SIMS_MAX)] | None = None
     seconds: Annotated[float, Field(gt=0, le=SECONDS_MAX)] | None = None  # of search per decision, in place of `sims`
 

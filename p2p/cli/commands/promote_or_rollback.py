@@ -25,7 +25,7 @@ SyncOption = Annotated[
 ToVersionOption = Annotated[
     str | None,
     typer.Option(
-        metavar="VERSION", help="Version or digest that --rollback returns to (default: the previous champion)."
+        metavar="VERSION", help="Version, name or digest that --rollback returns to (default: the previous champion)."
     ),
 ]
 ConfigOption = Annotated[
@@ -46,7 +46,7 @@ def promote(
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
     gauntlet: Annotated[bool, typer.Option("--gauntlet", help="Test --model in a gauntlet (the default).")] = False,
-    model: Annotated[Path | None, typer.Option(help="The net to promote: a .pth file, expert or expert-vN.")] = None,
+    model: Annotated[Path | None, typer.Option(help="A .pth file, expert, or one of the cluster's nets.")] = None,
     candidate: Annotated[Path | None, typer.Option(help="The same as --gauntlet --model.")] = None,
     games: GamesOption = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Play the gauntlet without promoting the net.")] = False,
@@ -71,10 +71,14 @@ def promote(
         raise typer.BadParameter("--to-version needs --rollback")
     if url is not None and data_dir is not None:
         raise typer.BadParameter("--url is for a remote node and cannot be combined with --data-dir")
+    from managers.promotion.net_importer import require_readable_net
     from managers.promotion.request_tickets import PromotionRequest
     from p2p.api.schemas.requests import RollbackRequest
+    from p2p.cli.choose_and_call_node import NodeTarget
+    from p2p.cli.cluster_lookup import ClusterLookup
+    from p2p.cli.promotion_target import locate_model, resolve_rollback_target
     from p2p.node import promote_command as command
-    from p2p.node.manual_promotion import games_with_champions, resolve_model_argument, run_interruptible
+    from p2p.node.manual_promotion import games_with_champions, run_interruptible
     from ringrift_core.game.config_key import ConfigKey
 
     path, key = model or candidate, ConfigKey.parse(resolve_game(game, board_type, num_players))
@@ -87,17 +91,17 @@ def promote(
         key = command.choose_rollback_game(with_champions, board_type, num_players, key)
     if http is None:
         compile_kernels()
-        key = key if named or path is None else command.read_net_config_key(path, key)
-    elif path is not None:
-        path, key = command.ensure_net_on_remote_node(http, path, key, any_game=not named)
+    cluster = ClusterLookup(NodeTarget(http, settings.node.data_dir), settings)
     with _resume_hint_on_interrupt():
         if daemon:
             code = command.run_promotion_daemon(settings, interval, http)
         elif path is None:
-            target = RollbackRequest.from_target(key, to_version, reason)
+            target = RollbackRequest.from_target(key, resolve_rollback_target(cluster, to_version, key), reason)
             code = command.roll_back(settings, target, as_json=as_json, http=http)
         else:
-            model_path = resolve_model_argument(path, key, http)
+            model_path, key = locate_model(cluster, path, (game, board_type, num_players))
+            if http is None and not dry_run and model_path.is_file():
+                require_readable_net(model_path, cluster.schema)
             request = PromotionRequest.from_key(key, model_path, gauntlet_games=games, force=force, reason=reason)
             code = command.promote_net(settings, request, dry=dry_run, sync=sync_to_cluster, as_json=as_json, http=http)
     raise typer.Exit(code)

@@ -1,7 +1,8 @@
 """`ringrift tournament`: plays every pairing of some players, once or as new nets appear, and rates them."""
 
+from dataclasses import replace
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -16,6 +17,9 @@ from p2p.cli.shared_options import (
     resolve_game,
     run_once_or_every,
 )
+
+if TYPE_CHECKING:
+    from ringrift_core.commands.tournament import TournamentArguments
 
 RESULTS = Path("results")
 
@@ -64,6 +68,8 @@ def tournament(
     def play(key: str, results: Path, nets: tuple[str, ...]) -> None:
         if not leaderboard_only:
             arguments = TournamentArguments(key, agents, games, seed, baselines, nets)
+            if data_dir is not None:
+                arguments = _adapt_to_cluster(arguments, data_dir)
             run(arguments, results, lambda line: typer.echo(line, err=True))
         typer.echo(format_standings(key, results, as_json=as_json))
 
@@ -80,3 +86,15 @@ def tournament(
                 play(each, folder.results(each), nets)
 
     run_once_or_every(every, play_round)
+
+
+def _adapt_to_cluster(arguments: "TournamentArguments", data_dir: Path) -> "TournamentArguments":
+    """Find the cluster's nets among the players, and use the search of its gauntlets. Both change between rounds."""
+    from p2p.cli.choose_and_call_node import NodeTarget
+    from p2p.cli.cluster_lookup import ClusterLookup
+    from ringrift_core.commands.play import parse_agent_names
+
+    cluster = ClusterLookup(NodeTarget(data_dir=data_dir))
+    typed = parse_agent_names(arguments.agents) if arguments.agents else ()
+    players = [cluster.localize_player(player, arguments.game) for player in typed]
+    return replace(arguments, agents="", nets=(*players, *arguments.nets), needs_format_1=cluster.schema == 1)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -18,6 +18,9 @@ from p2p.cli.shared_options import (
     resolve_game,
 )
 from ringrift_core.nn.architecture_presets import ARCHS
+
+if TYPE_CHECKING:
+    from p2p.cli.cluster_lookup import ClusterLookup
 
 DataDirOption = Annotated[Path | None, typer.Option(help="Read from the data folder of a node, running or stopped.")]
 SizeOption = Annotated[
@@ -50,7 +53,9 @@ def train(
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
     out: Annotated[Path, typer.Option(help="Run folder; an existing run in it is resumed.")] = Path("runs/1"),
-    parent: Annotated[Path | None, typer.Option(help="Checkpoint to continue training from.")] = None,
+    parent: Annotated[
+        Path | None, typer.Option(help="Net to train from: a file, expert or a net of --data-dir.")
+    ] = None,
     size: SizeOption = None,
     steps: StepsOption = 0,
     batch: Annotated[int, typer.Option(min=2, help="Rows per step, summed over all processes.")] = 256,
@@ -81,7 +86,7 @@ def train(
     options = {
         "game": game,
         "out": out,
-        "parent": parent,
+        "parent": parent and _locate_parent(parent, data_dir, game),
         "size": size,
         "steps": steps,
         "batch": batch,
@@ -95,6 +100,8 @@ def train(
     } | ({} if root_share is None else {"root_share": root_share})
     options |= parse_training_overrides(assignments or [])
     with _open_training_shards(data, data_dir, game, out) as folders:
+        if data_dir is not None and "net_version" not in options:
+            options["net_version"] = _choose_net_version(data_dir, out)
         compile_kernels()
         raise typer.Exit(run(options | {"data": folders}, seed=seed, processes=processes, as_json=as_json))
 
@@ -114,6 +121,7 @@ def curve(
 
     _require_paths_or_data_dir(results, data_dir)
     if data_dir is not None:
+        game = game or _find_trained_game(data_dir, list_match_folders(data_dir))
         results = list_match_folders(data_dir, game and resolve_game(game, None, None))
     typer.echo(run(results or [], svg, game, as_json=as_json))
 
@@ -177,11 +185,49 @@ def _find_shard_folders(paths: list[Path] | None, data_dir: Path | None, game: s
 
 
 def _choose_game(data_dir: Path | None, game: str | None, board_type: str | None, num_players: int | None) -> str:
-    from managers.files.find_shard_and_match_folders import infer_game
+    from managers.files.find_shard_and_match_folders import infer_game, list_shard_folders
 
     if data_dir is not None and (game, board_type, num_players) == (None, None, None):
-        return infer_game(data_dir)
+        return _find_trained_game(data_dir, list_shard_folders(data_dir)) or infer_game(data_dir)
     return resolve_game(game, board_type, num_players)
+
+
+def _find_trained_game(data_dir: Path, folders: list[Path]) -> str | None:
+    """If these folders hold several games, the only one of them that the cluster still trains."""
+    from managers.machine.node_folder import NodeFolder
+
+    stored = {folder.name for folder in folders}
+    if len(stored) < 2 or not NodeFolder(data_dir).node_state.exists():
+        return None
+    trained = stored.intersection(_look_up_cluster(data_dir).games)
+    return trained.pop() if len(trained) == 1 else None
+
+
+def _look_up_cluster(data_dir: Path) -> "ClusterLookup":
+    from p2p.cli.choose_and_call_node import NodeTarget
+    from p2p.cli.cluster_lookup import ClusterLookup
+
+    return ClusterLookup(NodeTarget(data_dir=data_dir))
+
+
+def _locate_parent(parent: Path, data_dir: Path | None, game: str) -> Path:
+    from ringrift_core.game.config_key import ConfigKey
+    from ringrift_core.players.names import net_file_path
+
+    if data_dir is not None:
+        parent = Path(_look_up_cluster(data_dir).localize_player(str(parent), game))
+    return net_file_path(parent, ConfigKey.parse(game))
+
+
+def _choose_net_version(data_dir: Path, run: Path) -> int | None:
+    """Version 1 for a new run if the cluster accepts no other; None leaves the choice to the run."""
+    from managers.promotion.net_importer import NEW_NETS_SCHEMA
+    from ringrift_core.training.run_files.folder_layout_and_lock import RUN_FILE
+
+    if (run / RUN_FILE).exists() or _look_up_cluster(data_dir).schema >= NEW_NETS_SCHEMA:
+        return None
+    typer.echo("note: using training.net_version=1, because the cluster's upgrade is not finalized", err=True)
+    return 1
 
 
 @contextmanager

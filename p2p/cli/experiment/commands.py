@@ -145,7 +145,9 @@ def cancel(
 def adopt(
     number: IdArgument,
     variant: Annotated[int | None, typer.Option(help="Number of the variant (default: the winner).")] = None,
-    force: Annotated[bool, typer.Option("--force", help="Adopt it even if it was not shown to be better.")] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Adopt it even if outdated or not shown to be better.")
+    ] = False,
     url: UrlOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,

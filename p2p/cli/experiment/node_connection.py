@@ -4,6 +4,7 @@ Where no node is running in the data folder, the command runs one that does noth
 """
 
 import asyncio
+import os
 import signal
 from collections.abc import Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor
@@ -16,9 +17,11 @@ from rich.console import Console
 
 from managers.experiments.request_and_report_models import ExperimentReport, ExperimentRequest
 from managers.machine.node_folder import NodeFolder
+from managers.promotion.net_resolver import split_player
 from managers.state.records.experiments import ExperimentStatus
 from p2p.api.schemas.cluster_settings import ConfigChangeResult
 from p2p.cli.choose_and_call_node import NodeTarget, call_node, resolve_node_target
+from p2p.cli.cluster_lookup import ClusterLookup
 from p2p.cli.views.responsive_table import TerminalTable
 from p2p.cli.views.settings import format_settings_change
 from p2p.client.experiments import ExperimentClient
@@ -44,7 +47,12 @@ class ExperimentCliSession:
         changes: dict[str, object] = {"share": 1.0} if self._is_temporary else {}
         changes |= request.model_dump(include={"share"}, exclude_unset=True)
 
+        cluster = ClusterLookup(self._node)
+
         def upload(player: str) -> str:
+            typed_net, _search = split_player(cluster.nets, player)
+            if not os.path.isfile(typed_net) and any(net.name == typed_net for net in cluster.nets):
+                return player
             name = parse_player(player)[0]
             if Path(name).suffix not in NET_SUFFIXES and not (Path(name).parent.parts and Path(name).is_file()):
                 return player
@@ -109,7 +117,7 @@ def _format_result(report: ExperimentReport, *, is_new: bool) -> Iterator[str]:
     yield report.cost
     if report.adopted:
         yield f"Variant {report.adopted} is adopted; `ringrift experiment undo {report.id}` reverts that."
-    elif report.winner and report.kind == "training":
+    elif report.winner and report.kind == "training" and not report.variants[report.winner - 1].outdated:
         yield f"To use its settings, run `ringrift experiment adopt {report.id}`."
 
 

@@ -20,6 +20,7 @@ from p2p.cli.shared_options import GameOption
 
 if TYPE_CHECKING:
     from managers.report.learning.model_and_elo_listings import ModelRow
+    from p2p.cli.cluster_lookup import ClusterLookup
     from p2p.client.nets import NetClient
 
 models = typer.Typer()
@@ -28,7 +29,7 @@ GrowOption = Annotated[
     str | None, typer.Option(metavar="SIZE", help="Grow the net for --game to this size, such as micro, and train it.")
 ]
 NetArgument = Annotated[
-    str, typer.Argument(metavar="NET", help="A name, 8 or more digits of a digest, a version such as v3, or champion.")
+    str, typer.Argument(metavar="NET", help="A name, a digest, a version such as v3, champion, current or expert.")
 ]
 NameOption = Annotated[str | None, typer.Option(help="A unique name. Nets with a name are never deleted.")]
 NoteOption = Annotated[str | None, typer.Option(help="A note of up to 1,000 characters.")]
@@ -54,9 +55,12 @@ def list_models(
 
     node = resolve_node_target(url, data_dir)
     if grow is not None:
-        if game is None:
-            raise typer.BadParameter("--grow requires --game, such as --game hex8_2p")
-        key = ConfigKey.parse(game)
+        from p2p.cli.cluster_lookup import ClusterLookup
+
+        games = (game,) if game else ClusterLookup(node).games
+        if len(games) != 1:
+            raise typer.BadParameter("--grow requires --game, because the cluster trains several games")
+        key = ConfigKey.parse_typed(games[0])
         body = {"board_type": key.board_type, "num_players": key.players, "size": grow}
         content = call_node(node, "/admin/train", "POST", body)
         if as_json:
@@ -82,7 +86,7 @@ def upload(
     as_json: RawJsonOption = False,
 ) -> None:
     """Add a net to the cluster without promoting it; by default it is named after its file."""
-    with _open_net_client(url, data_dir) as client:
+    with _open_net_client(url, data_dir) as (client, _cluster):
         net = client.upload(file, name=name, note=note)
     _print_net_label(net, as_json=as_json)
 
@@ -97,15 +101,16 @@ def download(
 ) -> None:
     """Save a net of the cluster, and print the path of the file."""
     from ringrift_core.registry.model_files import file_sha256
-    from ringrift_core.storage import make_folder
+    from ringrift_core.storage import write_atomic
 
-    with _open_net_client(url, data_dir) as client:
-        model = client.find(net, game)
-        path = out / model.filename if out.is_dir() or not (out.suffix or out.exists()) else out
-        if file_sha256(path) not in {None, model.sha256}:
-            raise typer.BadParameter(f"{path} already exists; delete it, or choose another --out")
-        make_folder(path.parent)
-        client.download(model.sha256, path)
+    with _open_net_client(url, data_dir) as (client, cluster):
+        if bundled := cluster.find_bundled_file(net, game):
+            path = _prepare_download_path(out, f"expert-{bundled.name}", file_sha256(bundled))
+            write_atomic(path, bundled.read_bytes())
+        else:
+            model = client.find(net, game, cluster.games)
+            path = _prepare_download_path(out, model.filename, model.sha256)
+            client.download(model.sha256, path)
     typer.echo(path)
 
 
@@ -120,21 +125,38 @@ def label(
     as_json: RawJsonOption = False,
 ) -> None:
     """Set or show the name and the note of a net; an empty value removes one."""
-    with _open_net_client(url, data_dir) as client:
-        model = client.find(net, game)
-        if name is not None or note is not None:
-            model = client.set_label(model.sha256, name, note)
+    from managers.promotion.net_resolver import bundled_net_name
+
+    with _open_net_client(url, data_dir) as (client, cluster):
+        if name is None and note is None:
+            model = client.find(net, game, cluster.games)
+        elif bundled := bundled_net_name(cluster.nets, net):
+            model = client.add_bundled(bundled, str(cluster.choose_game(game)), name, note)
+        else:
+            model = client.set_label(client.find(net, game, cluster.games).sha256, name, note)
     _print_net_label(model, as_json=as_json)
 
 
+def _prepare_download_path(out: Path, filename: str, sha256: str | None) -> Path:
+    from ringrift_core.registry.model_files import file_sha256
+    from ringrift_core.storage import make_folder
+
+    path = out / filename if out.is_dir() or not (out.suffix or out.exists()) else out
+    if file_sha256(path) not in {None, sha256}:
+        raise typer.BadParameter(f"{path} already exists; delete it, or choose another --out")
+    make_folder(path.parent)
+    return path
+
+
 @contextmanager
-def _open_net_client(url: str | None, data_dir: Path | None) -> Iterator["NetClient"]:
+def _open_net_client(url: str | None, data_dir: Path | None) -> Iterator[tuple["NetClient", "ClusterLookup"]]:
+    from p2p.cli.cluster_lookup import ClusterLookup
     from p2p.client.nets import NetClient
     from ringrift_core.commands.progress_line import progress_display
 
     node = resolve_node_target(url, data_dir)
     with progress_display() as line:
-        yield NetClient(node.http, node.data_dir, line.show)
+        yield NetClient(node.http, node.data_dir, line.show), ClusterLookup(node)
 
 
 def _print_net_label(net: "ModelRow", *, as_json: bool) -> None:

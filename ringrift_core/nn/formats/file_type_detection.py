@@ -5,6 +5,7 @@ import re
 from pathlib import Path
 from typing import Any
 
+from ringrift_core.nn.architecture_presets import ARCHS
 from ringrift_core.nn.formats.checkpoint_metadata import (
     COMMENT_MAX,
     FORMATS,
@@ -20,6 +21,8 @@ LENGTH_BYTES = 8  # a safetensors file starts with the length of its JSON header
 START_BYTES = 4 << 20  # both formats list the names of the weights at their start
 WRAPPER_PREFIXES = ("module", "_orig_mod")  # that DataParallel and torch.compile insert into the names of weights
 WRAPPED_NAME = re.compile(rb"(%s)\.[\w.]{0,200}weight" % "|".join(WRAPPER_PREFIXES).encode())
+# The key `arch` and its value, in JSON or in a pickle, which has a few opcodes between them
+SIZE_FIELD = re.compile(rb"(?s)arch.{1,10}?[\0\"]([0-9]+x[0-9]+|%s)" % "|".join(ARCHS).encode())
 SIGNATURES = {
     rb"version https://git-lfs": "a Git LFS pointer; run `git lfs pull` to get the net",
     rb"(\.\./)*(\.git)?/annex/objects/": "a git-annex pointer; run `git annex get` to get the net",
@@ -81,11 +84,21 @@ def needs_conversion(path: Path) -> bool:
 
 
 def read_net_version(path: Path) -> int:
-    """The net version of a valid checkpoint; StorageError if it cannot be read."""
+    """The net version that a file declares, else 1; StorageError if it cannot be read."""
     start, tail = _read_start_and_tail(path)
     if version := find_format_version(FORMATS, (parse_zip_comment(tail) or {}).get("format")):
         return version
-    return max((version for version, mark in FORMATS.items() if mark.encode() in start), default=max(FORMATS))
+    marks = (*FORMATS.items(), *EXPORT_FORMATS.items())
+    return max((version for version, mark in marks if mark.encode() in start), default=1)
+
+
+def read_net_size(path: Path) -> str | None:
+    """The size that a file declares, such as nano or 2x16; StorageError if it cannot be read."""
+    start, tail = _read_start_and_tail(path)
+    if isinstance(size := (parse_zip_comment(tail) or {}).get("arch"), str):
+        return size
+    match = SIZE_FIELD.search(start)
+    return None if match is None else match[1].decode()
 
 
 def _read_start_and_tail(path: Path) -> tuple[bytes, bytes]:

@@ -11,6 +11,7 @@ from operator import itemgetter
 from pathlib import Path
 
 from tests.contract import released_clients
+from tests.contract.format_marks import find_unreadable
 from tests.contract.releases import RELEASED
 from tests.contract.scenario.history import HEX8
 from tests.contract.scenario.research import CLUSTER, cluster_research
@@ -39,8 +40,35 @@ def run(user, finalize=False):
         user.follow(backups)
 
 
+def run_unfinalized(user):
+    """Returns the files that would keep the node from going back to its release."""
+    run(user)
+    if user.has("0.3.0"):  # the earlier releases have the same state schema
+        write_into_folder(user)
+    return find_unreadable(Path("node"), user.release)
+
+
 def run_finalized(user):
     run(user, finalize=True)
+    return find_unreadable(Path("node"), user.release)
+
+
+def write_into_folder(user):
+    """The commands that add matches and nets to a node's folder."""
+    game = "--game square8_2p --data-dir node"  # it has no other nets, so the tournament has one pairing
+    user.prepare(f"ringrift promote --force --model expert-v1 {game}")
+    user.prepare(f"ringrift tournament --agents champion:2 --games 2 --no-baselines {game}")
+    training = "--parent champion --steps 1 --batch 16 --threads 1 --precision fp32 --max-age-hours 0"
+    user.prepare(f"ringrift train {training} --out run --data-dir node")
+    trained = json.loads(user.prepare("ringrift net show run/candidate.pth --json"))
+    assert trained["net_version"] == (2 if user.has("0.4.0") else 1)
+    user.prepare("ringrift promote --force --model run/candidate.pth --data-dir node")
+    if not user.has("0.4.0"):
+        user.prepare("ringrift net new new.pth --net-version 2")
+        for command in ("promote --force --model new.pth", "tournament --agents heuristic:2:search=2"):
+            refused = user.start(f"ringrift {command} --data-dir node")
+            assert refused.wait() == 2
+            assert "upgrade finalize" in refused.read("stderr")
 
 
 def capture_clients(user):

@@ -291,7 +291,11 @@ def test_what_no_daemon_can_do_is_refused_before_anybody_is_asked(arguments: lis
 
 
 def test_a_net_is_told_to_grow():
-    with RecordedNode({"POST /admin/train": (202, {"job": "training-7"})}) as node:
+    queued = {"POST /admin/train": (202, {"job": "training-7"})}
+    games = [{"game": "square8_2p"}, {"game": "hex8_2p"}]
+    with RecordedNode(queued | {"GET /status": (200, {"games": games[:1]})}) as node:
+        assert "the net of square8_2p" in run(node, "models", "--grow", "micro")
+    with RecordedNode(queued | {"GET /status": (200, {"games": games})}) as node:
         assert run(node, "models", "--game", "hex8_3p", "--grow", "micro") == (
             "training-7 will train the net of hex8_3p as a micro net\n"
         )

@@ -2,13 +2,12 @@
 
 import asyncio
 from dataclasses import astuple
-from datetime import UTC, datetime
 
 import pytest
 import torch
 
 from managers.machine.node_folder import NodeFolder
-from managers.promotion.net_importer import NetImporter
+from managers.promotion.net_importer import NetImporter, require_readable_net
 from managers.state.schema import NotFinalizedError
 from ringrift_core.commands.create_show_export_net import create_net_file, export_net_file
 from ringrift_core.errors import RulesError, StorageError
@@ -18,7 +17,6 @@ from ringrift_core.nn.formats.file_type_detection import read_net_version
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.weight_transfer import grow_net, upgrade_net_version
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
-from ringrift_core.registry.import_user_checkpoint import admit_net
 from tests.support.builders.cluster_state import StateBuilder
 from tests.unit.nn.positions import encoded, random_net, random_positions
 
@@ -78,17 +76,23 @@ def test_there_is_no_way_back_and_a_small_file_cannot_claim_the_largest_size(tmp
         load_checkpoint(tmp_path / "b.pth")
 
 
-def test_until_it_is_finalized_a_cluster_takes_only_nets_that_earlier_releases_read(tmp_path):
+@pytest.mark.parametrize(
+    ("size", "version", "cause"), [("nano", 1, ""), ("nano", 2, "net_version=1"), ("2x16", 1, "size 2x16")]
+)
+def test_until_it_is_finalized_a_cluster_registers_only_nets_that_earlier_releases_read(tmp_path, size, version, cause):
     folder = NodeFolder(tmp_path)
-
-    def submit(size, version, schema):
-        path = tmp_path / f"{size}-{version}-{schema}.pth"
-        create_net_file(path, GAME, size, 1, version=version)
-        net = admit_net(folder.models, path, None, datetime.now(UTC))
-        asyncio.run(NetImporter(folder, float).require_readable_by_members(net, StateBuilder(schema=schema).state))
-
-    submit("nano", 1, schema=1)
-    submit("2x16", 2, schema=2)
-    for size, version, cause in (("nano", 2, "version 2"), ("2x16", 1, "size 2x16")):
+    paths = [folder.models / name for name in ("standard.pth", "resaved.pth", "exported.safetensors")]
+    create_net_file(paths[0], GAME, size, 1, version=version)
+    torch.save(torch.load(paths[0]), paths[1])
+    export_net_file(paths[2], paths[0], None)
+    importer = NetImporter(folder, float, get_state=lambda: StateBuilder(schema=1).state)
+    for path in paths:
+        require_readable_net(path, schema=2)
+        if not cause:
+            importer.require_readable_by_members(path)
+            continue
         with pytest.raises(NotFinalizedError, match=cause):
-            submit(size, version, schema=1)
+            asyncio.run(importer.register(path.name, ConfigKey.parse(GAME)))
+        with pytest.raises(NotFinalizedError, match=cause):
+            asyncio.run(importer.register_upload(path, None))
+    assert not list(folder.models.glob("versions/*"))

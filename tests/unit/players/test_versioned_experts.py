@@ -17,7 +17,9 @@ from p2p.api.schemas.requests import SeatPlayerSpec
 from p2p.node.manual_promotion import resolve_model_argument
 from ringrift_core.commands.create_show_export_net import export_net_file
 from ringrift_core.config.schema import Settings
+from ringrift_core.evaluation.matches.match_file_format import fits_v1_format
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
+from ringrift_core.players.factory import load_agent
 from ringrift_core.players.names import EXPERTS, NEWEST_EXPERT, VERSIONED_EXPERTS, expert_net_path
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.serving.resolve_move_request import resolve_move_spec
@@ -67,8 +69,17 @@ def test_each_expert_can_be_loaded_and_exported(tmp_path, name):
 @pytest.mark.parametrize("name", EXPERTS)
 def test_each_expert_can_be_requested_over_http(name):
     assert resolve_move_spec(MoveRequest(game=GAME, player=name), "move", None, 0.0).evaluator == name
-    seat = asyncio.run(HumanPlayApi(None, None, None)._resolve_seat_player(SeatPlayerSpec(who=name), KEY))
+    seat = asyncio.run(
+        HumanPlayApi(play=None, games=None, node=StateBuilder())._resolve_seat_player(SeatPlayerSpec(who=name), KEY)
+    )
     assert seat["who"] == name
+
+
+def test_the_expert_of_0_3_keeps_a_name_while_expert_improves():
+    frozen = load_agent("expert-v1:2:search=1", KEY).identity
+    assert (frozen.sha256[:16], fits_v1_format([frozen])) == (DIGESTS[GAME][0], True)
+    latest = load_agent("expert:2", KEY).identity
+    assert (latest.sha256[:16], latest.search) == (DIGESTS[GAME][-1], 2)
 
 
 def test_an_experiment_with_expert_v2_waits_until_all_nodes_know_the_name():

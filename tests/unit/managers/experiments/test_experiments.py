@@ -8,11 +8,14 @@ from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.experiments.cost_and_size_planner import plan_experiment
 from managers.experiments.report_builder import build_report
-from managers.experiments.request_and_report_models import ExperimentRequest
+from managers.experiments.request_and_report_models import AdoptRequest, ExperimentRequest
+from managers.runtime.live_settings import resolve_settings
 from managers.state import commands
 from managers.state.records.experiments import EXPERIMENTS_MAX, RUNNING_MAX
 from managers.state.records.tasks import TrialOutcome
+from p2p.api.admin.experiments import _choose_variant_to_adopt
 from p2p.exchange.retention.net_eviction import unneeded_nets
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.setting_scopes import validate_cluster_values
 from ringrift_core.errors import RulesError
@@ -63,7 +66,7 @@ class Lab(StateBuilder):
         return commands.Complete(job=job.id, fence=job.fence, outcome=TrialOutcome(counts=counts))
 
     def report(self, number=1):
-        return build_report(self.state, self.state.experiments[number])
+        return build_report(self.state, self.state.experiments[number], resolve_settings(SETTINGS, self.state))
 
     def finish(self):
         for _ in range(3000):
@@ -232,6 +235,40 @@ def test_variants_train_as_the_loop_would_after_adopting_them():
     assert {run.parent for run in runs} == {digest(1)}
 
 
+@pytest.mark.parametrize(
+    ("name", "base", "tested", "later"), [("learning_rate", 0.002, 0.004, 0.006), ("batch_size", 256, 512, 128)]
+)
+def test_a_verdict_does_not_outlive_its_base(name, base, tested, later):
+    key = f"training.{name}"
+    lab = Lab()
+    lab.start(variants=[{key: tested}], share=1, seeds=3)
+    report = lab.finish()
+    assert f"The base has {key}={base}." in report.plan
+    assert "now has" not in report.summary
+    assert _choose_variant_to_adopt(report, AdoptRequest()).base_settings == {key: base}
+
+    lab.configure({key: later})
+    warning = f"The base had {key}={base}, but the cluster now has {key}={later}."
+    assert warning in lab.report().summary
+    with pytest.raises(RequestError, match=f"{warning}.*--force"):
+        _choose_variant_to_adopt(lab.report(), AdoptRequest())
+    assert _choose_variant_to_adopt(lab.report(), AdoptRequest(force=True)).outdated
+
+    for compared in (base, tested):
+        lab.configure({key: compared, "training.weight_decay": 0.01})
+        assert "now has training.weight_decay=0.01." in _choose_variant_to_adopt(lab.report(), AdoptRequest()).text
+
+
+@pytest.mark.parametrize("name", ["lr:0.003", "Run 2: lr=3", "a:64", "facade", "candidate", "expert-v2"])
+def test_every_stored_name_works_as_a_player_and_as_a_parent(name):
+    lab = Lab()
+    lab.do(add_net_command(digest(2), version=7))
+    lab.do(commands.LabelNet(game=GAME, sha256=digest(2), name=name, note=None))
+    players = lab.plan(players=[name, f"{name}:8:search=1"]).design.players
+    assert [(player.net, player.search) for player in players] == [(digest(2), ":8:search=1"), (digest(2), ":64")]
+    assert lab.plan(parent=name).design.runs[0].parent == digest(2)
+
+
 def test_players_are_fixed_at_the_start():
     lab = Lab()
     lab.do(add_net_command(digest(2), version=7))
@@ -263,6 +300,7 @@ def test_players_are_fixed_at_the_start():
         ({"sims": 1, "seconds": 1}, "not both"),
         ({"players": ["champion"]}, "two players"),
         ({"players": ["../x.pth", "champion"]}, "unknown"),
+        ({"players": ["champion:6x", "champion"]}, "invalid search"),
         ({"players": ["greedy:4", "champion"]}, "fixed strength"),
     ],
 )

@@ -55,9 +55,6 @@ class Intake:
     rules = Game.RULES_DIGEST
     broken = ""
 
-    async def require_readable_by_members(self, _net, _state) -> None:
-        pass
-
     async def revalidate(self, sha256: str, _key: ConfigKey) -> None:
         if sha256 == self.broken:
             raise StorageError("its outputs overflow")

@@ -3,10 +3,10 @@
 import pytest
 
 from managers.deciders.learning.promotion_controller import passed_nets
+from managers.promotion.net_resolver import choose_free_name, normalize_name
 from managers.promotion.results_and_gauntlet_plans import last_evaluation
 from managers.state.commands import LabelNet, QueueGauntlet
 from managers.state.records import learners, net_names_and_notes
-from managers.state.records.net_names_and_notes import choose_free_name, normalize_name
 from managers.state.records.tasks import GauntletOptions
 from p2p.exchange.retention.net_eviction import unneeded_nets
 from ringrift_core.errors import RulesError
@@ -35,7 +35,23 @@ def test_a_named_net_is_neither_forgotten_nor_deleted(monkeypatch):
     assert digest(0) in cluster.learner().nets.keys() - unneeded_nets(cluster.state)
 
 
-@pytest.mark.parametrize("text", ["v3", "12", "Champion", "deadbeef", "a\x1b[0m", "x" * 61])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "expert-v2",
+        "Expert-V9",
+        "beginner",
+        "none",
+        "level:novice",
+        "champion:64",
+        "v3",
+        "12",
+        "Champion",
+        "deadbeef",
+        "a\x1b[0m",
+        "x" * 61,
+    ],
+)
 def test_an_invalid_name_is_refused_but_such_a_file_gets_a_valid_one(text):
     with pytest.raises(RulesError):
         normalize_name(text)

@@ -5,7 +5,16 @@ from pathlib import Path
 from managers.state.records.jobs import JobTable
 from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
 from ringrift_core.registry.import_user_checkpoint import admit_net
-from tests.support.builders.cluster_state import GAME, HEURISTIC, KEY, NETS, digest, rollback, single_node
+from tests.support.builders.cluster_state import (
+    GAME,
+    HEURISTIC,
+    KEY,
+    NETS,
+    add_net_command,
+    digest,
+    rollback,
+    single_node,
+)
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 from tests.unit.managers.stored_gauntlets import WEAK, GauntletState
 from tests.unit.registry.nets import NOW, family
@@ -120,3 +129,17 @@ def rows_of(answer: dict[str, object]) -> list[dict[str, object]]:
     found = answer["nets"]
     assert isinstance(found, list)
     return found
+
+
+def test_a_role_means_the_net_of_the_clusters_game_and_a_shared_version_is_a_conflict():
+    loop = single_node()
+    loop.add_champion(digest(1))
+    loop.force_promote(digest(2), game="square19_4p")
+    loop.do(add_net_command(digest(3), version=1))
+
+    async def use(client: Client) -> None:
+        assert (await read(client, "/models/champion"))["sha256"] == digest(1)
+        for typed, status in (("v1", 409), ("nobody", 400), ("ffffffff", 404)):
+            await read(client, f"/models/{typed}", status)
+
+    run_with_client(build_server_parts(FakeFacade(loop)), use)

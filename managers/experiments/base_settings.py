@@ -1,0 +1,52 @@
+"""The settings of a training experiment's base, and those that the cluster has changed since.
+
+They are derived from the base's run, so experiments of every release have them.
+"""
+
+from managers.deciders.learning.training_coordinator import LATER_RATE
+from managers.experiments.request_to_arms import TESTABLE
+from managers.state.cluster_state import ClusterState
+from managers.state.records.cluster_settings_revisions import SettingValue
+from managers.state.records.experiments import Experiment
+from ringrift_core.config.cluster_settings_patch import cluster_values
+from ringrift_core.config.schema import Settings
+
+RUN_FIELDS = {"batch_size": "batch", "ema_decay": "ema"}  # where a run's field is not named like its setting
+TUNED = frozenset({"training.steps", "training.batch_size", "training.size"})  # a run does not show if they were auto
+
+
+def read_base_values(state: ClusterState, experiment: Experiment) -> dict[str, SettingValue]:
+    """The values with which the base trains, by setting; none for a match."""
+    if not experiment.plan.design.runs:
+        return {}
+    run = experiment.plan.design.runs[0]
+    values = {}
+    for key in TESTABLE:
+        name = key.removeprefix("training.")
+        values[key] = getattr(run, RUN_FIELDS.get(name, name))
+    if run.parent is not None:
+        parent = state.learner(run.game).nets.get(run.parent)
+        values["training.size"] = parent and parent.arch
+        values["training.learning_rate"] = run.learning_rate / LATER_RATE
+    return values
+
+
+def find_changed_values(state: ClusterState, settings: Settings, experiment: Experiment) -> dict[str, SettingValue]:
+    """The present values of the settings in which the cluster no longer trains like the base."""
+    present = cluster_values(settings)
+    changed = {}
+    for key, base_value in read_base_values(state, experiment).items():
+        unchanged = [base_value]
+        if key in TUNED:
+            unchanged.append(_tuned_value_at(state, key, experiment.created_at, present[key]))
+        if present[key] not in unchanged:
+            changed[key] = present[key]
+    return changed
+
+
+def _tuned_value_at(state: ClusterState, key: str, at: float, present: SettingValue) -> SettingValue:
+    history = state.settings.history if state.settings else ()
+    for revision in history:
+        if revision.at >= at and key in revision.before | revision.after:
+            return revision.before.get(key, "auto")
+    return present

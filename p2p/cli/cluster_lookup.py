@@ -1,0 +1,126 @@
+"""ClusterLookup: the games, nets and state schema of the cluster that a command addresses, running or stopped."""
+
+import json
+import os
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+import typer
+
+from managers.machine.node_folder import NodeFolder
+from managers.promotion.net_resolver import UnknownNetError, bundled_net_name, resolve_net, split_player
+from managers.report.learning.model_and_elo_listings import ModelRow, list_model_rows
+from managers.runtime.live_settings import resolve_settings
+from managers.state.cluster_state import ClusterState
+from managers.state.schema import SCHEMA_NEWEST
+from p2p.api.schemas.responses import ModelsResponse
+from p2p.cli.choose_and_call_node import NodeTarget, call_node, parse_response
+from p2p.cli.shared_options import resolve_game
+from p2p.client.nets import NetClient
+from p2p.membership.repair.stored_state import read_stopped_node_state
+from p2p.transport.client.unix_socket_client import NodeNotRunningError, fetch_blocking
+from ringrift_core.config.schema import Settings
+from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.names import BUILT_IN_PLAYERS, NAMED_PLAYER, expert_net_path, normalize_player_name
+from ringrift_core.registry import ModelRegistry
+
+
+class ClusterLookup:
+    """Reads each fact when it is first needed: from the node if that is running, and else from its folder."""
+
+    def __init__(self, node: NodeTarget, settings: Settings | None = None) -> None:
+        """`settings` are the command's own; they describe a cluster that has stored none."""
+        self.node = node
+        self._folder = NodeFolder(node.data_dir.absolute())
+        self._settings = settings or Settings()
+
+    @cached_property
+    def games(self) -> tuple[str, ...]:
+        """The games that the cluster trains."""
+        if self._status is not None:
+            return tuple(row["game"] for row in self._status["games"])
+        settings = resolve_settings(self._settings, self._state)
+        if self._state.settings is None and settings.games == Settings().games:
+            return tuple(self._state.learners) or settings.games
+        return settings.games
+
+    @cached_property
+    def nets(self) -> tuple[ModelRow, ...]:
+        """The nets of all games."""
+        if self._status is not None:
+            return parse_response(ModelsResponse, call_node(self.node, "/models")).models
+        return list_model_rows(self._state, ModelRegistry(self._folder.models), tuple(self._state.learners))
+
+    @cached_property
+    def schema(self) -> int:
+        """The state schema; with a warning the oldest one, whose files every release reads, if it is unknown."""
+        try:
+            if self._status is not None and self._status.get("cluster_id"):
+                return int(self._status.get("schema_version", 1))
+            if self._state.members:
+                return self._state.schema_version
+        except (RingriftError, OSError) as error:
+            typer.echo(f"warning: assuming that the cluster's upgrade is not finalized: {error}", err=True)
+            return 1
+        return self._settings.node.initial_schema or SCHEMA_NEWEST
+
+    def choose_game(self, game: str | None, board_type: str | None = None, num_players: int | None = None) -> ConfigKey:
+        """The game in the options, completed from the cluster's games; InvalidArgumentError if several fit."""
+        default = ConfigKey.parse(resolve_game(game, board_type, num_players))
+        if game is not None or (board_type is not None and num_players is not None):
+            return default
+        keys = [key for key in map(ConfigKey.parse, self.games) if num_players in {None, key.players}]
+        keys = [key for key in keys if board_type is None or key.board_type == default.board_type]
+        if not keys or default in keys:
+            return default
+        if len(keys) > 1:
+            raise InvalidArgumentError(f"the cluster trains {', '.join(map(str, keys))}; choose one with --game")
+        return keys[0]
+
+    def find_net(self, typed: str, game: str | None = None) -> ModelRow:
+        """The net that a text means, of one game or of any; errors as `resolve_net`."""
+        return resolve_net([net for net in self.nets if game in {None, net.game}], typed, self.games)
+
+    def find_bundled_file(self, typed: str, game: str | None) -> Path | None:
+        """The file of the bundled net that a text means, if any."""
+        name = bundled_net_name(self.nets, typed)
+        return None if name is None else expert_net_path(self.choose_game(game), name)
+
+    def fetch_file(self, net: ModelRow) -> Path:
+        """The file of a net in the node's folder; a running node fetches it if necessary."""
+        path = self._folder.net(net.sha256)
+        if not path.exists():
+            if self._status is None:
+                raise StorageError(f"{net.sha256[:16]} is not in this folder; start the node, so that it can fetch it")
+            NetClient(None, self.node.data_dir).fetch_to_node(net.sha256)
+        return path
+
+    def localize_player(self, typed: str, game: str) -> str:
+        """A player's text, with the file in place of one of the cluster's nets; any other text is unchanged."""
+        name, _search = split_player((), typed)
+        if os.path.isfile(name) or normalize_player_name(name) in BUILT_IN_PLAYERS:
+            return typed
+        name, search = split_player(self.nets, typed)
+        if bundled_net_name(self.nets, name):
+            return typed
+        try:
+            return f"{self.fetch_file(self.find_net(name, game))}{search}"
+        except UnknownNetError:
+            if Path(name).suffix or NAMED_PLAYER.fullmatch(normalize_player_name(name)):
+                return typed
+            raise
+
+    @cached_property
+    def _status(self) -> Any:  # noqa: ANN401 - JSON of any release; None if the node is stopped
+        if self.node.http is not None:
+            return json.loads(call_node(self.node, "/status"))
+        try:
+            return json.loads(fetch_blocking(self.node.data_dir, "GET", "/status"))
+        except NodeNotRunningError:
+            return None
+
+    @cached_property
+    def _state(self) -> ClusterState:
+        return read_stopped_node_state(self._folder)[0] if self._folder.log.exists() else ClusterState()
