@@ -4,27 +4,48 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from managers.promotion.net_importer import model_path_for_digest
+from managers.promotion.net_importer import model_path_for_digest, require_readable_net
 from managers.promotion.net_resolver import DIGEST_PREFIX, UnknownNetError, bundled_net_name
 from p2p.cli.cluster_lookup import ClusterLookup
 from p2p.cli.shared_options import resolve_game
 from p2p.client.nets import NetClient
-from p2p.node.manual_promotion import resolve_model_argument
-from p2p.node.promote_command import read_net_config_key
+from p2p.node import manual_promotion
+from p2p.node.promote_command import choose_rollback_game, read_net_config_key
 from ringrift_core.commands.progress_line import progress_display
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 
 GameOptions = tuple[str | None, str | None, int | None]  # --game, --board-type and --num-players
 
 
-def locate_model(cluster: ClusterLookup, path: Path, options: GameOptions) -> tuple[Path, ConfigKey]:
-    """The path at which the node finds the net of --model, and its game. Uploads a local file to a remote node."""
+def locate_model(cluster: ClusterLookup, path: Path, options: GameOptions, *, dry_run: bool) -> tuple[Path, ConfigKey]:
+    """The path at which the node finds the net of --model, and its game. Uploads a local file to a remote node.
+
+    NotFinalizedError for a net that must not be registered in the local folder yet.
+    """
     http = cluster.node.http
     if bundled_net_name((), str(path)) and (http is not None or bundled_net_name(cluster.nets, str(path))):
         key = cluster.choose_game(*options)
-        return resolve_model_argument(path, key, http), key
-    return _locate_in_folder(cluster, path, options) if http is None else _locate_on_remote_node(cluster, path, options)
+        path = manual_promotion.resolve_model_argument(path, key, http)
+    elif http is None:
+        path, key = _locate_in_folder(cluster, path, options)
+    else:
+        path, key = _locate_on_remote_node(cluster, path, options)
+    if http is None and not dry_run and os.path.isfile(path):
+        require_readable_net(path, cluster.schema)
+    return path, key
+
+
+def find_rollback_game(
+    cluster: ClusterLookup, settings: Settings, board_type: str | None, num_players: int | None
+) -> ConfigKey:
+    """The game with a champion that fits the options; of several, the one that the cluster trains."""
+    champions = manual_promotion.run_interruptible(manual_promotion.games_with_champions(settings, cluster.node.http))
+    default = resolve_game(None, board_type, num_players)
+    if len(champions) > 1 and len(cluster.games) == 1:
+        default = str(cluster.choose_game(None, board_type, num_players))
+    return choose_rollback_game(champions, board_type, num_players, ConfigKey.parse(default))
 
 
 def resolve_rollback_target(cluster: ClusterLookup, typed: str | None, key: ConfigKey) -> str | None:

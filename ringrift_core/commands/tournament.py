@@ -12,6 +12,7 @@ from ringrift_core.errors import PreconditionError
 from ringrift_core.evaluation.digest_named_json import replace_unprintable
 from ringrift_core.evaluation.matches.match_file_format import fits_v1_format
 from ringrift_core.evaluation.matches.tournament import TournamentSpec, play_tournament
+from ringrift_core.evaluation.openings import BOOK_BY_SEARCH
 from ringrift_core.evaluation.ratings import leaderboard
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent
@@ -39,10 +40,11 @@ def run_tournament_command(arguments: TournamentArguments, out: Path, report: Ca
     """Play the games that the folder lacks; StorageError or RulesError says what is wrong."""
     key = ConfigKey.parse(arguments.game)
     names = [*(parse_agent_names(arguments.agents) if arguments.agents else ()), *arguments.nets]
+    search = 1 if arguments.needs_format_1 else NEWEST_SEARCH
     entrants: dict[str, Agent] = {}
     typed: dict[str, str] = {}
     for name in [*names, *(BASELINES if arguments.baselines else ())]:
-        agent = load_agent(name, key, search=1 if arguments.needs_format_1 else NEWEST_SEARCH)
+        agent = load_agent(name, key, search=search)
         if arguments.needs_format_1 and not fits_v1_format([agent.identity]):
             raise PreconditionError(
                 f"the node's previous release could not read the matches of {name}; remove the search options, "
@@ -53,7 +55,9 @@ def run_tournament_command(arguments: TournamentArguments, out: Path, report: Ca
         elif name in names:
             first = replace_unprintable(entrants[agent.identity.id].identity.name)
             report(f"{name} is the same agent as {first}, so it plays only once")
-    tournament = TournamentSpec(key, _disambiguate_names(entrants, typed), arguments.games, arguments.seed)
+    tournament = TournamentSpec(
+        key, _disambiguate_names(entrants, typed), arguments.games, arguments.seed, BOOK_BY_SEARCH[search]
+    )
     play_tournament(tournament, out, lambda: datetime.now(UTC), report)
 
 

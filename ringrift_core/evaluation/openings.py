@@ -86,9 +86,11 @@ class OpeningBook:
         return tuple(self.openings[number] for number in numbers)
 
 
-def choose_openings(key: str | ConfigKey, games: int, seed: int) -> tuple[tuple[Opening, ...], OpeningBook | None]:
+def choose_openings(
+    key: str | ConfigKey, games: int, seed: int, book_version: int = NEWEST_BOOK
+) -> tuple[tuple[Opening, ...], OpeningBook | None]:
     """Openings for whole blocks of at least `games` games, and their book; random ones and None if it is too small."""
-    book = OpeningBook.of(key)
+    book = OpeningBook.of(key, book_version)
     blocks = -(-games // book.key.players)
     if blocks <= len(book.openings):
         return book.draw(blocks, seed), book

@@ -4,12 +4,13 @@ import json
 import re
 
 MARK = re.compile(rb"ringrift\.([a-z.-]+)/([0-9]+)")
+BOOK = re.compile(rb'"(book)":\s*\{\s*"name":\s*"\w+ v([0-9]+)"')  # matches refer to its openings by number
 LOG_HEADER = re.compile(rb"(?s)RING(LOG|SNP)\n(.)")
 WITH_VERSION_FIELD = ("started-settings.json", "job.json", "node.json", "pins.json", "tails/*.json")
 
 # The newest versions that a release reads. Other formats must have version 1: it reads them, or never opens the file.
 OF_0_3 = {"shard": 2, "status": 2}
-OF_0_4 = OF_0_3 | dict.fromkeys(("state", "LOG", "checkpoint", "export", "match", "gauntlet", "rental"), 2)
+OF_0_4 = OF_0_3 | dict.fromkeys(("state", "LOG", "checkpoint", "export", "match", "gauntlet", "rental", "book"), 2)
 READABLE = {"0.1.0": {"status": 2}, "0.2.0": OF_0_3, "0.3.0": OF_0_3, "0.4.0": OF_0_4}
 
 
@@ -26,7 +27,7 @@ def find_unreadable(folder, release):
 
 def read_marks(path):
     content = path.read_bytes()
-    for name, version in MARK.findall(content):
+    for name, version in MARK.findall(content) + BOOK.findall(content):
         yield name.decode(), int(version)
     if header := LOG_HEADER.match(content):
         yield header[1].decode(), ord(header[2])

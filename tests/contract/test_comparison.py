@@ -75,7 +75,7 @@ def test_an_exception_may_become_a_subclass_of_the_recorded_one():
 
 
 def test_the_scan_finds_formats_that_are_too_new(tmp_path):
-    (tmp_path / "match.json").write_text('{"form": "ringrift.match/2"}')
+    (tmp_path / "match.json").write_text('{"form": "ringrift.match/2", "book": {"name": "hex8_2p v2"}}')
     (tmp_path / "job.json").write_text('{"version": 2}')
     assert find_unreadable(tmp_path, "0.4.0") == ["job.json: job.json/2"]
-    assert find_unreadable(tmp_path, "0.3.0") == ["job.json: job.json/2", "match.json: match/2"]
+    assert find_unreadable(tmp_path, "0.3.0") == ["job.json: job.json/2", "match.json: book/2", "match.json: match/2"]

@@ -71,27 +71,23 @@ def promote(
         raise typer.BadParameter("--to-version needs --rollback")
     if url is not None and data_dir is not None:
         raise typer.BadParameter("--url is for a remote node and cannot be combined with --data-dir")
-    from managers.promotion.net_importer import require_readable_net
     from managers.promotion.request_tickets import PromotionRequest
     from p2p.api.schemas.requests import RollbackRequest
-    from p2p.cli.choose_and_call_node import NodeTarget
     from p2p.cli.cluster_lookup import ClusterLookup
-    from p2p.cli.promotion_target import locate_model, resolve_rollback_target
+    from p2p.cli.promotion_target import find_rollback_game, locate_model, resolve_rollback_target
     from p2p.node import promote_command as command
-    from p2p.node.manual_promotion import games_with_champions, run_interruptible
     from ringrift_core.game.config_key import ConfigKey
 
     path, key = model or candidate, ConfigKey.parse(resolve_game(game, board_type, num_players))
     named = (game, board_type, num_players) != (None, None, None)
     settings = command.load_promote_settings(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
     http = None if url is None else resolve_node_target(url, None).http
-    _warn_unapplied_file(config, NodeTarget(http, settings.node.data_dir), daemon=daemon)
+    cluster = ClusterLookup(NodeTarget(http, settings.node.data_dir), settings)
+    _warn_unapplied_file(config, cluster.node, daemon=daemon)
     if rollback and game is None and (board_type is None or num_players is None):
-        with_champions = run_interruptible(games_with_champions(settings, http))
-        key = command.choose_rollback_game(with_champions, board_type, num_players, key)
+        key = find_rollback_game(cluster, settings, board_type, num_players)
     if http is None:
         compile_kernels()
-    cluster = ClusterLookup(NodeTarget(http, settings.node.data_dir), settings)
     with _resume_hint_on_interrupt():
         if daemon:
             code = command.run_promotion_daemon(settings, interval, http)
@@ -99,9 +95,7 @@ def promote(
             target = RollbackRequest.from_target(key, resolve_rollback_target(cluster, to_version, key), reason)
             code = command.roll_back(settings, target, as_json=as_json, http=http)
         else:
-            model_path, key = locate_model(cluster, path, (game, board_type, num_players))
-            if http is None and not dry_run and model_path.is_file():
-                require_readable_net(model_path, cluster.schema)
+            model_path, key = locate_model(cluster, path, (game, board_type, num_players), dry_run=dry_run)
             request = PromotionRequest.from_key(key, model_path, gauntlet_games=games, force=force, reason=reason)
             code = command.promote_net(settings, request, dry=dry_run, sync=sync_to_cluster, as_json=as_json, http=http)
     raise typer.Exit(code)

@@ -23,17 +23,17 @@ if TYPE_CHECKING:
 
 RESULTS = Path("results")
 
+AgentsOption = Annotated[
+    str,
+    typer.Option(help="Players, separated by commas: names or paths of nets, with :SIMS if they search (see play)."),
+]
+
 
 def tournament(
     game: GameOption = None,
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
-    agents: Annotated[
-        str,
-        typer.Option(
-            help="Players, separated by commas: names or paths of nets, with :SIMS if they search (see play)."
-        ),
-    ] = "",
+    agents: AgentsOption = "",
     games: Annotated[
         int, typer.Option(min=1, max=100_000, help="Games per pairing, rounded up to full seat rotations.")
     ] = 20,

@@ -16,7 +16,7 @@ import numpy as np
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.matches.batched_match_runner import play_match, to_stored_match
 from ringrift_core.evaluation.matches.match_file_format import StoredMatch, read_rated_matches, write_match
-from ringrift_core.evaluation.openings import Opening, OpeningBook, choose_openings
+from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, OpeningBook, choose_openings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent
 from ringrift_core.storage import make_writable_folder
@@ -33,6 +33,7 @@ class TournamentSpec:
     agents: Sequence[Agent]
     games: int  # per pairing, rounded up to whole blocks
     seed: int
+    book_version: int = NEWEST_BOOK
 
     def __post_init__(self) -> None:
         if self.games < 1:
@@ -56,7 +57,7 @@ def play_tournament(
     tournament: TournamentSpec, folder: Path, now: Callable[[], datetime], report: Callable[[str], None]
 ) -> int:
     """Play the games that the folder lacks and store them there; return the number of games played."""
-    openings, book = choose_openings(tournament.key, tournament.games, tournament.seed)
+    openings, book = choose_openings(tournament.key, tournament.games, tournament.seed, tournament.book_version)
     make_writable_folder(folder)
     have = _find_played_openings(tournament, folder, book)
     games = 0

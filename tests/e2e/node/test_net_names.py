@@ -79,6 +79,7 @@ def use_running_node(net):
     run("models label low-lr --name lr:0.003", node_app)
     assert run("experiment match lr:0.003:8 random --dry-run --json")["variants"][0]["label"] == "lr:0.003:8"
     assert run("promote --force --model expert --json")["sha256"] == request("/models/expert")["sha256"] == EXPERT
+    run("promote --force --model expert --game hex8_2p")  # a champion of a game that is not trained
     assert run("promote --rollback --to-version lr:0.003 --json")["to_sha256"] == net.sha256
 
 

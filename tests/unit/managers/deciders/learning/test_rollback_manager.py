@@ -5,7 +5,7 @@ import pytest
 from managers.deciders.decision import Decision
 from managers.deciders.learning.rollback_manager import RollbackManager, get_rollback_history
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import RollBack, SuspendAutoRollbacks
+from managers.state.commands import Promote, RollBack, SuspendAutoRollbacks
 from managers.state.records.learners import (
     CanaryJobGameCounts,
     ChampionGauntletBaseline,
@@ -17,7 +17,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import RollbackSettings
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.registry import Trigger
-from tests.support.builders.cluster_state import GAME, NETS, START, digest, single_node
+from tests.support.builders.cluster_state import GAME, NETS, START, add_net_command, digest, single_node
 from tests.unit.managers.stored_gauntlets import GauntletState
 
 A, B, C, D, *_ = NETS
@@ -146,6 +146,15 @@ def test_a_rollback_by_hand_goes_to_the_champion_before_or_to_the_one_that_is_na
     assert (one.to, other.to) == (B, A)
     assert manager.rollback(reigning(A).learner(), Trigger.MANUAL, "why") is None
     assert manager.rollback(Learner(game=GAME), Trigger.MANUAL, "why") is None
+
+
+def test_version_0_is_listed_as_1_because_released_clients_reject_it():
+    world = reigning(A)
+    world.do(add_net_command(B, version=0))
+    world.do(Promote(game=GAME, candidate=B, expected=A, how="manual", reason="uploaded"))
+    world.do(RollBack(game=GAME, expected=B, to=A, trigger="manual", reason="weak"))
+    (event,) = get_rollback_history([world.learner()])
+    assert (event.from_version, event.from_sha256) == (1, B)
 
 
 def test_the_history_is_newest_first_of_one_configuration_and_bounded():
