@@ -59,7 +59,7 @@ class ClusterLookup:
         try:
             if self._status is not None and self._status.get("cluster_id"):
                 return int(self._status.get("schema_version", 1))
-            if self._state.members:
+            if self._state.members or self._state.learners:  # a restored cluster has no members yet
                 return self._state.schema_version
         except (RingriftError, OSError) as error:
             typer.echo(f"warning: assuming that the cluster's upgrade is not finalized: {error}", err=True)
