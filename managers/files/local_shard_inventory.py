@@ -60,9 +60,15 @@ class OwnShardCounts:
 class ShardTable:
     """The shards of one node."""
 
-    def __init__(self, folder: NodeFolder, monotonic: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self,
+        folder: NodeFolder,
+        monotonic: Callable[[], float] = time.monotonic,
+        has_job_ended: Callable[[str], bool] = lambda _job: False,
+    ) -> None:
         self._folder = folder
         self._monotonic = monotonic
+        self._has_job_ended = has_job_ended
         self._index = ShardIndex(folder.shard_index)
         self._own = {game: self._new_scanner(game, own=True) for game in map(str, CONFIG_KEYS)}
         self._copied = [self._new_scanner(game, own=False) for game in self._own]
@@ -134,7 +140,7 @@ class ShardTable:
     def delete(self, refs: Iterable[FileRef]) -> int:
         """Delete shards, and return the number of bytes that this frees; blocks.
 
-        Those in the window of a training run stay, even if the run was stopped: it continues from its last saved state.
+        Those in the window of a training run stay until its job has ended, because a stopped run resumes with them.
         """
         refs, freed, errors = list(refs), 0, list[Exception]()
         try:
@@ -164,6 +170,8 @@ class ShardTable:
     def _shards_in_replay_windows(self) -> set[str]:
         stems = set[str]()
         for job in list_folder(self._folder.jobs):
+            if self._has_job_ended(job.name):  # its folder stays for a while, but nothing reads its shards again
+                continue
             for path in walk_files(self._folder.run(job.name)):
                 if path.name == "window.json":
                     with suppress(FileNotFoundError):  # its job was removed since the listing

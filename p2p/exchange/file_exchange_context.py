@@ -41,7 +41,7 @@ class FileExchangeContext:
         """`admit` registers a net that has been downloaded."""
         self.node = node
         self.calls = calls
-        self.table = ShardTable(node.folder, monotonic)
+        self.table = ShardTable(node.folder, monotonic, lambda job: job in node.state.jobs.finished)
         self.withdrawn = GuestGameBlocklist(node)
         self.policy = AuditPolicySync(node, calls, self.withdrawn)
         self.catalogue = FileCatalogue(

@@ -66,7 +66,9 @@ class JobInputFetcher:
                         await self._runs.restore_newest(job)
                     if await self._fetch_shards_for_resume(job):
                         return
-                    if not is_alone:
+                    if is_alone:
+                        await self._files.purge_withdrawn_shards()  # the run reads whatever shards are here
+                    else:
                         await self._fetch_training_shards(task, await self._find_shard_holders(job.game, job.id))
                     await self._require_enough_games(job, task)
         except TimeoutError:
