@@ -21,6 +21,7 @@ CONTEXT_BYTES = 500 << 20  # of each process: the CUDA context with the kernels 
 ALLOCATOR_OVERHEAD = 1.5  # reserved memory over the peak of live tensors
 TRAINING_COPIES = 5  # of the weights in fp32: net, average, gradients and two moments
 SEARCH_S = {"hex8": 8e-6, "square8": 8e-6, "hexagonal": 25e-6, "square19": 20e-6}  # of a core per evaluated position
+SAMPLE_S = 10e-6  # of a core to prepare a training sample
 TABLE = Path(__file__).with_name("net_costs.csv")
 
 

@@ -35,7 +35,7 @@ class SoloReplay:
 
 @dataclass(eq=False)
 class Process:
-    """A process that may use the GPU. It has a core of its own, so its clock is its CPU time plus `offset_s`."""
+    """A process that may use the GPU. It has a core of its own, whose clock is `offset_s` plus any real CPU time."""
 
     pid: int
     kind: str
@@ -46,6 +46,11 @@ class Process:
     queue: deque[Pass] = field(default_factory=deque)
     solo: SoloReplay = field(default_factory=SoloReplay)
     steps: list[tuple[float, float]] = field(default_factory=list)  # when each began: here, and in the replay
+
+    def charge(self, seconds: float) -> None:
+        """Spend modelled time on its core."""
+        self.offset_s += seconds
+        self.solo.waited_s += seconds
 
     @property
     def training_speed(self) -> float:

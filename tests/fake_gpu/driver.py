@@ -48,9 +48,11 @@ class Driver:
 
     def sleep(self, seconds: float) -> None:
         """Sleep for simulated seconds."""
-        end = self.clock() + seconds
-        while (left_s := end - self.clock()) > 0:
-            time.sleep(max(left_s, seconds / 4))
+        self.call("sleep", seconds)
+
+    def compute(self, seconds: float) -> None:
+        """Charge modelled time for work on this process's core."""
+        self._send("compute", seconds)
 
     def _send(self, request: str, *arguments: object) -> None:
         if not hasattr(self._thread, "connection"):

@@ -15,7 +15,7 @@ from torch import Tensor, nn
 
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from tests.fake_gpu.allocator import Block
-from tests.fake_gpu.cost_model import BACKWARD, NETS, activation_bytes, batch_s
+from tests.fake_gpu.cost_model import BACKWARD, NETS, SAMPLE_S, activation_bytes, batch_s
 from tests.fake_gpu.driver import Driver
 from tests.fake_gpu.fake_cuda import Context, FakeCuda
 
@@ -113,6 +113,8 @@ def forward(net: Net, exact_max: int, inputs: NetInputs, *, auxiliary: bool = Fa
     if precision not in context.loaded:
         context.loaded.add(precision)
         context.driver.launch(0.0, LOADING_S)
+    if training:
+        context.driver.compute(SAMPLE_S * len(inputs.counts))
     seconds, host_s = batch_s(context.driver.name, *batch), HOST_LAUNCH_S * cost.kernels
     context.driver.launch(seconds, host_s)
 

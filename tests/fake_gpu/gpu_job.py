@@ -1,25 +1,41 @@
 """`python -m tests.fake_gpu.gpu_job SPEC_FILE`: the shipped job, on the simulated GPUs in CUDA_VISIBLE_DEVICES."""
 
 import json
+import os
 import runpy
 import sys
-import time
+from functools import partialmethod
 from pathlib import Path
 
-from tests.fake_gpu.driver import connect_visible
+from tests.fake_gpu.cost_model import SEARCH_S
+from tests.fake_gpu.driver import FOLDER, connect_visible
 
 
 def plug_in(kind: str, exact_max: int = 0) -> None:
-    """Give this process its GPUs. Modules that are imported afterwards measure speeds by the simulated clock."""
-    if drivers := connect_visible(kind):
-        from tests.fake_gpu.fake_torch import install  # once connected, so that loading torch takes time
+    """Give this process its GPUs, and have it measure speeds by their clock."""
+    drivers = connect_visible(kind)
+    if not drivers:
+        return
+    # Imported once connected, so that the clock waits for it
+    from ringrift_core.evaluation.matches import equal_time_net_comparison
+    from ringrift_core.jobs.runtime import training_gpu_priority
+    from ringrift_core.nn.autotune import result_cache, speed_measurement
+    from ringrift_core.selfplay.game_loop import Selfplay
+    from tests.fake_gpu.fake_torch import install
 
-        install(drivers, exact_max=exact_max)
-        time.perf_counter = clock = drivers[0].clock
-        from ringrift_core.jobs.runtime import training_gpu_priority
+    install(drivers, exact_max=exact_max)
+    clock = drivers[0].clock
+    speed_measurement.perf_counter = equal_time_net_comparison.perf_counter = clock
+    # in real time, a lease would expire while the simulation waits for a loaded host
+    vars(training_gpu_priority).update(time=clock, monotonic=clock, perf_counter=clock, sleep=drivers[0].sleep)
+    result_cache.cache_dir = lambda: Path(os.environ[FOLDER])  # the tuner measures each simulated GPU anew
+    Selfplay._step_searches = partialmethod(step_and_charge, Selfplay._step_searches, drivers[0])
 
-        # in real time, a lease would expire while the simulation waits for a loaded host
-        vars(training_gpu_priority).update(time=clock, monotonic=clock, perf_counter=clock, sleep=drivers[0].sleep)
+
+def step_and_charge(selfplay, step, driver, *, in_play):
+    before = selfplay.tally.batch_positions
+    step(selfplay, in_play=in_play)
+    driver.compute(SEARCH_S[selfplay._key.board_type] * (selfplay.tally.batch_positions - before))
 
 
 def main() -> None:

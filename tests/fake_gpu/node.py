@@ -15,7 +15,7 @@ from managers.machine.gpu_probe import GpuProbe
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import Pipeline
 from managers.state.commands import AddNet, Promote
-from ringrift_core.config.environment import cache_dir, copy_environment
+from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.readers.strict_yaml import Plain
 from ringrift_core.game.config_key import ConfigKey
@@ -56,10 +56,7 @@ async def playing_node(
         champion = await add_net(pipeline, folder, game, size, 1)
         promotion = Promote(game=game, candidate=champion, expected=None, how="manual", reason="first")
         assert (await pipeline.node.proposer("person").propose(promotion)).accepted
-    cache = folder / "cache"
-    cache.mkdir()  # the tuner measures this GPU anew
-    (cache / "kernels").symlink_to(cache_dir() / "kernels")
-    environment = {**copy_environment(), FOLDER: str(gpu.folder), "RINGRIFT_CACHE_DIR": str(cache)}
+    environment = {**copy_environment(), FOLDER: str(gpu.folder)}
     world = LoopFaults(command=(sys.executable, "-m", program), environment=environment)
     clocked = [(lambda: gpu.device.now) if default is time.monotonic else default for default in GRANT_DEFAULTS]
     with pytest.MonkeyPatch.context() as patch:

@@ -2,9 +2,10 @@
 
 Its clock runs as if each process had a core of its own: it never passes the clock of a runnable process, nor runs
 faster than real time (conservative discrete-event simulation). On a loaded host the simulation takes longer, but
-the shares of the GPU's time stay the same.
+the shares of the GPU's time stay the same. A core is charged the time of the cost model, whatever the host needs.
 """
 
+import math
 import select
 import socket
 import time
@@ -20,7 +21,8 @@ from tests.fake_gpu.cost_model import CARDS
 from tests.fake_gpu.device import Device, Pass, Process
 
 UUID = "GPU-cccccccc-0000-0000-0000-000000000000"
-TICK_MS = 1
+TICK_MS = 2
+REQUEST_S = 2e-6  # of a core, so that no loop runs without time passing
 LAG_MAX_S = 0.02  # behind real time that the clock may catch up
 
 
@@ -31,10 +33,11 @@ class Caller:
     process: Process
     thread_id: int
     awaited: int | None = None  # passes that must be finished before it continues
+    wakes_at: float = math.inf  # while it sleeps
 
     def is_runnable(self) -> bool:
         """Whether it is computing, or waiting for the host's cores or disk."""
-        if self.awaited is not None:
+        if self.awaited is not None or self.wakes_at < math.inf:
             return False
         with open(f"/proc/{self.process.pid}/task/{self.thread_id}/stat", "rb", buffering=0) as file:
             return file.read(128).rpartition(b") ")[2][:1] in (b"R", b"D")
@@ -44,13 +47,24 @@ class SimulatedGpu:
     """Use it in a `with` block; processes find it through `folder` (driver.py)."""
 
     def __init__(
-        self, folder: Path, name: str, uuid: str = UUID, *, exclusive: bool = False, real_time: bool = False
+        self,
+        folder: Path,
+        name: str,
+        uuid: str = UUID,
+        *,
+        exclusive: bool = False,
+        real_time: bool = False,
+        host_cpu: bool = False,
     ) -> None:
-        """`real_time`: the clock waits for nobody; for tests of programs that measure jobs from outside."""
+        """`real_time`: the clock waits for nobody; for tests of programs that measure jobs from outside.
+
+        `host_cpu`: charge the CPU time that processes really use; for measurements of our own code.
+        """
         self.folder, self.name, self.uuid = folder, name, uuid
         self.device = Device(CARDS[name].memory_bytes, exclusive=exclusive)
         self.processes: dict[int, Process] = {}  # by id, ended ones too
         self._real_time = real_time
+        self._host_cpu = host_cpu or real_time
         self._connections: dict[int, Connection] = {}  # by file descriptor
         self._callers: dict[int, Caller] = {}
         self._poll = select.poll()
@@ -89,10 +103,14 @@ class SimulatedGpu:
     def _horizon(self, limit: float) -> float:
         """The time up to which no process can launch further work."""
         for caller in () if self._real_time else self._callers.values():
+            limit = min(limit, caller.wakes_at)
             with suppress(OSError):  # it has just ended
-                if caller.is_runnable():
-                    limit = min(limit, self._clock(caller.process, cpu_time(caller.process.pid)))
+                if caller.process.offset_s < limit and caller.is_runnable():
+                    limit = min(limit, self._clock(caller.process, self._cpu_s(caller.process)))
         return limit
+
+    def _cpu_s(self, process: Process) -> float:
+        return cpu_time(process.pid) if self._host_cpu else 0.0
 
     def _clock(self, process: Process, cpu_s: float) -> float:
         """The time for a process; after a sleep it continues at the GPU's time."""
@@ -117,6 +135,8 @@ class SimulatedGpu:
 
     def _handle(self, descriptor: int, request: str, cpu_s: float, *arguments: Any) -> object:
         """The response to a request, if it has one now."""
+        if not self._host_cpu:
+            cpu_s = 0.0
         if request == "connect":
             pid, thread_id, kind = arguments
             process = self.processes.setdefault(pid, Process(pid, kind, self.device.now - cpu_s))
@@ -124,14 +144,18 @@ class SimulatedGpu:
             return None
         caller = self._callers[descriptor]
         process, now = caller.process, self._clock(caller.process, cpu_s)
+        process.charge(REQUEST_S)
         match request, *arguments:
             case "launch", seconds, host_s, backward:
                 if backward:
                     process.steps.append((now, cpu_s + process.solo.waited_s))
                 process.queue.append(Pass(now, seconds))
                 process.solo.launch(cpu_s, seconds)
-                process.offset_s += host_s
-                process.solo.waited_s += host_s
+                process.charge(host_s)
+            case "compute", seconds:
+                process.charge(0.0 if self._host_cpu else seconds)
+            case "sleep", seconds:
+                caller.wakes_at = now + seconds
             case "wait", passes:
                 caller.awaited = passes
                 process.solo.wait(cpu_s, max(0, process.finished + len(process.queue) - passes))
@@ -149,10 +173,12 @@ class SimulatedGpu:
 
     def _wake(self) -> None:
         for descriptor, caller in self._callers.items():
-            if caller.awaited is not None and caller.process.finished >= caller.awaited:
+            has_results = caller.awaited is not None and caller.process.finished >= caller.awaited
+            if has_results or self.device.now >= caller.wakes_at:
                 caller.awaited = None
+                caller.wakes_at = math.inf
                 with suppress(OSError):  # it was killed
-                    self._clock(caller.process, cpu_time(caller.process.pid))
+                    self._clock(caller.process, self._cpu_s(caller.process))
                     self._connections[descriptor].send(None)
 
     def _disconnect(self, descriptor: int) -> None:

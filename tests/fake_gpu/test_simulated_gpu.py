@@ -24,16 +24,13 @@ from tests.unit.registry.nets import KEY, random_net
 NAME = "NVIDIA GeForce RTX 3070"
 CUDA = torch.device("cuda")
 PROGRAM = f"""
-import time
 from tests.fake_gpu.driver import Driver
 gpu = Driver({UUID!r}, "test")
 gpu.call("context")
 while True:
 """
 TRAIN = "gpu.launch(0.01, backward=True)"
-SEARCH = (
-    "end = time.process_time() + 0.02; all(iter(lambda: time.process_time() < end, 0)); gpu.launch(0.002); gpu.wait()"
-)
+SEARCH = "gpu.compute(0.02); gpu.launch(0.002); gpu.wait()"
 
 
 @pytest.fixture
@@ -82,6 +79,20 @@ def test_each_process_has_a_core_of_its_own(gpu, start):
     started_at, busy_s = gpu.device.now, gpu.device.busy_s
     wait_until(lambda: gpu.device.now > started_at + 0.3)
     assert (gpu.device.busy_s - busy_s) / (gpu.device.now - started_at) == pytest.approx(5 * 2 / 22, abs=0.06)
+
+
+@pytest.mark.parametrize("host_cpu", [False, True])
+def test_real_cpu_time_is_charged_only_on_request(tmp_path, monkeypatch, host_cpu):
+    monkeypatch.setenv(FOLDER, str(tmp_path))
+    code = """import time, tests.fake_gpu.driver as driver
+(gpu,) = driver.connect_visible("test")
+before = gpu.clock()
+end = time.process_time() + 0.2
+while time.process_time() < end: pass
+print(gpu.clock() - before)"""
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", UUID)
+    with SimulatedGpu(tmp_path, NAME, host_cpu=host_cpu):
+        assert (float(subprocess.check_output([sys.executable, "-c", code])) > 0.15) == host_cpu
 
 
 def test_an_exclusive_gpu_has_one_context_until_its_process_is_killed(gpu, start, cuda):

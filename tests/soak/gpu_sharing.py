@@ -60,6 +60,7 @@ class Scenario:
     runs: int = 2
     nets: int = 40
     minutes: float = 10.0  # of real time, at most
+    host_cpu: bool = False  # see SimulatedGpu
     overrides: Mapping[str, Plain] = field(default_factory=dict)
 
 
@@ -152,7 +153,7 @@ async def measure(folder: Path, scenario: Scenario) -> Result:
     """Run a node in a folder, stop it, and count its games."""
     overrides = {"node.cores": scenario.cores, **scenario.overrides}
     node, games = NodeFolder(folder / "node"), played_games(GAME, FIRST_GAMES)
-    with SimulatedGpu(folder / "gpus", scenario.gpu) as gpu:
+    with SimulatedGpu(folder / "gpus", scenario.gpu, host_cpu=scenario.host_cpu) as gpu:
         ledgers = Ledgers(gpu.folder)
         async with playing_node(folder, gpu, GAME, overrides, scenario.size, "tests.soak.gpu_ledger") as pipeline:
             async with asyncio.timeout(START_S):
@@ -185,7 +186,7 @@ def main() -> int:
     logging.basicConfig(filename=args.folder / "log", level=logging.INFO, format="%(asctime)s %(name)s %(message)s")
     failed = False
     for name in args.machine or MACHINES:
-        scenario = Scenario(*MACHINES[name], args.size, minutes=args.minutes)
+        scenario = Scenario(*MACHINES[name], args.size, minutes=args.minutes, host_cpu=True)
         result = asyncio.run(measure(args.folder / name, scenario))
         print(json.dumps({"machine": name, **asdict(result), "faults": result.faults(scenario)}), flush=True)
         failed |= bool(result.faults(scenario))

@@ -30,8 +30,8 @@ SHORT = partial(
     start_s=120.0,
     limit_s=60.0,
     total_s=900.0,
-    settle_s=3.0,
-    measure_s=4.0,
+    settle_s=0.0,
+    measure_s=1.0,
     net_changes=3,
     job_command=(*PROGRAM, "job"),
     net_command=(*PROGRAM, "net"),
@@ -90,10 +90,7 @@ def test_a_healthy_gpu_is_measured_with_a_job_on_every_core(machine: Machine):
     assert lines.keys() <= {"GPU 0 selfplay", "GPU 0 cause", "GPU 0 training"}, "only speeds depend on the host"
 
 
-def test_each_planted_fault_is_named(machine: Machine, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(
-        "p2p.doctor.gpu.selfplay_training_benchmark.GpuBenchmarkPlan", partial(SHORT, settle_s=0.0)
-    )  # no cause depends on full batches
+def test_each_planted_fault_is_named(machine: Machine):
     machine.card.programs = {4242: ("blender", 5 << 30)}
     code, found = machine.examine("fp32 leak", "--set", "jobs.gpu_slots_per_device=1")
     lines = failed(found)

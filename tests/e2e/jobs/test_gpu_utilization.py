@@ -11,9 +11,9 @@ from tests.soak.measurements.simulated_gpu_node import NAME, busy_share
 from tests.support.system.waiting import until
 
 NO_TRAINING = {"training.trigger_threshold_games": 1_000_000}
-SAMPLE_S = 1.0  # simulated
-SAMPLES = 60  # processes start four at a time, and their batches grow at first
-CORES = 16  # as on a rented machine; simulated cores are as fast as the host's, and 8 at 2 GHz barely fill this GPU
+SAMPLE_S = 0.25  # simulated
+SAMPLES = 240  # processes start four at a time, and their batches grow at first
+CORES = 16  # as on a rented machine
 
 
 @pytest.mark.timeout(900)  # simulated time passes slowly on a loaded host
@@ -25,7 +25,7 @@ def test_the_share_of_the_time_in_which_the_gpu_computes(tmp_path, cores, overri
         async with playing_node(tmp_path, gpu, GAME, {"node.cores": cores, **NO_TRAINING, **overrides}) as pipeline:
             await until(lambda: any(job.device == gpu.uuid for job in pipeline.node.jobs.running.values()), limit_s=300)
             shares = [await busy_share(gpu, SAMPLE_S)]
-            while len(shares) < (SAMPLES if full else 3) and shares[-1] < 0.9:
+            while len(shares) < (SAMPLES if full else 12) and shares[-1] < 0.9:
                 shares.append(await busy_share(gpu, SAMPLE_S))
             assert full or len(gpu.device.contexts) == 1
             assert (shares[-1] >= 0.9) if full else (0 < shares[-1] < 0.5), shares

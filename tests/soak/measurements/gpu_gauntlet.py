@@ -36,7 +36,7 @@ def selfplay(options: argparse.Namespace) -> None:
 
 def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, int]]:
     """Yield the name of each finished stage, with the batches and positions so far."""
-    plug_in("gauntlet")  # before the imports, which bind the clock
+    plug_in("gauntlet")  # before the imports, which take time
     from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GameGauntlet, GauntletSettings, gauntlet_opponents
     from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries
     from ringrift_core.evaluation.openings import OpeningBook
@@ -90,7 +90,11 @@ def main() -> None:
     jobs = ["gauntlet", "part", "canary"]
     parser.add_argument("--jobs", nargs="+", choices=jobs, default=jobs)
     options, spawn = parser.parse_args(), multiprocessing.get_context("spawn")
-    with TemporaryDirectory() as folder, SimulatedGpu(Path(folder), options.gpu) as gpu, ExitStack() as cleanup:
+    with (
+        TemporaryDirectory() as folder,
+        SimulatedGpu(Path(folder), options.gpu, host_cpu=True) as gpu,
+        ExitStack() as cleanup,
+    ):
         os.environ.update({FOLDER: folder, "CUDA_VISIBLE_DEVICES": UUID})
 
         def start(target, *arguments):

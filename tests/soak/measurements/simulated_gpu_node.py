@@ -8,6 +8,7 @@ and how busy the GPU was. Its exit code is 1 if a job failed.
 import argparse
 import asyncio
 import json
+import math
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -27,15 +28,15 @@ BAD = {JobStatus.FAILED, JobStatus.LOST}
 async def busy_share(gpu: SimulatedGpu, seconds: float) -> float:
     """The share of the next simulated seconds in which the GPU computes."""
     started_at, busy_s = gpu.device.now, gpu.device.busy_s
-    await until(lambda: gpu.device.now >= started_at + seconds, limit_s=100 * seconds, poll_s=0.1)
+    await until(lambda: gpu.device.now >= started_at + seconds, limit_s=300 + 100 * seconds, poll_s=0.1)
     return (gpu.device.busy_s - busy_s) / (gpu.device.now - started_at)
 
 
 async def watch(folder: Path, gpu: SimulatedGpu, game: str, minutes: float, overrides: Mapping[str, Plain]) -> bool:
     """Print a line per simulated minute; returns whether all jobs went well."""
     async with playing_node(folder, gpu, game, overrides) as pipeline:
-        for minute in range(1, round(minutes) + 1):
-            share = await busy_share(gpu, 60)
+        for minute in range(1, math.ceil(minutes) + 1):
+            share = await busy_share(gpu, 60 * min(1, minutes))
             finished = pipeline.consensus.state.jobs.finished.values()
             bad = [f"{job.id}: {describe_job_end_reason(job)}" for job in finished if job.status in BAD]
             bad += [
@@ -66,7 +67,7 @@ def main() -> int:
     parser.add_argument("--set", action="append", default=[], type=parse_override)
     given = parser.parse_args()
     given.folder.mkdir(parents=True)
-    with SimulatedGpu(given.folder / "gpus", NAME) as gpu:
+    with SimulatedGpu(given.folder / "gpus", NAME, host_cpu=True) as gpu:
         return 0 if asyncio.run(watch(given.folder, gpu, given.game, given.minutes, dict(given.set))) else 1
 
 
