@@ -70,9 +70,9 @@ def is_promoted(folder, done):
     return PromotionPolicy().decide(result, PresentState(KEY, None, Game.RULES_DIGEST)).promoted
 
 
-@pytest.mark.parametrize("name", ["random weights", "nothing learned"])
-def test_the_gate_refuses_a_first_net_that_beats_the_baselines_by_search_alone(tmp_path, nets, name):
-    done = run(run_gauntlet, gauntlet_spec(tmp_path, nets[name]))
+def test_the_gate_refuses_a_first_net_that_beats_the_baselines_by_search_alone(tmp_path, nets):
+    """The random weights themselves fail the same matches in their rating below."""
+    done = run(run_gauntlet, gauntlet_spec(tmp_path, nets["nothing learned"]))
     assert done["verdict"] != "passed"
     assert done["rows"][-1]["opponent"] in ABLATIONS
     assert not is_promoted(tmp_path, done)

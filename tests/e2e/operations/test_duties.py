@@ -49,15 +49,6 @@ from tests.unit.p2p.serve.test_champion_updater import FakeWorkers
 
 ROOT = Path(__file__).parents[3]
 STEP_S, STEPS, WAIT_S = 0.1, 10, 240.0
-# Runs its arguments, unless the file $0 says to fail or to hang. For a job, that name ends with the job's kind.
-FAULTY = r"""
-for spec; do :; done
-file=$0$([ -f "$spec" ] && grep -oE '"kind": ?"[a-z]+"' "$spec" | head -n 1 | cut -d '"' -f 4)
-[ -e "$file" ] && touch "$file.hit"
-grep -qs error "$file" && echo "error: planted" >&2 && exit 1
-while [ -e "$file" ]; do sleep 0.2; done
-exec "$@"
-"""
 SHORT_DELAYS = {
     "managers.pipeline.MONITOR_S": 0, "managers.pipeline.IDLE_S": 0, "managers.deciders.decision.PAUSE_S": 0.2,
     "managers.cluster.learning_loop_watchdog.QUIET_SHARE": 0, "managers.report.status_cache.FRESH_S": 0,
@@ -82,7 +73,7 @@ class Harness:
         (self.faults / name).write_text(self.fault)
 
     def wrap_command(self, name, command):
-        return ("sh", "-c", FAULTY, f"{self.faults}/{name}", *command)
+        return (sys.executable, "-m", "tests.e2e.programs.faulty_command", f"{self.faults}/{name}", command[-1])
 
     def break_method(self, name, owner, method, error=StorageError):
         work, file = getattr(owner, method), self.faults / name

@@ -10,12 +10,16 @@ import psutil
 import pytest
 
 from managers.machine.node_folder import NodeFolder
+from ringrift_core.training.run_files.folder_layout_and_lock import read_saved_step
 from ringrift_core.training.run_files.migration_archive import read_archive_header
+from tests.e2e.programs.held_training import HELD, Hold
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
+from tests.support.system.waiting import wait_until
 
 GAME = "hex8_2p"
-STEPS = 200
-COPIED = 10  # steps before the machine is lost
+STEPS = 25
+COPIED = 10  # steps of which another node has a copy
+LOST = 5  # further steps before the machine is lost
 COMPUTES = "node.disable_local_tasks=false"
 TRAINS = (
     f"games=[{GAME}]", "selfplay.bootstrap_games=64", "training.trigger_threshold_games=1000000",
@@ -25,13 +29,18 @@ TRAINS = (
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
+def hold(tmp_path, monkeypatch):
+    return Hold(tmp_path, monkeypatch, COPIED + 1)
+
+
+@pytest.fixture
+def cluster(tmp_path: Path, hold) -> Iterator[ProcessCluster]:
     """Node `a` computes nothing; `b` plays and trains."""
     made = ProcessCluster(tmp_path, "abc", (*SETTINGS, *TRAINS))
     try:
         made.start("a")
         made.until(lambda found: found[0]["role"] == "leader")
-        made.start("b", "a", COMPUTES)
+        made.start("b", "a", COMPUTES, "node.cores=1", module=(*HELD, "p2p"))
         yield made
     finally:
         made.end()
@@ -69,16 +78,20 @@ def journal(run: Path) -> dict[int, dict[str, Any]]:
 
 
 @pytest.mark.timeout(600)  # on a busy machine
-def test_a_training_continues_on_another_machine_with_more_processes(cluster: ProcessCluster, tmp_path: Path):
+def test_a_training_continues_on_another_machine_with_more_processes(cluster: ProcessCluster, tmp_path: Path, hold):
     stays, lost, next_one = (NodeFolder(tmp_path / name) for name in "abc")
     cluster.until(lambda _: copied_steps(stays) >= COPIED)
+    (run,) = lost.jobs.glob("training-*/run")
+    psutil.Process(cluster.processes["b"].pid).suspend()  # its job continues, but nothing more is copied
+    hold.move_to(hold.step + LOST)
+    wait_until(lambda: read_saved_step(run) == COPIED + LOST)
     lose(cluster, "b")
     copied = copied_steps(stays)
-    cluster.start("c", "a", COMPUTES, module=("-m", "tests.e2e.programs.two_process_node"))
+    cluster.start("c", "a", COMPUTES, module=(*HELD, "tests.e2e.programs.two_process_node"))
     cluster.until(lambda _: ranks(cluster, "c") == 2)
+    hold.release()
     cluster.until(lambda found: bool(found[0]["current_net"]))
 
-    (run,) = lost.jobs.glob("training-*/run")
     moved = next_one.run(run.parent.name)
     assert (moved / "window.json").read_bytes() == (run / "window.json").read_bytes()
     resumed = re.search(r"resumed: step (\d+)", (next_one.job_logs / f"{run.parent.name}.log").read_text())

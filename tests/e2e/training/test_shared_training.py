@@ -7,22 +7,31 @@ from pathlib import Path
 import pytest
 
 from managers.machine.node_folder import NodeFolder
+from ringrift_core.jobs.diloco_coordinator import TIMED_STEPS
+from ringrift_core.training.diloco_round_files import CLOSED_FILE
+from tests.e2e.programs.held_training import HELD, Hold
 from tests.e2e.training.test_moved_training import COMPUTES, TRAINS, journal, lose
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
 
-STEPS = 1500
+STEPS = 220
+LOST_AT = 100  # after three rounds
 SHARED = (
     COMPUTES,
     "node.cores=1",
     "training.machines=3",
     f"training.bootstrap_steps={STEPS}",
-    "training.save_every=500",
+    "training.save_every=50",
 )
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
-    made = ProcessCluster(tmp_path, "abc", (*SETTINGS, *TRAINS, *SHARED, "jobs.lease_seconds=30"))
+def hold(tmp_path, monkeypatch):
+    return Hold(tmp_path, monkeypatch, TIMED_STEPS)
+
+
+@pytest.fixture
+def cluster(tmp_path: Path, hold) -> Iterator[ProcessCluster]:
+    made = ProcessCluster(tmp_path, "abc", (*SETTINGS, *TRAINS, *SHARED, "jobs.lease_seconds=30"), (*HELD, "p2p"))
     try:
         made.start("a")
         made.until(lambda found: found[0]["role"] == "leader")
@@ -39,12 +48,16 @@ def helpers(root: Path) -> list[str]:
 
 
 @pytest.mark.timeout(600)  # on a busy machine
-def test_a_run_continues_with_the_other_helper_when_one_is_lost(cluster: ProcessCluster, tmp_path: Path):
+def test_a_run_continues_with_the_other_helper_when_one_is_lost(cluster: ProcessCluster, tmp_path: Path, hold):
+    cluster.until(lambda _: cluster.request("a", path="/jobs?kind=helper&status=running").get("total") == 2)
+    cluster.until(lambda _: any(tmp_path.glob(f"*/data/jobs/training-*/**/{CLOSED_FILE}")))
+    hold.move_to(LOST_AT)
     cluster.until(lambda _: len({*helpers(tmp_path)}) == 2)
     stays, lost = sorted({*helpers(tmp_path)})
     jobs = {job["node"]: job for job in cluster.request(stays, path="/jobs?kind=helper&status=running")["jobs"]}
     assert jobs.keys() == {stays, lost}
     lose(cluster, lost)
+    hold.release()
     cluster.until(lambda found: bool(found[0]["current_net"]))
 
     assert helpers(tmp_path)[-2:] == [stays, stays]

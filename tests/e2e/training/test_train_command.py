@@ -21,6 +21,7 @@ from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.training.run_files.train_state import read_train_state
 from ringrift_core.training.trainer import parameter_groups
+from tests.e2e.programs.held_training import HELD, Hold
 from tests.support.builders.training_shards import KEY, games, shard, spec, train
 from tests.support.system.cli_runner import run_cli
 from tests.support.system.waiting import wait_until
@@ -28,6 +29,7 @@ from tests.unit.nn.positions import encoded, random_positions
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 STEPS = 100
+HELD_STEPS = 30
 KILLS = 2
 RANKS_DIFFER_MAX = 1e-5
 JOB_ON_GPUS = """
@@ -78,7 +80,7 @@ def journal(run: Path) -> list[dict[str, object]]:
 def killed_once(asked: TrainingSpec, path: Path, wait_s: float) -> None:
     """A job that is killed so long after its first saved state."""
     path.write_text(asked.model_dump_json())
-    command = [sys.executable, "-m", "ringrift_core.jobs", str(path)]
+    command = [sys.executable, *HELD, "ringrift_core.jobs", str(path)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as job:
         assert job.stdout is not None
         while '"saved"' not in (line := job.stdout.readline()):
@@ -87,16 +89,18 @@ def killed_once(asked: TrainingSpec, path: Path, wait_s: float) -> None:
         job.kill()
 
 
-def test_kill_9_at_any_instant_and_going_on_gives_the_same_run_to_the_bit(tmp_path: Path, data: Path):
-    straight = spec(data, tmp_path / "straight", steps=STEPS, save_every=5)
+def test_kill_9_at_any_instant_and_going_on_gives_the_same_run_to_the_bit(tmp_path: Path, data: Path, monkeypatch):
+    straight = spec(data, tmp_path / "straight", steps=HELD_STEPS, save_every=5)
     train(straight)
-    killed = spec(data, tmp_path / "killed", steps=STEPS, save_every=5)
+    killed = spec(data, tmp_path / "killed", steps=HELD_STEPS, save_every=5)
     rng, steps = np.random.default_rng(2), [0]
+    hold = Hold(tmp_path, monkeypatch, 0)
     for _ in range(KILLS):
+        hold.move_to(steps[-1] + 12)  # two saves at most
         killed_once(killed, tmp_path / "spec.json", 0.1 * rng.random())
         steps.append(read_train_state(killed.out / "state.pt").trainer["step"])
     assert steps == sorted(set(steps)), "each life made some steps"
-    assert steps[-1] < STEPS, "the last kill came too late to be one"
+    assert steps[-1] < HELD_STEPS, "the last kill came too late to be one"
     train(killed)
     assert_same_run(straight.out, killed.out)
     assert journal(straight.out) == journal(killed.out)
@@ -127,12 +131,12 @@ def interrupted(data: Path, out: Path, *options: str) -> dict[str, object]:
 
 
 def test_ctrl_c_saves_and_the_same_command_goes_on(tmp_path: Path, data: Path):
-    asked = spec(data, tmp_path / "stopped", steps=120, save_every=5, ema=0.999)
-    report = interrupted(data, asked.out, "--steps", "120", "--save-every", "5")
+    asked = spec(data, tmp_path / "stopped", steps=60, save_every=5, ema=0.999)
+    report = interrupted(data, asked.out, "--steps", "60", "--save-every", "5")
     assert report["event"] == "stopped"
-    assert report["step"] == read_train_state(asked.out / "state.pt").trainer["step"] < 120
+    assert report["step"] == read_train_state(asked.out / "state.pt").trainer["step"] < 60
     train(asked)  # has the settings that the command had: the run goes on
-    straight = spec(data, tmp_path / "straight", steps=120)
+    straight = spec(data, tmp_path / "straight", steps=60)
     train(straight)
     assert_same_run(straight.out, asked.out)
 

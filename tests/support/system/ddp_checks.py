@@ -53,13 +53,16 @@ def await_saves(run, count=1):
         wait_until(lambda step=step: read_saved_step(run) > step, f"a state after step {step}", poll_s=0.05)
 
 
-def record_steps(run, copy):
-    """Copy a working run, and return a later state of it."""
+def record_steps(run, copy, advance=None):
+    """Copy a working run, and return a later state of it; `advance` lets a held run make a step."""
     copy.mkdir()
-    await_saves(run)
+    if advance is None:
+        await_saves(run)
     for name in (RUN_FILE, WINDOW_FILE, STATE_FILE):
         shutil.copy(run / name, copy)
     step = read_train_state(copy / STATE_FILE).trainer["step"]
+    if advance is not None:
+        advance()
     wait_until(lambda: read_saved_step(run) > step, "the next state", poll_s=0.02)
     return read_train_state(run / STATE_FILE)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import torch
 
-from ringrift_core.jobs.diloco_coordinator import ROUND_STEPS_MIN
+from ringrift_core.jobs.diloco_coordinator import ROUND_STEPS_MIN, TIMED_STEPS
 from ringrift_core.jobs.remote_training_worker import run_diloco_helper
 from ringrift_core.jobs.training import run_training
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
@@ -18,6 +18,7 @@ from ringrift_core.storage import write_atomic
 from ringrift_core.training.diloco_delta_merging import DeltaMerger, WeightDelta, read_weights, write_weights
 from ringrift_core.training.diloco_round_files import CLOSED_FILE, DELTA_FILE, START_FILE, RoundDeliveries, RoundHeader
 from ringrift_core.training.trainer import warmup_cosine_factor
+from tests.e2e.programs.held_training import HELD, Hold
 from tests.support.builders.training_shards import KEY, games, shard, spec, train
 
 COUNT = count_parameters(KEY, "nano")
@@ -125,11 +126,11 @@ def test_a_helper_returns_its_change_to_the_given_weights_in_time(data, tmp_path
 
 
 @pytest.mark.timeout(300)  # on a busy machine
-def test_a_run_and_a_helper_may_each_have_several_processes(data, tmp_path):
+def test_a_run_and_a_helper_may_each_have_several_processes(data, tmp_path, monkeypatch):
     def start(name, **changes):
         path = tmp_path / f"{name}.json"
-        path.write_text(spec(data, tmp_path / name, steps=150, save_every=999, **changes).model_dump_json())
-        words = [sys.executable, "-m", "ringrift_core.jobs", str(path), "--processes", "2"]
+        path.write_text(spec(data, tmp_path / name, steps=40, save_every=999, **changes).model_dump_json())
+        words = [sys.executable, *HELD, "ringrift_core.jobs", str(path), "--processes", "2"]
         process = stack.enter_context(subprocess.Popen(words, stdout=subprocess.PIPE))
         stack.callback(process.terminate)
         return process
@@ -139,17 +140,20 @@ def test_a_run_and_a_helper_may_each_have_several_processes(data, tmp_path):
         return next(it for it in reports if it["event"] == event)
 
     folder = tmp_path / "nano"
+    hold = Hold(tmp_path, monkeypatch, TIMED_STEPS)
     with ExitStack() as stack:
         helper = start("helper", helps=tmp_path, seed=9)
         report(helper, "ready")
         run = start("run", rounds=tmp_path)
         report(run, "pace")
         close(folder)
+        hold.advance()
         report(run, "round")
         (folder / START_FILE).rename(tmp_path / START_FILE)
         report(helper, "ready")
-        close(folder, b=tmp_path / DELTA_FILE)
+        close(folder, helpers=0, b=tmp_path / DELTA_FILE)
+        hold.release()
         assert 0 < report(run, "helped")["helper_steps"] <= ROUND_STEPS_MIN
-        assert report(run, "done")["step"] == 150
+        assert report(run, "done")["step"] == 40
         helper.terminate()
         assert (run.wait(), helper.wait()) == (0, 0)

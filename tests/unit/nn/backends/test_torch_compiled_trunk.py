@@ -55,7 +55,9 @@ def test_it_is_compiled_once_for_all_batch_sizes(monkeypatch, key):
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")  # the compiler itself uses what torch has deprecated
 @pytest.mark.skipif(shutil.which("g++") is None, reason="this machine has no C++ compiler")
-def test_the_real_compiler_agrees_and_keeps_its_results_in_our_cache_folder(tmp_path, caplog):
+def test_the_real_compiler_agrees_and_keeps_its_results_in_our_cache_folder(tmp_path, caplog, monkeypatch):
+    # or it tries each instruction set in a process that imports PyTorch
+    monkeypatch.setattr("torch._inductor.config.cpp.vec_isa_ok", True)
     net = frozen("hex8_2p")
     assert_same(net, CompiledTrunk(net), 1e-5)
     assert said(caplog) == []

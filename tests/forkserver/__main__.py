@@ -1,0 +1,17 @@
+"""`python -m tests.forkserver -m MODULE ...`: runs a program with a fork server of its own.
+
+For a node that starts many processes where the server of pytest cannot reach, as in a network namespace.
+"""
+
+import runpy
+import sys
+
+from tests.forkserver.preload import preload
+from tests.forkserver.server import forking_children
+
+if __name__ == "__main__":
+    preload()
+    module = sys.argv.pop(2)
+    sys.argv.remove("-m")
+    with forking_children():
+        runpy.run_module(module, run_name="__main__")
