@@ -25,6 +25,7 @@ from tests.support.nodes.guarded_node import (
     guarded_node,
     node_key,
 )
+from tests.support.system.waiting import DEADLINE_S
 
 Attack = Callable[[GuardedNode], Awaitable[RawResponse]]
 FAR = {"X-Forwarded-For": "203.0.113.9"}
@@ -374,7 +375,7 @@ def test_idle_connections_make_room_and_are_closed_in_time(caplog: pytest.LogCap
             assert await held[0][0].read() == b"", "the oldest"
             assert not any(reader.at_eof() for reader, _ in held[1:])
             for reader, writer in held:  # idle ones are closed in time, by nobody's wish and without a line
-                async with asyncio.timeout(20):
+                async with asyncio.timeout(DEADLINE_S):
                     assert await reader.read() == b""
                 writer.close()
             assert (await node.request("GET", "/health")).status == 200

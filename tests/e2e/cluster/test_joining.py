@@ -29,9 +29,9 @@ from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.admission import build_admission
 from tests.support.nodes.in_process_mesh import node_key
 from tests.support.system.ports import free_port
+from tests.support.system.waiting import DEADLINE_S
 
 TOKEN = "cluster-token-of-a-test"
-SOON_S = 30.0
 
 
 def access(token: str | None = TOKEN) -> ListenerSecurity:
@@ -54,7 +54,7 @@ async def entering(node: NodeSettings, said: list[str], token: str | None = TOKE
         return Join(node=node.node_id, session=session, cores=1, public_key=text, protocol=PROTOCOL, rules=rules)
 
     node.data_dir.mkdir(exist_ok=True)
-    async with StateManager(node.data_dir / "node.sqlite", time.monotonic) as facts, asyncio.timeout(SOON_S):
+    async with StateManager(node.data_dir / "node.sqlite", time.monotonic) as facts, asyncio.timeout(DEADLINE_S):
         return await join_or_found_cluster(
             JoinContext(node, access(token), facts, key, record, wall_clock), said.append
         )

@@ -17,7 +17,7 @@ import psutil
 import pytest
 
 from tests.support.system.ports import free_port
-from tests.support.system.waiting import wait_until
+from tests.support.system.waiting import DEADLINE_S, wait_until
 
 COMMAND = [sys.executable, "-P", "-m", "p2p", "up"]
 SETTINGS = (
@@ -119,7 +119,7 @@ def test_two_nodes_come_one_comes_back_and_after_ctrl_c_nobody_is_left(cluster: 
     cluster.until(lambda: cluster.alive() == ["yes", "yes"])
     trust = ssl.create_default_context(cafile=str(cluster.folder / "cluster.pem"))
     for node in cluster.nodes:
-        with urllib.request.urlopen(f"https://{node['address']}/status", timeout=10, context=trust) as answer:
+        with urllib.request.urlopen(f"https://{node['address']}/status", timeout=DEADLINE_S, context=trust) as answer:
             assert json.loads(answer.read())["node_id"] == node["node_id"]
     assert cluster.said[0].startswith(f"dashboard: https://{cluster.nodes[0]['address']}/dashboard")
     token = cluster.folder / "cluster.token"

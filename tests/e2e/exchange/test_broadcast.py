@@ -27,6 +27,7 @@ from tests.support.nodes.file_holder import (
     random_content,
 )
 from tests.support.nodes.in_process_mesh import InProcessMesh
+from tests.support.system.waiting import DEADLINE_S
 
 NET = random_content(12.4)
 SHA256 = hashlib.sha256(NET).hexdigest()
@@ -156,7 +157,7 @@ def test_a_net_that_waits_in_the_chain_holds_no_slot(tmp_path: Path, monkeypatch
         swarm.holders["maker"].catalogue.add_unlisted_file(sha256 := hashlib.sha256(b"weights").hexdigest(), path)
         net = asyncio.ensure_future(swarm.fetch("node-0"))
         await waiting.wait()
-        await asyncio.wait_for(swarm.fetchers["node-0"].fetch(sha256, "weights", GAME, ["maker"]), 20)
+        await asyncio.wait_for(swarm.fetchers["node-0"].fetch(sha256, "weights", GAME, ["maker"]), DEADLINE_S)
         released.set()
         assert await net == NET
 

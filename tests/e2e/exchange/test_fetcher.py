@@ -28,6 +28,7 @@ from tests.support.nodes.file_holder import (
     write_fake_shard,
 )
 from tests.support.nodes.in_process_mesh import InProcessMesh
+from tests.support.system.waiting import DEADLINE_S
 
 Test = Callable[[FileFetcher, dict[str, FileHolder]], Awaitable[None]]
 BIG = random_content(5.3)
@@ -266,6 +267,6 @@ def test_shards_hold_no_slot_while_their_check_fetches_another_file(tmp_path: Pa
             await fetcher.fetch(sha256, "net", GAME, ["a"])
 
         fetches = (fetcher.fetch(shard, "shard", GAME, ["a"], holder.ref(shard), read=read) for shard in shards)
-        assert all(path.exists() for path in await asyncio.wait_for(asyncio.gather(*fetches), 20))
+        assert all(path.exists() for path in await asyncio.wait_for(asyncio.gather(*fetches), DEADLINE_S))
 
     exchange(tmp_path, {"a": holder}, test)

@@ -24,6 +24,7 @@ from ringrift_core.selfplay.shard_manifest import MergedSourceShard, ShardPlayer
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
 from tests.support.builders.cluster_state import add_net_command, training
 from tests.support.nodes.file_holder import GAME, NOON
+from tests.support.system.waiting import DEADLINE_S
 from tests.unit.audit.test_repeat_selfplay_searches import CheatingPlayer, played
 from tests.unit.selfplay.test_takeovers import NET_DIGEST
 
@@ -252,7 +253,9 @@ def test_a_guest_cannot_order_audits(tmp_path):
     async def test(world: ExchangeCluster) -> None:
         body = AuditRequest(guest=A, after=0).model_dump_json().encode()
         with pytest.raises(CallRefusedError, match="403"):
-            await world[A].exchange.calls.request(OWNER, "POST", "/cluster/audits", body, timeout_s=10, bytes_max=1000)
+            await world[A].exchange.calls.request(
+                OWNER, "POST", "/cluster/audits", body, timeout_s=DEADLINE_S, bytes_max=1000
+            )
 
     run(tmp_path, test, (OWNER, A))
 

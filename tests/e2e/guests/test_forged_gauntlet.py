@@ -52,6 +52,7 @@ from tests.support.builders.cluster_state import StateBuilder
 from tests.support.builders.training_shards import shard
 from tests.support.nodes.file_holder import FileHolder
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
+from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.stored_gauntlets import told
 from tests.unit.registry.nets import NOW, saved_net
 
@@ -96,7 +97,7 @@ class Liar:
         assert b'"accepted":true' in answer, answer
 
     async def post(self, path: str, text: str) -> bytes:
-        return await self.calls.request("own", "POST", path, text.encode(), timeout_s=10, bytes_max=1 << 20)
+        return await self.calls.request("own", "POST", path, text.encode(), timeout_s=DEADLINE_S, bytes_max=1 << 20)
 
     async def ask(self, path: str) -> Found:
         return await asyncio.to_thread(self.cluster.request, "own", "GET", path)

@@ -22,7 +22,7 @@ from managers.jobs.local.process_group import OomKillDetector
 from managers.state.ports import ExitCause, JobExit, JobMessage, JobProcess, Launcher, LaunchError, LaunchRequest
 from ringrift_core.errors import InvariantError, RulesError, StorageError
 from tests.killer import killed
-from tests.support.system.waiting import wait_until
+from tests.support.system.waiting import DEADLINE_S, until, wait_until
 from tests.tidy import ROOT
 
 PYTHON = (sys.executable, "-I", "-S", "-c")
@@ -32,8 +32,7 @@ import json, os, signal, subprocess, sys, time
 def say(event, **fields): print(json.dumps({"event": event, **fields}), flush=True)
 def on_term(do): signal.signal(signal.SIGTERM, do)
 """
-SLEEPING = "say('up'); time.sleep(60)"
-SLOW_S = 60.0  # a deadline, not a measure
+SLEEPING = "say('up'); time.sleep(600)"
 
 
 class Node:
@@ -57,7 +56,7 @@ def run(work: Coroutine[Any, Any, Any]) -> Any:
     """To the end, within a deadline."""
 
     async def bounded() -> Any:
-        async with asyncio.timeout(SLOW_S):
+        async with asyncio.timeout(DEADLINE_S):
             return await work
 
     return asyncio.run(bounded())
@@ -181,7 +180,7 @@ def test_a_job_that_is_stopped_may_say_its_last_words(tmp_path: Path):
 
 FAMILY = """
 on_term(signal.SIG_IGN)
-sleep = [sys.executable, "-I", "-S", "-c", "import signal, time; signal.signal(15, 1); print(1); time.sleep(60)"]
+sleep = [sys.executable, "-I", "-S", "-c", "import signal, time; signal.signal(15, 1); print(1); time.sleep(600)"]
 pids = [subprocess.Popen(sleep, env={}).pid, subprocess.Popen(sleep, start_new_session=True).pid]
 say("up", pids=pids)
 """
@@ -190,8 +189,8 @@ say("up", pids=pids)
 @pytest.mark.parametrize(
     ("rest", "grace_s", "cause"),
     [
-        ("time.sleep(60)", 0.2, ExitCause.STOPPED),
-        ("time.sleep(60)", 0.0, ExitCause.STOPPED),
+        ("time.sleep(600)", 0.2, ExitCause.STOPPED),
+        ("time.sleep(600)", 0.0, ExitCause.STOPPED),
         ("", None, ExitCause.DONE),
     ],
 )
@@ -258,7 +257,7 @@ def test_a_job_over_its_memory_is_ended_and_the_others_go_on(tmp_path: Path):
 say("up")
 if b"eat" in open(sys.argv[1], "rb").read():
     eaten = b"x" * (64 << 20)
-time.sleep(60)
+time.sleep(600)
 """
 
     async def work() -> None:
@@ -295,8 +294,8 @@ def test_a_job_whose_reader_is_slow_waits_and_is_not_hanging(tmp_path: Path):
         node = Node(tmp_path, "for number in range(4000): say('shard', n=number, text='x' * 100)", settings)
         async with node.launcher:
             child = await node.start()
-            await asyncio.sleep(1.5)
-            assert child._queue.is_full
+            await until(lambda: child._queue.is_full)
+            await asyncio.sleep(2 * settings.hang_s)
             assert not child.exited.done()
             assert [report["n"] for report in await read(child)] == list(range(4000))
             assert (await child.wait()).cause is ExitCause.DONE
@@ -382,7 +381,7 @@ def test_a_start_that_is_cancelled_leaves_no_process(tmp_path: Path, monkeypatch
 
     def slow(*given: Any, **named: Any) -> Any:
         begun.set()
-        assert go_on.wait(SLOW_S)
+        assert go_on.wait(DEADLINE_S)
         process = popen(*given, **named)
         started.append(process.pid)
         return process
@@ -392,7 +391,7 @@ def test_a_start_that_is_cancelled_leaves_no_process(tmp_path: Path, monkeypatch
         async with node.launcher:
             monkeypatch.setattr(subprocess, "Popen", slow)
             starting = asyncio.create_task(node.start())
-            await asyncio.to_thread(begun.wait, SLOW_S)
+            await asyncio.to_thread(begun.wait, DEADLINE_S)
             starting.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await starting
@@ -402,8 +401,8 @@ def test_a_start_that_is_cancelled_leaves_no_process(tmp_path: Path, monkeypatch
 
     run(work())
     assert len(started) == 1
-    wait_until(lambda: gone(started[0]), limit_s=5)
-    wait_until(lambda: not any(thread.name == "launcher-abandon" for thread in threading.enumerate()), limit_s=5)
+    wait_until(lambda: gone(started[0]))
+    wait_until(lambda: not any(thread.name == "launcher-abandon" for thread in threading.enumerate()))
 
 
 def test_the_event_loop_starts_nothing_waits_for_nothing_and_writes_nothing(tmp_path: Path, monkeypatch):
@@ -451,12 +450,12 @@ def test_a_job_takes_the_place_of_what_an_earlier_attempt_left(tmp_path: Path):
     """A node that was killed and has not swept: the record is not overwritten before its process is gone."""
     script = (
         "import asyncio, os, sys; from pathlib import Path; from tests.e2e.jobs.test_launcher import Node\n"
-        "async def work():\n    node = Node(Path(sys.argv[1]), 'on_term(signal.SIG_IGN); time.sleep(60)')\n"
+        "async def work():\n    node = Node(Path(sys.argv[1]), 'on_term(signal.SIG_IGN); time.sleep(600)')\n"
         "    async with node.launcher:\n        print((await node.start()).pid, flush=True); os.kill(os.getpid(), 9)\n"
         "asyncio.run(work())"
     )
     done = subprocess.run(
-        [sys.executable, "-c", script, str(tmp_path)], cwd=ROOT, stdout=subprocess.PIPE, timeout=30, check=False
+        [sys.executable, "-c", script, str(tmp_path)], cwd=ROOT, stdout=subprocess.PIPE, timeout=DEADLINE_S, check=False
     )
     assert done.returncode == -signal.SIGKILL
     assert not gone(int(done.stdout))

@@ -14,7 +14,7 @@ import pytest
 
 from tests.support.system.cli_runner import run_cli
 from tests.support.system.ports import free_port
-from tests.support.system.waiting import wait_until
+from tests.support.system.waiting import DEADLINE_S, wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 WAIT_S = 180.0
@@ -52,7 +52,7 @@ class Running:
         self.process = subprocess.Popen(self.command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
     def get(self, path: str) -> str:
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.port}{path}", timeout=10) as answer:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.port}{path}", timeout=DEADLINE_S) as answer:
             content: bytes = answer.read()
             return content.decode()
 

@@ -28,6 +28,7 @@ from ringrift_core.config.loading import load_settings
 from ringrift_core.config.readers.strict_yaml import Plain
 from ringrift_core.config.schema import Settings
 from tests.e2e.programs.blocking_calls import BlockingCallLog, watched_calls
+from tests.support.system.waiting import DEADLINE_S
 
 UP_S = 60.0
 LOOKS_S = 2.5  # of the node's services: their turns come every second
@@ -70,7 +71,7 @@ async def with_node(folder: Path, use: Callable[[int], Awaitable[None]]) -> None
 
 def asked(port: int, method: str, path: str, body: object = None) -> int:
     """The status of an answer."""
-    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=20)) as connection:
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=DEADLINE_S)) as connection:
         connection.request(method, path, None if body is None else json.dumps(body))
         answer = connection.getresponse()
         answer.read()
@@ -79,7 +80,7 @@ def asked(port: int, method: str, path: str, body: object = None) -> int:
 
 def stream_begun(port: int) -> None:
     """A stream of events that is left in the middle."""
-    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=20)) as connection:
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=DEADLINE_S)) as connection:
         connection.request("GET", "/events?since=0", headers={"Accept": "text/event-stream"})
         connection.getresponse().readline()
 

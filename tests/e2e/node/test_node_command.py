@@ -17,6 +17,7 @@ from p2p.cli.node import main
 from ringrift_core.errors import RingriftError
 from tests.support.system.cli_runner import run_cli
 from tests.support.system.ports import free_port
+from tests.support.system.waiting import DEADLINE_S
 
 NODE = Path(sys.executable).parent / "ringrift-p2p"
 WAIT_S = 180.0
@@ -56,7 +57,7 @@ class Running:
         while True:
             assert self.process.poll() is None, self.process.communicate()
             try:
-                with urllib.request.urlopen(f"http://127.0.0.1:{self.port}/health", timeout=10) as answer:
+                with urllib.request.urlopen(f"http://127.0.0.1:{self.port}/health", timeout=DEADLINE_S) as answer:
                     found: dict[str, object] = json.loads(answer.read())
                     return found
             except OSError:

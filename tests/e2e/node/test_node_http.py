@@ -20,7 +20,7 @@ from p2p.auth.principals import Principal
 from p2p.client import AutoSyncDaemon, SyncFacade, SyncStrategy
 from ringrift_core.errors import RulesError
 from tests.support.system.ports import free_ports
-from tests.support.system.waiting import wait_until
+from tests.support.system.waiting import DEADLINE_S, wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 WAIT_S = 90.0
@@ -47,7 +47,7 @@ class Node:
     ) -> tuple[int, Mapping[str, str], bytes]:
         headers = {} if token is None else {"Authorization": f"Bearer {token}"}
         content = None if body is None else json.dumps(body)
-        with closing(http.client.HTTPConnection("127.0.0.1", port or self.port, timeout=20)) as connection:
+        with closing(http.client.HTTPConnection("127.0.0.1", port or self.port, timeout=DEADLINE_S)) as connection:
             connection.request(method, path, content, headers)
             answer = connection.getresponse()
             return answer.status, dict(answer.getheaders()), answer.read()

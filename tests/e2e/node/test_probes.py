@@ -12,12 +12,12 @@ import pytest
 from tests.containers.specs import read_image
 from tests.support.nodes.process_cluster import ProcessCluster, is_converged
 from tests.support.system.ports import free_ports
-from tests.support.system.waiting import wait_until
+from tests.support.system.waiting import DEADLINE_S, wait_until
 
 
 def get_status(port, path, host="localhost"):
     try:
-        with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=30)) as connection:
+        with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=DEADLINE_S)) as connection:
             connection.request("GET", path, headers={"Host": host})
             return connection.getresponse().status
     except OSError:

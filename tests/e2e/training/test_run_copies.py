@@ -20,6 +20,7 @@ from tests.e2e.exchange.test_exchange import GAME, NAMES, ExchangeCluster, Excha
 from tests.e2e.programs import exchange_cluster
 from tests.support.builders.cluster_state import training
 from tests.support.builders.training_shards import count_samples, games, shard, train
+from tests.support.system.waiting import DEADLINE_S
 
 OTHERS = ("n2", "n3")
 
@@ -143,7 +144,7 @@ def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(
         async def offered(sender: str, job: str, ref: RunCopyRef) -> None:
             body = ref.model_dump_json().encode()
             await world[sender].exchange.calls.request(
-                "n2", "POST", f"/cluster/runs/{job}", body, timeout_s=9, bytes_max=9
+                "n2", "POST", f"/cluster/runs/{job}", body, timeout_s=DEADLINE_S, bytes_max=9
             )
 
         for sender, job in (("n3", name), ("n1", "training-99")):

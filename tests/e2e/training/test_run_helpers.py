@@ -25,6 +25,7 @@ from ringrift_core.training.diloco_round_files import CLOSED_FILE, DELTA_FILE, S
 from tests.support.builders.cluster_state import training
 from tests.support.nodes.file_holder import advancing_clock, fake_net_admitter
 from tests.support.nodes.in_process_mesh import InProcessMesh
+from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.jobs.test_job_manager import JobManagerHarness
 
 OTHERS = ("n2", "n3", "n4")
@@ -32,7 +33,7 @@ WEIGHTS = RoundHeader(step=1, steps=1, seconds=0, learning_rate=1).model_dump_js
 
 
 async def until(what):
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(DEADLINE_S):
         while not what():  # noqa: ASYNC110
             await asyncio.sleep(0.005)
 
@@ -211,7 +212,7 @@ def test_a_helper_that_never_gets_ready_is_replaced(team, monkeypatch):
 def test_nodes_that_recruit_by_calls_are_declined(team):
     async def call(route, **body):
         path, calls = f"/cluster/runs/{team.job.id}/{route}", team.nodes["n1"].exchange.calls
-        return await calls.request("n2", "POST", path, json.dumps(body).encode(), timeout_s=30, bytes_max=999)
+        return await calls.request("n2", "POST", path, json.dumps(body).encode(), timeout_s=DEADLINE_S, bytes_max=999)
 
     async def test():
         assert json.loads(await call("team", alone_s=500.0)) == {"machines": 1, "nodes": []}

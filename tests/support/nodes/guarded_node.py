@@ -36,6 +36,7 @@ from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.error_responses import error_middleware, parse_request_body
 from p2p.transport.server.refusal_log import RefusalLog
 from ringrift_core.config.node_section import NodeSettings
+from tests.support.system.waiting import DEADLINE_S
 
 ADMIN_TOKEN = "admin-token-of-a-test"
 CLUSTER_TOKEN = "cluster-token-of-a-test"
@@ -43,7 +44,6 @@ CLUSTER, NODE, WORKER, VOTER = "c-1", "node-1", "worker-7", "voter-2"
 GUEST = "guest.aa000001"
 WALL, EPOCH = 1_700_000_000.0, 5
 BODY_BYTES_MAX = 4096
-TIMEOUT_S = 20.0
 LIMITS = ConnectionLimits(total=8, per_site=4)
 SHORT_LIMITS = ConnectionLimits(total=8, per_site=4, headers_s=1.0)  # for what waits for the limit
 
@@ -81,7 +81,7 @@ class GuardedNode:
     credentials: Credentials
     wall_s: float = WALL
     monotonic_s: float = 1000.0
-    body_s: float = TIMEOUT_S
+    body_s: float = DEADLINE_S
     port: int = 0
     cluster: ClusterTokenVerifier = field(default_factory=ClusterTokenVerifier)
     public_url: str | None = None
@@ -161,7 +161,7 @@ class GuardedNode:
         reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
         content = bytearray()
         try:
-            async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as tasks:
+            async with asyncio.timeout(DEADLINE_S), asyncio.TaskGroup() as tasks:
                 reading = tasks.create_task(_read_to_end(reader, content))
                 for number, part in enumerate(parts):
                     if number:

@@ -15,9 +15,10 @@ from p2p.consensus.voter_replica import RaftConsensus, VoterConfig
 from tests.support.nodes.standalone_voter import StandaloneVoter
 from tests.support.system import waiting
 from tests.support.system.ports import free_ports
+from tests.support.system.waiting import DEADLINE_S
 
 State = tuple[bytes, ...]
-WAIT_S = 30.0
+WAIT_S = DEADLINE_S
 CLUSTER = "c-1"
 
 

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import Generic, Self, TypeVar
 
 from p2p.consensus.voter_replica import RaftConsensus
+from tests.support.system.waiting import DEADLINE_S
 
 S = TypeVar("S")
 R = TypeVar("R")
@@ -35,7 +36,7 @@ async def accept_connections(port: int, take: Callable[[socket.socket], None]) -
 
 async def open_listener(port: int) -> socket.socket:
     """A listening socket. Somebody who dialled the free port may have got it as its own for a moment."""
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(DEADLINE_S):
         while True:
             with suppress(OSError):
                 return socket.create_server(("127.0.0.1", port))

@@ -5,16 +5,17 @@ import ssl
 import time
 from contextlib import closing, suppress
 
+from tests.support.system.waiting import DEADLINE_S
+
 RECEIVED_BYTES = 1 << 15  # that the kernel may take ahead of the client
 PART_BYTES = 1 << 14
-TIMEOUT_S = 20.0
 
 
 def read_slowly(port: int, trust: ssl.SSLContext | None, bytes_s: float, on_progress=lambda _seconds: None) -> int:
     """How many bytes of the answer to `GET /` come, with its headers; over TLS where `trust` is given."""
     plain = socket.socket()
     plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVED_BYTES)
-    plain.settimeout(TIMEOUT_S)
+    plain.settimeout(DEADLINE_S)
     plain.connect(("127.0.0.1", port))
     with closing(plain if trust is None else trust.wrap_socket(plain, server_hostname="localhost")) as reader:
         reader.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 T = TypeVar("T")
+DEADLINE_S = 120.0  # for whatever must happen: only a failing test waits so long
 POLL_S = 0.1
 POLL_S_MAX = 0.4
 
@@ -20,7 +21,7 @@ def wait_until(
     holds: Callable[[], T],
     what: str | Callable[[], object] = "the condition",
     *,
-    limit_s: float = 120.0,
+    limit_s: float = DEADLINE_S,
     poll_s: float | None = None,
     process: "subprocess.Popen[Any] | None" = None,
 ) -> T:
@@ -34,7 +35,7 @@ def wait_until(
     return found
 
 
-async def until(holds: Callable[[], T], *, limit_s: float = 120.0, poll_s: float = 0.01) -> T:
+async def until(holds: Callable[[], T], *, limit_s: float = DEADLINE_S, poll_s: float = 0.01) -> T:
     """The first true result of `holds`; TimeoutError at the deadline."""
     async with asyncio.timeout(limit_s):
         while not (found := holds()):  # noqa: ASYNC110 - there is no event to wait for

@@ -15,6 +15,7 @@ from ringrift_core.jobs import __main__ as entry
 from ringrift_core.jobs.runtime import stop_signals_and_reports
 from ringrift_core.jobs.runtime import stop_signals_and_reports as stop
 from ringrift_core.jobs.runtime.stop_signals_and_reports import JobControl, JobStopped, make_raise_if_stopped
+from tests.support.system.waiting import DEADLINE_S
 
 
 class Clock:
@@ -117,7 +118,7 @@ signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 assert exit_with_parent(lambda: None)
 sys.stdout = sys.stderr
 os.write(1, b"armed\\n")
-time.sleep(60)
+time.sleep(600)
 """
 
 
@@ -130,7 +131,7 @@ def test_a_job_gets_sigterm_when_its_parent_is_killed():
     assert run.stdout is not None
     assert run.stdout.readline() == b"ready\n"
     run.kill()
-    assert run.communicate(timeout=30)[1] == b""
+    assert run.communicate(timeout=DEADLINE_S)[1] == b""
 
 
 def test_a_parent_that_ends_while_the_kernel_is_asked_is_noticed(monkeypatch):

@@ -47,6 +47,7 @@ from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import file_sha256
 from tests.support.builders.cluster_state import GAME, KEY, NETS, START
 from tests.support.nodes.lone_node import build_facade, lone_pipeline
+from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.stored_gauntlets import GauntletState, played, told
 from tests.unit.registry.nets import SavedNet, family, saved_net
 
@@ -532,7 +533,7 @@ def test_the_daemon_without_a_loop_is_a_node_that_judges(tmp_path):
 
     async def main() -> None:
         task = asyncio.create_task(manual_promotion.run_or_watch_promotions(settings(tmp_path), 0.05, said.append))
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(DEADLINE_S):
             while len(said) < 2 and not task.done():  # noqa: ASYNC110 - nobody tells
                 await asyncio.sleep(0.01)
         task.cancel()

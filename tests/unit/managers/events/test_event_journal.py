@@ -23,6 +23,7 @@ from managers.state.records.tasks import SelfplayTask
 from managers.state.reducers.apply_command import apply
 from ringrift_core.errors import RulesError
 from tests.support.builders.cluster_state import GAME, NODE
+from tests.support.system.waiting import DEADLINE_S
 
 BODIES: tuple[CommandPayload, ...] = (
     Join(node=NODE, session=1, cores=2),
@@ -177,7 +178,7 @@ def test_whoever_waits_is_woken_by_an_event_and_by_time():
         waiting = asyncio.create_task(journal.wait((4, 0), 20.0))
         await asyncio.sleep(0)
         journal.append(local())
-        async with asyncio.timeout(5.0):
+        async with asyncio.timeout(DEADLINE_S):
             await waiting
 
     asyncio.run(run())

@@ -16,9 +16,9 @@ from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError, Consensus
 from ringrift_core.errors import RulesError, StorageError
 from tests.sim.consensus.faulty_files import DiskFaults, FaultyDisk, FaultyFiles
+from tests.support.system.waiting import DEADLINE_S
 
 State = tuple[bytes, ...]
-WAIT_S = 20.0  # what cannot come is waited for so long
 
 
 class History:
@@ -42,7 +42,7 @@ def consensus(files: FaultyFiles | DiskFolder, **given: int) -> LocalConsensus[S
 
 
 async def propose_all(served: Consensus[State, int], bodies: list[bytes]) -> list[int]:
-    return await asyncio.gather(*(served.propose(body, WAIT_S) for body in bodies))
+    return await asyncio.gather(*(served.propose(body, DEADLINE_S) for body in bodies))
 
 
 def bodies(count: int, start: int = 0) -> list[bytes]:
@@ -74,7 +74,7 @@ def test_bodies_that_come_during_an_fsync_share_the_next():
             assert start == (1, 1)  # the head
             await propose_all(served, bodies(200))
             assert (made(disk, "write"), made(disk, "sync")) == (2, 2)
-            await served.propose(b"alone", WAIT_S)
+            await served.propose(b"alone", DEADLINE_S)
             assert (made(disk, "write"), made(disk, "sync")) == (3, 3)
 
     asyncio.run(run())
@@ -95,7 +95,9 @@ def test_a_write_takes_no_more_bodies_or_bytes_than_fit():
 def test_a_proposal_too_many_is_refused_and_forgotten():
     async def run() -> None:
         async with LocalConsensus(History(), None, LogWriteLimits(waiting_max=3)) as served:
-            found = await asyncio.gather(*(served.propose(body, WAIT_S) for body in bodies(5)), return_exceptions=True)
+            found = await asyncio.gather(
+                *(served.propose(body, DEADLINE_S) for body in bodies(5)), return_exceptions=True
+            )
             assert found[:3] == [0, 1, 2]
             assert [type(error) for error in found[3:]] == [BusyError, BusyError]
             assert served.state == tuple(bodies(3))
@@ -107,9 +109,9 @@ def test_a_body_that_is_too_large_is_refused_alone():
     async def run() -> None:
         async with consensus(FaultyFiles(FaultyDisk())) as served:
             found = await asyncio.gather(
-                served.propose(b"a", WAIT_S),
-                served.propose(bytes(RECORD_BYTES_MAX + 1), WAIT_S),
-                served.propose(b"b", WAIT_S),
+                served.propose(b"a", DEADLINE_S),
+                served.propose(bytes(RECORD_BYTES_MAX + 1), DEADLINE_S),
+                served.propose(b"b", DEADLINE_S),
                 return_exceptions=True,
             )
             assert found[0] == 0
@@ -124,7 +126,7 @@ def test_a_restart_goes_on_where_the_log_ends(tmp_path):
         async with consensus(DiskFolder(tmp_path), compact_records=7) as served:
             assert (served.state, served.version) == (tuple(bodies(start)), start)
             for body in bodies(10, start):
-                await served.propose(body, WAIT_S)
+                await served.propose(body, DEADLINE_S)
             assert served.version == start + 10
 
     for start in (0, 10, 20):
@@ -138,9 +140,9 @@ def test_a_batch_that_found_the_disk_full_is_never_applied_and_the_next_one_is()
         async with consensus(FaultyFiles(disk)) as served:
             disk.faults = DiskFaults(fail_at={len(disk.calls): errno.ENOSPC})
             with pytest.raises(StorageError, match="free some space"):
-                await served.propose(b"lost", WAIT_S)
+                await served.propose(b"lost", DEADLINE_S)
             assert (served.state, served.version) == ((), 0)
-            assert await served.propose(b"kept", WAIT_S) == 0
+            assert await served.propose(b"kept", DEADLINE_S) == 0
         async with consensus(FaultyFiles(disk)) as served:
             assert served.state == (b"kept",)
 
@@ -154,10 +156,10 @@ def test_after_a_failed_fsync_every_proposal_is_refused_and_a_restart_serves_aga
             disk.faults = DiskFaults(fail_at={len(disk.calls) + 1: errno.EIO})
             for _ in range(2):
                 with pytest.raises(StorageError):
-                    await served.propose(b"unknown", WAIT_S)
+                    await served.propose(b"unknown", DEADLINE_S)
             assert served.state == ()
         async with consensus(FaultyFiles(disk)) as served:
-            await served.propose(b"next", WAIT_S)
+            await served.propose(b"next", DEADLINE_S)
             assert served.state in {(b"next",), (b"unknown", b"next")}
 
     asyncio.run(run())
@@ -178,7 +180,7 @@ def test_a_snapshot_that_fails_stops_no_proposal_and_is_tried_again(caplog):
         files.create = create_once_full  # type: ignore[method-assign]
         async with consensus(files, compact_records=4) as served:
             for body in bodies(20):
-                await served.propose(body, WAIT_S)
+                await served.propose(body, DEADLINE_S)
         assert "the snapshot could not be written" in caplog.text
         assert any(name.startswith("snapshot-") for name in disk.cached)
         async with consensus(FaultyFiles(disk)) as served:
@@ -192,7 +194,7 @@ def test_a_damaged_snapshot_is_logged_and_replaced_soon(caplog):
         async with consensus(FaultyFiles(disk), compact_records=5) as served:
             assert served.state == tuple(bodies(start))
             for body in bodies(12, start):
-                await served.propose(body, WAIT_S)
+                await served.propose(body, DEADLINE_S)
 
     disk = FaultyDisk()
     asyncio.run(run(disk, 0))
@@ -234,7 +236,7 @@ def test_what_is_read_back_is_told_to_the_one_who_asked_the_last_records_only(mo
         async with LocalConsensus(History(), log, read_back=lambda *step: told.append(step)) as served:
             assert [after[-1] for _, after, _ in told] == [b"2", b"3", b"4"]
             assert [(len(before), result) for before, _, result in told] == [(2, 2), (3, 3), (4, 4)]
-            await served.propose(b"new", WAIT_S)
+            await served.propose(b"new", DEADLINE_S)
         assert len(told) == 3
 
     asyncio.run(run())
@@ -244,7 +246,7 @@ def test_a_listener_that_raises_ends_the_service_and_refuses_its_proposal():
     async def run() -> None:
         async with LocalConsensus(History(), None) as served:
             served.on_applied(raising)
-            await served.propose(b"a", WAIT_S)
+            await served.propose(b"a", DEADLINE_S)
 
     with pytest.raises(BaseExceptionGroup) as caught:
         asyncio.run(run())
@@ -255,12 +257,12 @@ def test_changed_returns_when_the_version_is_past_and_at_the_latest_in_time():
     async def run() -> None:
         async with LocalConsensus(History(), None) as served:
             assert await served.changed(0, 0.0) == 0
-            waiting = [asyncio.create_task(served.changed(version, WAIT_S)) for version in (0, 0, 1)]
+            waiting = [asyncio.create_task(served.changed(version, DEADLINE_S)) for version in (0, 0, 1)]
             await asyncio.sleep(0)
-            await served.propose(b"a", WAIT_S)
+            await served.propose(b"a", DEADLINE_S)
             assert await waiting[0] == await waiting[1] == 1
             assert not waiting[2].done()
-            await served.propose(b"b", WAIT_S)
+            await served.propose(b"b", DEADLINE_S)
             assert await waiting[2] == 2
             assert await served.changed(1, 0.0) == 2
 
@@ -270,13 +272,13 @@ def test_changed_returns_when_the_version_is_past_and_at_the_latest_in_time():
 def test_a_proposer_that_left_before_the_write_has_proposed_nothing():
     async def run() -> None:
         async with LocalConsensus(History(), None) as served:
-            gone = asyncio.create_task(served.propose(b"gone", WAIT_S))
+            gone = asyncio.create_task(served.propose(b"gone", DEADLINE_S))
             late = asyncio.create_task(served.propose(b"late", 0.0))
             await asyncio.sleep(0)
             gone.cancel()
             await asyncio.wait([gone, late])
             assert isinstance(late.exception(), TimeoutError)
-            await served.propose(b"stays", WAIT_S)
+            await served.propose(b"stays", DEADLINE_S)
             assert served.state[-1] == b"stays"
             assert b"gone" not in served.state
 
@@ -287,11 +289,11 @@ def test_closing_finishes_what_waits_and_takes_nothing_new():
     async def run() -> None:
         disk = FaultyDisk()
         async with consensus(FaultyFiles(disk), batch_max=3) as served:
-            waiting = [asyncio.create_task(served.propose(body, WAIT_S)) for body in bodies(20)]
+            waiting = [asyncio.create_task(served.propose(body, DEADLINE_S)) for body in bodies(20)]
             await asyncio.sleep(0)
         assert await asyncio.gather(*waiting) == list(range(20))
         with pytest.raises(StorageError, match="the log is closed"):
-            await served.propose(b"more", WAIT_S)
+            await served.propose(b"more", DEADLINE_S)
 
     asyncio.run(run())
 
@@ -299,7 +301,7 @@ def test_closing_finishes_what_waits_and_takes_nothing_new():
 def test_what_the_body_raises_comes_out_as_it_is():
     async def run() -> None:
         async with consensus(FaultyFiles(FaultyDisk())) as served:
-            waiting = asyncio.create_task(served.propose(b"a", WAIT_S))
+            waiting = asyncio.create_task(served.propose(b"a", DEADLINE_S))
             await asyncio.sleep(0)
             raise KeyError
         assert await waiting == 0
@@ -322,7 +324,7 @@ class HungFiles(FaultyFiles):
         def slow(offset: int, content: bytes) -> None:
             if self.hang:
                 self.reached.set()
-                self.released.wait(WAIT_S)
+                self.released.wait(DEADLINE_S)
             write(offset, content)
 
         file.write = slow  # type: ignore[method-assign]
@@ -334,9 +336,9 @@ def test_a_hung_disk_delays_closing_only_as_agreed_and_its_proposals_are_refused
         files = HungFiles(FaultyDisk())
         async with LocalConsensus(History(), DurableLog(files), LogWriteLimits(close_timeout_s=0.01)) as served:
             files.hang = True
-            waiting = asyncio.create_task(served.propose(b"a", WAIT_S))
-            assert await asyncio.to_thread(files.reached.wait, WAIT_S)
-            behind = asyncio.create_task(served.propose(b"b", WAIT_S))
+            waiting = asyncio.create_task(served.propose(b"a", DEADLINE_S))
+            assert await asyncio.to_thread(files.reached.wait, DEADLINE_S)
+            behind = asyncio.create_task(served.propose(b"b", DEADLINE_S))
             await asyncio.sleep(0)
         found = await asyncio.gather(waiting, behind, return_exceptions=True)
         assert ["the change may or may not have been saved" in str(found[0]), "could be written" in str(found[1])] == [
@@ -354,7 +356,7 @@ def test_another_log_in_the_same_folder_is_refused_and_the_first_goes_on(tmp_pat
             with pytest.raises(StorageError, match="is using the log in this folder"):
                 async with consensus(DiskFolder(tmp_path)):
                     pass
-            assert await served.propose(b"a", WAIT_S) == 0
+            assert await served.propose(b"a", DEADLINE_S) == 0
 
     asyncio.run(run())
 
@@ -379,7 +381,7 @@ def test_the_loop_thread_never_touches_the_disk(tmp_path, monkeypatch):
     async def run() -> None:
         async with consensus(DiskFolder(tmp_path / "log"), compact_records=5) as served:
             await propose_all(served, bodies(20))
-            await served.propose(b"x", WAIT_S)
+            await served.propose(b"x", DEADLINE_S)
 
     for _ in range(2):
         asyncio.run(run())
@@ -395,7 +397,7 @@ def test_a_killed_service_has_kept_what_it_acknowledged():
             assert list(served.state[: len(acknowledged)]) == acknowledged
             acknowledged[:] = served.state
             for body in bodies(8, start=100):
-                await served.propose(body, WAIT_S)
+                await served.propose(body, DEADLINE_S)
                 acknowledged.append(body)
 
     cut_at, finished = 0, False

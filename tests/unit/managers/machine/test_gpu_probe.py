@@ -7,6 +7,7 @@ import pynvml
 import pytest
 
 from managers.machine.gpu_probe import GPUS_MAX, RETRY_S, Gpu, GpuProbe, GpuProcess, GpuSnapshot, filter_visible_gpus
+from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
 PROGRAMS = "nvmlDeviceGetComputeRunningProcesses"
@@ -156,7 +157,7 @@ def test_a_driver_that_hangs_holds_nobody_up_and_is_asked_by_one_thread():
     finally:
         hangs.set()
     assert probe._reader is not None
-    probe._reader.join(10)
+    probe._reader.join(DEADLINE_S)
     assert probe.look().trouble == ""
 
 

@@ -43,6 +43,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.import_user_checkpoint import AdmittedNet
 from tests.support.builders.cluster_state import GAME, NETS, START
+from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.stored_gauntlets import RATED_ELO, STRONG, WEAK, Consensus, GauntletState, umpire
 
 A, B, C, *_ = NETS
@@ -136,7 +137,7 @@ def asked(
     settings = Settings(promotion=PromotionSettings.model_validate(promotion))
 
     async def main() -> tuple[Desk, object]:
-        async with asyncio.timeout(20), LocalConsensus(StateMachine(), None) as consensus:
+        async with asyncio.timeout(DEADLINE_S), LocalConsensus(StateMachine(), None) as consensus:
             desk = Desk(settings, consensus)
             await desk.champions(*champions)
             work = [asyncio.create_task(desk.promotion.run(lambda: None)), asyncio.create_task(desk.promote())]

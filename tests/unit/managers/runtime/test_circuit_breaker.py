@@ -31,12 +31,12 @@ def fail(breaker: CircuitBreaker, times: int = 3, target: str = "training") -> N
 
 
 def test_the_documents_defaults_are_three_failures_and_five_minutes():
-    breaker = CircuitBreaker()
+    breaker = CircuitBreaker(clock=lambda: 1000.0)
     fail(breaker, 2)
     assert breaker.can_execute("training")
     fail(breaker, 1)
     assert not breaker.can_execute("training")
-    assert 299 < breaker.status()[0].retry_in_s <= 300
+    assert breaker.status()[0].retry_in_s == 300
 
 
 def test_failures_count_only_in_a_row(breaker: CircuitBreaker):

@@ -12,6 +12,7 @@ import pytest
 from managers.serving import play_subprocess_client
 from managers.serving.play_subprocess_client import PlayProcessClient
 from ringrift_core.errors import StorageError
+from tests.support.system.waiting import DEADLINE_S
 
 ECHO = """
 import json, os, sys, time
@@ -44,7 +45,7 @@ async def running(logs: Path) -> AsyncIterator[PlayProcessClient]:
 
 
 async def until_ended(play: PlayProcessClient) -> None:
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(DEADLINE_S):
         while play.pid is not None:  # noqa: ASYNC110 - nothing tells
             await asyncio.sleep(0.02)
 

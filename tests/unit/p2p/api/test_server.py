@@ -35,6 +35,7 @@ from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import StorageError
 from tests.support.nodes.fake_facade import FakeFacade, build_server_parts
 from tests.support.system.certificates import write_certificate
+from tests.support.system.waiting import DEADLINE_S
 
 
 def node(folder: Path, **more: int) -> NodeSettings:
@@ -216,7 +217,7 @@ def test_a_port_that_is_taken_is_said_and_nothing_else(runtime: Path, tmp_path: 
 
 def get(port: int, path: str) -> int:
     """The status of an answer on a port of this machine."""
-    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=20)) as connection:
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=DEADLINE_S)) as connection:
         connection.request("GET", path)
         return connection.getresponse().status
 
@@ -278,7 +279,7 @@ def test_with_a_certificate_every_port_speaks_tls_and_nothing_else(runtime: Path
     client = ssl.create_default_context(cafile=str(cert))
 
     def status(port: int) -> int:
-        with closing(http.client.HTTPSConnection("localhost", port, timeout=20, context=client)) as connection:
+        with closing(http.client.HTTPSConnection("localhost", port, timeout=DEADLINE_S, context=client)) as connection:
             connection.request("GET", "/health")
             return connection.getresponse().status
 

@@ -19,6 +19,7 @@ from p2p.membership.join.pre_join_client import KeyProofClient, KeyProofRequest,
 from p2p.transport.client.signed_calls import CallerIdentity, SignedClient, UnreachableError
 from tests.support.builders.cluster_state import origin_from_name
 from tests.support.nodes.in_process_mesh import CLUSTER, WALL, InProcessMesh, node_key
+from tests.support.system.waiting import DEADLINE_S
 
 GUEST = "guest.0123abcd"
 HOUR_S = 3600
@@ -139,9 +140,9 @@ def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(releas
             async with SignedClient(
                 caller, addresses.__getitem__, CircuitBreaker(), verify_address=proofs.verify_address
             ) as calls:
-                assert await calls.request("b", "GET", "/jobs", timeout_s=5.0, bytes_max=100) == b"jobs"
+                assert await calls.request("b", "GET", "/jobs", timeout_s=DEADLINE_S, bytes_max=100) == b"jobs"
                 with pytest.raises(UnreachableError, match="did not prove its identity"):
-                    await calls.request(GUEST, "GET", "/jobs", timeout_s=5.0, bytes_max=100)
+                    await calls.request(GUEST, "GET", "/jobs", timeout_s=DEADLINE_S, bytes_max=100)
         assert seen == [("/cluster/proof", None)] * 2
 
     asyncio.run(test())

@@ -12,7 +12,7 @@ from p2p.client import BandwidthCoordinatedRsync, TransferPriority, get_bandwidt
 from p2p.client.bandwidth import EXPIRY_S, PER_HOST_MAX, TRANSFERS_MAX, BandwidthManager
 from ringrift_core.errors import RulesError
 from tests.support.system.skips import SYSTEM_PACKAGES
-from tests.support.system.waiting import wait_until
+from tests.support.system.waiting import DEADLINE_S, wait_until
 
 
 class Clock:
@@ -57,7 +57,7 @@ def test_a_host_that_is_busy_holds_up_only_its_own_transfers():
                 await stack.enter_async_context(manager.allocate("busy"))
             blocked = asyncio.create_task(stack.enter_async_context(manager.allocate("busy", TransferPriority.HIGH)))
             await asyncio.sleep(0)
-            async with asyncio.timeout(5), manager.allocate("idle"):
+            async with asyncio.timeout(DEADLINE_S), manager.allocate("idle"):
                 assert not blocked.done()
             blocked.cancel()
             await asyncio.gather(blocked, return_exceptions=True)
@@ -72,7 +72,7 @@ def test_a_transfer_that_never_ends_loses_its_place():
         manager = BandwidthManager(monotonic=clock)
         async with manager.allocate("a"), manager.allocate("a"):
             clock.now = EXPIRY_S + 1
-            async with asyncio.timeout(5), manager.allocate("a"):
+            async with asyncio.timeout(DEADLINE_S), manager.allocate("a"):
                 assert len(list(manager.get_status()["active"])) == 1
 
     asyncio.run(run())

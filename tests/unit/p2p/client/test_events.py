@@ -18,6 +18,7 @@ from p2p.client.node_http import NodeHttp
 from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.errors import RingriftError, RulesError
 from tests.support.nodes.recorded_node import RecordedNode
+from tests.support.system.waiting import DEADLINE_S
 
 EMPTY = {"events": [], "next": 7, "gap": False}
 
@@ -72,7 +73,7 @@ class Gathered:
             self._there.set()
 
     def wait(self) -> list[int | None]:
-        assert self._there.wait(20)
+        assert self._there.wait(DEADLINE_S)
         return [event.seq for event in self.events]
 
 

@@ -10,8 +10,7 @@ from managers.log.consensus_base_class import ConsensusBase
 from p2p.consensus import engine_switch as switch_module
 from p2p.consensus.engine_switch import ConsensusSwitch
 from ringrift_core.errors import StorageError
-
-WAIT_S = 5.0
+from tests.support.system.waiting import DEADLINE_S
 
 
 class History:
@@ -72,7 +71,7 @@ def run(story: Callable[[ConsensusSwitch[tuple[bytes, ...], int], Fake, Told], A
         first, told = Fake(), Told()
         seat = ConsensusSwitch[tuple[bytes, ...], int](first)
         seat.on_applied(lambda _before, after, result: told.append((after, result)))
-        async with asyncio.timeout(WAIT_S), seat:
+        async with asyncio.timeout(DEADLINE_S), seat:
             await story(seat, first, told)
 
     asyncio.run(main())
@@ -84,7 +83,7 @@ async def nothing() -> None:
 
 def test_a_seat_shows_what_its_engine_shows():
     async def story(seat: ConsensusSwitch[tuple[bytes, ...], int], first: Fake, told: Told) -> None:
-        assert await seat.propose(b"a", WAIT_S) == 0
+        assert await seat.propose(b"a", DEADLINE_S) == 0
         assert (seat.state, seat.version, told) == ((b"a",), 1, [((b"a",), 0)])
         first.write_problem, first.leader_term = "the disk is full", None
         assert (seat.write_problem, seat.leader_term) == ("the disk is full", None)
@@ -94,11 +93,11 @@ def test_a_seat_shows_what_its_engine_shows():
 
 def test_the_next_engine_begins_where_the_one_before_has_ended():
     async def story(seat: ConsensusSwitch[tuple[bytes, ...], int], first: Fake, told: Told) -> None:
-        await seat.propose(b"a", WAIT_S)
+        await seat.propose(b"a", DEADLINE_S)
         await seat.switch_engine(Fake, nothing)
         assert not first.open
         assert (seat.state, seat.version) == ((b"a",), 1)
-        assert await seat.propose(b"b", WAIT_S) == 1
+        assert await seat.propose(b"b", DEADLINE_S) == 1
         assert told == [((b"a",), 0), ((b"a", b"b"), 1)]
 
     run(story)
@@ -109,7 +108,7 @@ def test_nobody_writes_before_the_next_one_is_ready():
         async def ready() -> None:
             assert seat.leader_term is None
             with pytest.raises(StorageError, match="is switching"):
-                await seat.propose(b"early", WAIT_S)
+                await seat.propose(b"early", DEADLINE_S)
 
         await seat.switch_engine(Fake, ready)
         assert seat.leader_term == 0
@@ -134,7 +133,7 @@ def test_a_change_is_a_trouble_when_it_takes_long(passing_s: float, trouble: str
 def test_an_engine_that_has_caught_up_may_take_back_what_the_others_do_not_have():
     async def story(seat: ConsensusSwitch[tuple[bytes, ...], int], _first: Fake, told: Told) -> None:
         for body in (b"a", b"b"):
-            await seat.propose(body, WAIT_S)
+            await seat.propose(body, DEADLINE_S)
         later = Fake()
         await seat.switch_engine(lambda _version, _state: later, nothing)
         jumps: list[tuple[int, tuple[bytes, ...]]] = []
@@ -153,7 +152,7 @@ def test_an_engine_that_has_caught_up_may_take_back_what_the_others_do_not_have(
 def test_what_is_shown_never_goes_back_and_nothing_is_heard_twice():
     async def story(seat: ConsensusSwitch[tuple[bytes, ...], int], _first: Fake, told: Told) -> None:
         for body in (b"a", b"b"):
-            await seat.propose(body, WAIT_S)
+            await seat.propose(body, DEADLINE_S)
         behind = Fake()
         await seat.switch_engine(lambda _version, _state: behind, nothing)
         assert (seat.state, seat.version) == ((b"a", b"b"), 2)
@@ -171,7 +170,7 @@ def test_records_are_told_with_their_versions_once():
     async def story(seat: ConsensusSwitch[tuple[bytes, ...], int], _first: Fake, _told: Told) -> None:
         records: list[tuple[int, bytes]] = []
         seat.on_record(lambda version, body: records.append((version, body)))
-        await seat.propose(b"a", WAIT_S)
+        await seat.propose(b"a", DEADLINE_S)
         behind = Fake()
         await seat.switch_engine(lambda _version, _state: behind, nothing)
         for body in (b"a", b"b"):
@@ -184,10 +183,10 @@ def test_records_are_told_with_their_versions_once():
 def test_who_waits_for_a_version_is_told_by_the_next_engine():
     async def story(seat: ConsensusSwitch[tuple[bytes, ...], int], _first: Fake, _told: Told) -> None:
         async with asyncio.TaskGroup() as group:
-            waiting = group.create_task(seat.changed(0, WAIT_S))
+            waiting = group.create_task(seat.changed(0, DEADLINE_S))
             await asyncio.sleep(0)
             await seat.switch_engine(Fake, nothing)
-            await seat.propose(b"a", WAIT_S)
+            await seat.propose(b"a", DEADLINE_S)
         assert waiting.result() == 1
 
     run(story)
@@ -204,10 +203,10 @@ def test_an_engine_that_cannot_begin_is_said_to_whoever_enters():
 
 def test_a_next_engine_that_cannot_begin_ends_the_node():
     async def main() -> None:
-        async with asyncio.timeout(WAIT_S), ConsensusSwitch(Fake()) as seat:
+        async with asyncio.timeout(DEADLINE_S), ConsensusSwitch(Fake()) as seat:
             with pytest.raises(StorageError, match="no room"):
                 await seat.switch_engine(lambda _version, _state: Fake(refusal=StorageError("no room")), nothing)
-            await asyncio.sleep(WAIT_S)
+            await asyncio.sleep(DEADLINE_S)
 
     with pytest.raises(ExceptionGroup) as raised:
         asyncio.run(main())
@@ -219,9 +218,9 @@ def test_an_engine_that_fails_of_itself_ends_the_node():
         raise StorageError("the machine raised")
 
     async def main() -> None:
-        async with asyncio.timeout(WAIT_S), ConsensusSwitch(engine := Fake()):
+        async with asyncio.timeout(DEADLINE_S), ConsensusSwitch(engine := Fake()):
             engine.group.create_task(broken())
-            await asyncio.sleep(WAIT_S)
+            await asyncio.sleep(DEADLINE_S)
 
     with pytest.raises(ExceptionGroup) as raised:
         asyncio.run(main())
@@ -232,7 +231,7 @@ def test_a_state_that_takes_the_place_of_another_is_told_with_what_was_shown_bef
     async def story(seat: ConsensusSwitch[tuple[bytes, ...], int], first: Fake, told: Told) -> None:
         jumps: list[tuple[int, tuple[bytes, ...], tuple[bytes, ...]]] = []
         seat.on_snapshot(lambda version, before, after: jumps.append((version, before, after)))
-        await seat.propose(b"a", WAIT_S)
+        await seat.propose(b"a", DEADLINE_S)
         first._replace_state((b"a", b"b", b"c"), 3)
         assert jumps == [(1, (b"a",), (b"a", b"b", b"c"))]
         later = Fake(5, (b"a", b"b", b"c", b"d", b"e"))

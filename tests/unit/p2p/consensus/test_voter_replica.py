@@ -42,9 +42,9 @@ from p2p.consensus.raft.effects import (
 )
 from p2p.consensus.voter_replica import RaftConsensus, VoterConfig
 from ringrift_core.errors import RulesError, StorageError
+from tests.support.system.waiting import DEADLINE_S
 
 State = tuple[bytes, ...]
-WAIT_S = 20.0
 TAG = bytes(TAG_BYTES)
 VOTERS = ("a", "b", "c")
 LEADS = VoterStatus(RaftRole.LEADER, "a", 1, quorum=True, voters=VOTERS, applied_version=0)
@@ -103,7 +103,7 @@ class FakeChild:
 
     async def asked(self, kind: type, count: int = 1) -> Any:
         """The latest thing of a kind that it was told, once there are so many."""
-        async with asyncio.timeout(WAIT_S):
+        async with asyncio.timeout(DEADLINE_S):
             while len(found := [it for it in self.told if isinstance(it, kind)]) < count:  # noqa: ASYNC110
                 await asyncio.sleep(0)
         return found[-1]
@@ -123,7 +123,7 @@ class Children:
         return child
 
     async def next(self, number: int) -> FakeChild:
-        async with asyncio.timeout(WAIT_S):
+        async with asyncio.timeout(DEADLINE_S):
             while len(self.all) < number:  # noqa: ASYNC110
                 await asyncio.sleep(0)
         return self.all[number - 1]
@@ -185,7 +185,7 @@ def test_a_raft_process_is_told_who_it_is_and_nothing_secret(children):
 
 def test_a_proposal_has_the_result_of_its_own_body(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
-        waiting = [asyncio.create_task(served.propose(b"same", WAIT_S)) for _ in range(2)]
+        waiting = [asyncio.create_task(served.propose(b"same", DEADLINE_S)) for _ in range(2)]
         second = await child.asked(ProposePayload, 2)
         first = next(it for it in child.told if isinstance(it, ProposePayload))
         assert first.body != second.body
@@ -199,7 +199,7 @@ def test_a_proposal_has_the_result_of_its_own_body(children):
 
 def test_a_proposal_that_is_in_no_log_is_tried_again_under_the_same_tag(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
-        waiting = asyncio.create_task(served.propose(b"x", WAIT_S))
+        waiting = asyncio.create_task(served.propose(b"x", DEADLINE_S))
         first = await child.asked(ProposePayload)
         child.tell(ProposalFailed(first.number, "no leader", maybe=False))
         second = await child.asked(ProposePayload, 2)
@@ -213,13 +213,13 @@ def test_a_proposal_that_is_in_no_log_is_tried_again_under_the_same_tag(children
 
 def test_a_proposal_of_which_nobody_knows_is_told_so_and_not_tried_again(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
-        waiting = asyncio.create_task(served.propose(b"x", WAIT_S))
+        waiting = asyncio.create_task(served.propose(b"x", DEADLINE_S))
         first = await child.asked(ProposePayload)
         child.tell(ProposalFailed(first.number, "the leader has changed", maybe=True))
         with pytest.raises(StorageError, match="the leader has changed; the change may or may not have been saved"):
             await waiting
         child.tell(PayloadsCommitted(1, (first.body,)))
-        assert await served.changed(0, WAIT_S) == 1
+        assert await served.changed(0, DEADLINE_S) == 1
         assert len([it for it in child.told if isinstance(it, ProposePayload)]) == 1
 
     run(what, children)
@@ -244,18 +244,18 @@ def test_a_timeout_says_what_was_in_the_way(children, monkeypatch):
 def test_proposals_have_bounds(children, monkeypatch):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         with pytest.raises(RulesError, match="the maximum is"):
-            await served.propose(bytes(RECORD_BYTES_MAX + 1), WAIT_S)
+            await served.propose(bytes(RECORD_BYTES_MAX + 1), DEADLINE_S)
         monkeypatch.setattr(pending_requests, "WAITING_BYTES_MAX", 10)
         monkeypatch.setattr(pending_requests, "WAITING_MAX", 2)
-        waiting = [asyncio.create_task(served.propose(b"12345", WAIT_S)) for _ in range(2)]
+        waiting = [asyncio.create_task(served.propose(b"12345", DEADLINE_S)) for _ in range(2)]
         last = await child.asked(ProposePayload, 2)
         for body in (b"", b"1"):
             with pytest.raises(BusyError, match="2 commands are waiting for the voters"):
-                await served.propose(body, WAIT_S)
+                await served.propose(body, DEADLINE_S)
         child.tell(PayloadsCommitted(1, (last.body,)))
         await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
         with pytest.raises(BusyError):
-            await served.propose(b"123456", WAIT_S)
+            await served.propose(b"123456", DEADLINE_S)
         for task in waiting:
             task.cancel()
         await asyncio.wait(waiting)
@@ -275,7 +275,7 @@ def test_what_a_raft_process_tells_again_after_a_restart_is_applied_once(childre
         again = await children.next(2)
         assert child.ended
         again.tell(InstallSnapshotChunk(1, b"1", last=True), PayloadsCommitted(2, (TAG + b"2", TAG + b"3")))
-        assert await served.changed(2, WAIT_S) == 3
+        assert await served.changed(2, DEADLINE_S) == 3
         assert served.state == (b"1", b"2", b"3")
         assert heard == [b"1", b"2", b"3"]
 
@@ -284,7 +284,7 @@ def test_what_a_raft_process_tells_again_after_a_restart_is_applied_once(childre
 
 def test_what_was_under_way_when_the_raft_process_ended_may_have_been_written(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
-        waiting = asyncio.create_task(served.propose(b"x", WAIT_S))
+        waiting = asyncio.create_task(served.propose(b"x", DEADLINE_S))
         lost = await child.asked(ProposePayload)
         wish = asyncio.create_task(served.add_voter("d"))
         await child.asked(VoterChangeRequest)
@@ -294,7 +294,7 @@ def test_what_was_under_way_when_the_raft_process_ended_may_have_been_written(ch
         with pytest.raises(StorageError, match="has ended"):
             await wish
         again = await children.next(2)
-        next_one = asyncio.create_task(served.propose(b"y", WAIT_S))
+        next_one = asyncio.create_task(served.propose(b"y", DEADLINE_S))
         placed = await again.asked(ProposePayload)
         again.tell(PayloadsCommitted(1, (lost.body, placed.body)))
         assert await next_one == 1
@@ -307,7 +307,7 @@ def test_a_gap_in_what_is_told_ends_the_raft_process_and_nothing_of_it_is_applie
         child.tell(PayloadsCommitted(2, (TAG + b"2",)))
         again = await children.next(2)
         again.tell(PayloadsCommitted(1, (TAG + b"1",)))
-        assert await served.changed(0, WAIT_S) == 1
+        assert await served.changed(0, DEADLINE_S) == 1
         assert served.state == (b"1",)
 
     run(what, children)
@@ -317,11 +317,11 @@ def test_a_dump_takes_the_place_of_the_state_and_is_told_as_a_jump_alone(childre
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         served.on_snapshot(lambda version, before, after: jumps.append((version, len(before), len(after))))
         served.on_applied(lambda _before, after, _result: told.append(after[-1]))
-        waiting = asyncio.create_task(served.propose(b"x", WAIT_S))
+        waiting = asyncio.create_task(served.propose(b"x", DEADLINE_S))
         await child.asked(ProposePayload)
         child.tell(InstallSnapshotChunk(5, b"1\n2\n3", last=False), InstallSnapshotChunk(5, b"\n4\n5", last=True))
         child.tell(PayloadsCommitted(6, (TAG + b"6",)))
-        assert await served.changed(5, WAIT_S) == 6
+        assert await served.changed(5, DEADLINE_S) == 6
         assert served.state == (b"1", b"2", b"3", b"4", b"5", b"6")
         assert (told, jumps) == ([b"6"], [(0, 0, 5)])
         with pytest.raises(StorageError, match="the change may or may not have been saved"):
@@ -357,7 +357,7 @@ def test_what_comes_before_the_first_standing_is_told_to_read_back_alone(childre
         served.on_applied(lambda _before, after, _result: told.append(("news", after[-1])))
         async with served:
             assert served.version >= 1
-            await served.changed(1, WAIT_S)
+            await served.changed(1, DEADLINE_S)
 
     asyncio.run(live())
     assert told == [("back", b"old"), ("news", b"new")]
@@ -415,7 +415,7 @@ def test_trouble_says_why_nothing_can_be_written(children, monkeypatch):
         await children.next(2)
         await settled()
         assert served.write_problem == "the raft process cannot work: the disk is full"  # until the next one has begun
-        monkeypatch.setattr(voter_replica, "RESTART_MIN_S", WAIT_S)
+        monkeypatch.setattr(voter_replica, "RESTART_MIN_S", DEADLINE_S)
         served_again = await children.next(2)
         monkeypatch.setattr(voter_replica, "STABLE_RUN_S", -1.0)
         served_again.tell(RaftProcessFailed("the disk is full", passing=False), None)
@@ -491,7 +491,7 @@ def test_a_listener_that_raises_ends_the_service(children):
         async with consensus() as served:
             served.on_applied(raising)
             children.all[0].tell(PayloadsCommitted(1, (TAG + b"1",)))
-            await served.changed(5, WAIT_S)
+            await served.changed(5, DEADLINE_S)
 
     with pytest.raises(BaseExceptionGroup) as caught:
         asyncio.run(live())
@@ -501,12 +501,12 @@ def test_a_listener_that_raises_ends_the_service(children):
 def test_once_closed_it_takes_nothing(children):
     async def live() -> None:
         async with consensus() as served:
-            waiting = asyncio.create_task(served.propose(b"x", WAIT_S))
+            waiting = asyncio.create_task(served.propose(b"x", DEADLINE_S))
             await children.all[0].asked(ProposePayload)
         with pytest.raises(StorageError, match="the log was closed; the change may or may not have been saved"):
             await waiting
         with pytest.raises(StorageError, match="the log is closed"):
-            await served.propose(b"x", WAIT_S)
+            await served.propose(b"x", DEADLINE_S)
 
     asyncio.run(live())
 
@@ -514,7 +514,7 @@ def test_once_closed_it_takes_nothing(children):
 def test_a_body_that_is_shorter_than_a_tag_is_applied_like_any_other(children):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         child.tell(PayloadsCommitted(1, (b"", b"abc")))
-        assert await served.changed(1, WAIT_S) == 2
+        assert await served.changed(1, DEADLINE_S) == 2
         assert served.state == (b"", b"")
 
     run(what, children)

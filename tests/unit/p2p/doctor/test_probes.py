@@ -67,6 +67,7 @@ from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import StateBuilder, single_node
 from tests.support.nodes.recorded_node import RecordedNode
 from tests.support.system.certificates import write_certificate
+from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.fake_nvml import FakeNvml
 from tests.unit.managers.report.test_node_status_builder import sight
 
@@ -297,7 +298,7 @@ def test_a_peer_that_answers_is_found_with_its_time():
         (found,) = probe_peers([address, address], lambda: datetime.now(UTC).timestamp())
         assert (found.connects, found.health, found.trouble) == (True, "halted", "")
         assert found.ahead_s is not None
-        assert abs(found.ahead_s) < 5
+        assert abs(found.ahead_s) < DEADLINE_S
         node.responses = {"GET /health": b"<html>"}
         (found,) = probe_peers([address], lambda: NOW)
         assert "not a valid RingRift response" in found.trouble

@@ -18,6 +18,7 @@ from tests.support.nodes.file_holder import (
     random_content,
     write_fake_shard,
 )
+from tests.support.system.waiting import DEADLINE_S
 
 
 @pytest.fixture
@@ -159,14 +160,14 @@ def test_an_own_shard_comes_before_a_fetched_copy_of_it(holder: FileHolder):
 def test_those_who_wait_for_a_long_first_scan_leave_the_threads_to_others(holder: FileHolder):
     """An election needs one, too: a node with many shards did not get through its start."""
     scan, go_on = holder.catalogue._scan_folders, threading.Event()
-    holder.catalogue._scan_folders = lambda: go_on.wait(30.0) and scan()
+    holder.catalogue._scan_folders = lambda: go_on.wait(2 * DEADLINE_S) and scan()
 
     async def run() -> None:
         handler = holder.handlers()["GET /manifest"]
         asked = [make_mocked_request("GET", "/manifest") for _ in range(100)]
         waiting = [asyncio.ensure_future(it) for it in (*map(handler, asked), holder.catalogue.current_snapshot())]
         await asyncio.sleep(0.05)
-        assert await asyncio.wait_for(asyncio.to_thread(lambda: "free"), 10.0) == "free"
+        assert await asyncio.wait_for(asyncio.to_thread(lambda: "free"), DEADLINE_S) == "free"
         go_on.set()
         assert {it.status for it in (await asyncio.gather(*waiting))[:-1]} == {200}
 

@@ -17,6 +17,7 @@ from p2p.transport.client.signed_calls import CallRefusedError
 from tests.support.builders.cluster_state import NODE, selfplay, single_node
 from tests.support.nodes.fake_facade import FakeFacade, build_server_parts
 from tests.support.nodes.in_process_mesh import InProcessMesh
+from tests.support.system.waiting import DEADLINE_S
 
 GUEST, STRANGER = "guest.a0000001", "guest.a0000002"
 SECRET = "a-value-that-only-the-guest-knows"
@@ -123,7 +124,7 @@ def test_a_guest_writes_only_the_log_of_its_own_attempt_and_reads_no_log_of_a_no
         body = json.dumps({"fence": scene.job.fence, "lines": ["\x1b[2J\n"], "end": 5, "failure": "x"} | fields)
         async with scene.mesh.calls(sender) as calls:
             await calls.request(
-                NODE, "POST", f"/cluster/log-tails/{scene.job.id}", body.encode(), timeout_s=30, bytes_max=9
+                NODE, "POST", f"/cluster/log-tails/{scene.job.id}", body.encode(), timeout_s=DEADLINE_S, bytes_max=9
             )
 
     async def steps():
@@ -139,7 +140,7 @@ def test_a_guest_writes_only_the_log_of_its_own_attempt_and_reads_no_log_of_a_no
         await send(GUEST, lines=["rewritten"])
         assert (await scene.get("log-tails"))["tails"][0]["lines"] == ["?[2J?"]
         with pytest.raises(CallRefusedError, match="403"):
-            await scene.calls.request(NODE, "GET", f"/nodes/{NODE}/log", timeout_s=30, bytes_max=9)
+            await scene.calls.request(NODE, "GET", f"/nodes/{NODE}/log", timeout_s=DEADLINE_S, bytes_max=9)
 
     assert rank_log_holders(scene.loop.state, ()) == [NODE]
     scene.run(steps)

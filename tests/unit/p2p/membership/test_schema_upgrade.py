@@ -21,6 +21,7 @@ from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
 from tests.support.builders.cluster_state import StateBuilder
+from tests.support.system.waiting import DEADLINE_S
 
 SUPPORTS_2 = b'{"supported_schema": 2}'
 
@@ -114,7 +115,7 @@ def test_a_node_stops_when_a_voter_says_that_it_is_too_old(monkeypatch):
     responses = {"b": UnreachableError("b", "down"), "c": CallRefusedError("c", 409, SCHEMA_TOO_OLD, "upgrade a", {})}
     service = build_upgrade(SimpleNamespace(acting_voters=("a", "b", "c")), responses)
     with pytest.raises(RingriftError, match="upgrade a"):
-        asyncio.run(asyncio.wait_for(service.raise_when_outdated(), 30))
+        asyncio.run(asyncio.wait_for(service.raise_when_outdated(), DEADLINE_S))
 
 
 def test_support_holds_for_one_session_and_a_limited_time():

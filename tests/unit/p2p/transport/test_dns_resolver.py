@@ -18,7 +18,7 @@ from p2p.transport.client.signed_calls import UnreachableError
 from p2p.transport.mtu_black_holes import connect_with_safe_mss
 from ringrift_core.config.node_section import NodeSettings
 from tests.support.nodes.in_process_mesh import InProcessMesh
-from tests.support.system.waiting import until
+from tests.support.system.waiting import DEADLINE_S, until
 
 
 class FakeDns:
@@ -35,7 +35,7 @@ class FakeDns:
     def getaddrinfo(self, host, *arguments, **options):
         if host == self.name:
             self.queries += 1
-            self.responding.wait(10)
+            self.responding.wait(2 * DEADLINE_S)
             if self.error is not None:
                 raise socket.gaierror(self.error, "lookup failed")
         return self._getaddrinfo("127.0.0.1", *arguments, **options)
@@ -62,7 +62,7 @@ async def connect_raft(host, port):
 @pytest.mark.parametrize("connect", [connect_http, connect_raft])
 def test_retries_share_a_hanging_lookup_and_leave_the_thread_pool_free(dns, connect):
     async def test():
-        async with TestServer(web.Application()) as server, asyncio.timeout(8):
+        async with TestServer(web.Application()) as server, asyncio.timeout(DEADLINE_S):
             dns.responding.clear()
             patient_call = asyncio.create_task(connect(dns.name, server.port))
             for _ in range(40):
@@ -79,7 +79,7 @@ def test_retries_share_a_hanging_lookup_and_leave_the_thread_pool_free(dns, conn
 @pytest.mark.parametrize("connect", [connect_http, connect_raft])
 def test_the_last_address_is_used_while_dns_fails_or_hangs(dns, connect):
     async def test():
-        async with TestServer(web.Application()) as server, asyncio.timeout(8):
+        async with TestServer(web.Application()) as server, asyncio.timeout(DEADLINE_S):
             await connect(dns.name, server.port)
             dns.error = socket.EAI_AGAIN
             await connect(dns.name, server.port)
@@ -101,8 +101,9 @@ def test_a_deleted_name_is_forgotten_and_resolves_as_soon_as_it_returns(dns, mon
 
 
 @pytest.mark.parametrize("by_name", [True, False])
-def test_a_connection_to_the_wrong_node_is_not_reused(dns, by_name):
+def test_a_connection_to_the_wrong_node_is_not_reused(dns, by_name, monkeypatch):
     """Retries would keep it alive, so its name would never be resolved again."""
+    monkeypatch.setattr("p2p.transport.client.http_client.KEEPALIVE_S", 10 * DEADLINE_S)
 
     async def jobs(_request):
         return web.Response()
@@ -113,9 +114,9 @@ def test_a_connection_to_the_wrong_node_is_not_reused(dns, by_name):
         async with mesh.serving("c", {"GET /jobs": jobs}) as server, mesh.calls("a") as calls:
             mesh.addresses["b"] = (f"{dns.name if by_name else '127.0.0.1'}:{server.port}",)
             with pytest.raises(UnreachableError) as refusal:
-                await calls.request("b", "GET", "/jobs", timeout_s=30, bytes_max=100)
+                await calls.request("b", "GET", "/jobs", timeout_s=DEADLINE_S, bytes_max=100)
             assert refusal.value.codes == {"other_host" if by_name else "other_audience"}
-            await until(lambda: not server.runner.server.connections, limit_s=8)
+            await until(lambda: not server.runner.server.connections)
 
     asyncio.run(test())
 

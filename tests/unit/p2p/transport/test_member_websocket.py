@@ -15,6 +15,7 @@ from p2p.transport.member_websocket import (
     client_handshake,
     server_handshake,
 )
+from tests.support.system.waiting import DEADLINE_S
 
 PARTIES = HandshakeParties("cluster", "a", "b")
 KEY = NodeKey(b"b" * 32)
@@ -67,7 +68,7 @@ def test_frames_arrive_both_ways_until_one_is_repeated_changed_or_added():
             assert got == answers == [b"1", b"", b"3"]
             put(harm(taken[0]))
             mine.close()
-            async with asyncio.timeout(5.0):
+            async with asyncio.timeout(DEADLINE_S):
                 await running
             assert len(got) == 3
 

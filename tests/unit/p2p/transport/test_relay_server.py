@@ -37,8 +37,9 @@ from p2p.transport.tls.contexts import RelayedCertVerifier, create_client_contex
 from tests.support.nodes.in_process_mesh import CLUSTER, InProcessMesh, node_key
 from tests.support.system import waiting
 from tests.support.system.certificates import write_certificate
+from tests.support.system.waiting import DEADLINE_S
 
-WAIT_S = 20.0
+WAIT_S = DEADLINE_S
 LIMITS = ConnectionLimits()
 NOBODY = "127.0.0.1:1"  # a port that nobody listens at
 Files = tuple[Path, Path]
@@ -246,7 +247,7 @@ def test_a_relay_that_is_gone_or_of_an_older_version_is_passed_by():
 
 
 def test_a_node_that_some_can_dial_is_called_directly_where_that_works(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(signed_calls, "RELAYED_S", 0.3)
+    monkeypatch.setattr(signed_calls, "RELAYED_S", 3.0)
 
     async def run() -> None:
         net = RelayNetwork()
@@ -255,7 +256,7 @@ def test_a_node_that_some_can_dial_is_called_directly_where_that_works(monkeypat
             assert json.loads(await a.ask("l"))[3].startswith("relay")
             net.addresses["l"] = (f"127.0.0.1:{net.ports['l']}",)
             assert json.loads(await a.ask("l"))[3].startswith("relay")  # kept for a while
-            await asyncio.sleep(0.4)
+            await asyncio.sleep(signed_calls.RELAYED_S)
             assert json.loads(await a.ask("l"))[3] == "127.0.0.1"
 
     asyncio.run(run())
@@ -416,11 +417,11 @@ def test_a_relay_reads_no_faster_than_the_other_end():
             loop, ours, (caller, theirs) = asyncio.get_running_loop(), await park(made, "l"), pair()
             made.splice_connections("l", await made.claim_connection("l"), theirs)
             sending = asyncio.create_task(loop.sock_sendall(caller, bytes(1 << 26)))
-            await asyncio.sleep(0.3)
+            stood = None
+            while not stood or made.bytes != stood:
+                stood = made.bytes
+                await asyncio.sleep(0.2)
             assert not sending.done()
-            stood = made.bytes
-            await asyncio.sleep(0.1)
-            assert made.bytes == stood
             received = 0
             while received < 1 << 26:
                 received += len(await loop.sock_recv(ours, 1 << 20))

@@ -28,6 +28,7 @@ from ringrift_core.training.loading.multiprocess_batch_feed import LoaderPool, c
 from ringrift_core.training.loading.resumable_batch_stream import SampleStream, StreamCursor
 from ringrift_core.training.process_rank import Rank
 from tests.support.builders.training_shards import KEY, build_stream, games, shard
+from tests.support.system.waiting import DEADLINE_S
 
 STEP = 7  # of the first batch
 ALONE = Rank()
@@ -200,7 +201,7 @@ def test_loaders_end_with_a_training_that_is_killed(tmp_path):
         assert len(loaders) == 2
         assert set(os.listdir("/dev/shm")) <= shared
         run.send_signal(signal.SIGKILL)
-    _, alive = psutil.wait_procs(loaders, timeout=20)
+    _, alive = psutil.wait_procs(loaders, timeout=DEADLINE_S)
     assert [it for it in alive if it.status() != psutil.STATUS_ZOMBIE] == []
 
 

@@ -20,9 +20,9 @@ from p2p.consensus.nonvoter.poll_response_codec import COMPRESSED, SNAPSHOT, dec
 from p2p.consensus.nonvoter.polling_replica import NonVoterConsensus, NonVoterTiming
 from p2p.transport.client.signed_calls import CallRefusedError, SignedClient
 from tests.support.nodes.in_process_mesh import WALL, InProcessMesh
+from tests.support.system.waiting import DEADLINE_S
 
-SOON_S = 10.0
-TIMING = NonVoterTiming(wait_s=2.0, interval_min_s=0.0, startup_s=SOON_S)
+TIMING = NonVoterTiming(wait_s=2.0, interval_min_s=0.0, startup_s=DEADLINE_S)
 
 
 @asynccontextmanager
@@ -59,10 +59,10 @@ def test_a_worker_follows_and_writes_about_itself_over_http():
         ):
             key = consensus.state.members["w"].public_key
             join = Join(node="w", session=2, cores=3, public_key=key)
-            assert (await follower.propose(command(join, 1), SOON_S)).accepted
+            assert (await follower.propose(command(join, 1), DEADLINE_S)).accepted
             assert follower.state.members["w"].session == 2
             assert StateMachine().dump(follower.state) == StateMachine().dump(consensus.state)
-            halt = await follower.propose(command(HaltAll(by="w", reason="r"), 2), SOON_S)
+            halt = await follower.propose(command(HaltAll(by="w", reason="r"), 2), DEADLINE_S)
             assert (halt.accepted, "w is not allowed to send the command halt" in halt.reason) == (False, True)
             assert consensus.state.halt is None
 
@@ -74,7 +74,7 @@ def test_a_command_may_be_larger_than_other_bodies():
         async with voter() as (_, calls):
             body = b'{"x":"' + b"a" * 100_000 + b'"}'
             with pytest.raises(CallRefusedError) as refused:
-                await calls.request("v", "POST", "/cluster/propose", body, timeout_s=SOON_S, bytes_max=1 << 20)
+                await calls.request("v", "POST", "/cluster/propose", body, timeout_s=DEADLINE_S, bytes_max=1 << 20)
             assert refused.value.code == "bad_request"  # read, and no command
 
     asyncio.run(run())
@@ -85,7 +85,7 @@ def test_who_does_not_vote_serves_nobody():
         async with voter(serves=False) as (_, calls):
             for method, path, body in (("GET", "/cluster/watch", b""), ("POST", "/cluster/propose", b"{}")):
                 with pytest.raises(CallRefusedError) as refused:
-                    await calls.request("v", method, path, body, timeout_s=SOON_S, bytes_max=1 << 20)
+                    await calls.request("v", method, path, body, timeout_s=DEADLINE_S, bytes_max=1 << 20)
                 assert (refused.value.status, refused.value.code) == (409, "not_voter")
 
     asyncio.run(run())
@@ -96,7 +96,7 @@ def test_numbers_that_are_none_are_refused(query: str):
     async def run() -> None:
         async with voter() as (_, calls):
             with pytest.raises(CallRefusedError, match="use a number"):
-                await calls.request("v", "GET", f"/cluster/watch?{query}", timeout_s=SOON_S, bytes_max=1 << 20)
+                await calls.request("v", "GET", f"/cluster/watch?{query}", timeout_s=DEADLINE_S, bytes_max=1 << 20)
 
     asyncio.run(run())
 
@@ -109,7 +109,7 @@ def test_a_voter_that_does_not_know_what_the_node_knew_says_so(monkeypatch: pyte
             body = command(HaltAll(by="w", reason="r"), 1)
             path = f"/cluster/propose?version={consensus.version + 1}"
             with pytest.raises(CallRefusedError) as refused:
-                await calls.request("v", "POST", path, body, timeout_s=SOON_S, bytes_max=1 << 20)
+                await calls.request("v", "POST", path, body, timeout_s=DEADLINE_S, bytes_max=1 << 20)
             assert (refused.value.status, refused.value.code) == (503, "behind")
 
     asyncio.run(run())
@@ -119,7 +119,12 @@ def test_a_voter_whose_clock_missed_a_sleep_accepts_a_command_with_the_time_of_i
     async def body() -> None:
         async with voter(slept_s=7200) as (consensus, calls):
             await calls.request(
-                "v", "POST", "/cluster/propose", command(RemoveMember(node="w"), 1), timeout_s=5, bytes_max=9999
+                "v",
+                "POST",
+                "/cluster/propose",
+                command(RemoveMember(node="w"), 1),
+                timeout_s=DEADLINE_S,
+                bytes_max=9999,
             )
             assert "w" not in consensus.state.members
 
@@ -130,7 +135,7 @@ def test_only_followers_that_ask_for_it_get_compressed_responses():
     async def body() -> list[bytes]:
         async with voter() as (_, calls):
             paths = ("/cluster/watch", "/cluster/watch?zlib=1")
-            return [await calls.request("v", "GET", path, timeout_s=SOON_S, bytes_max=1 << 20) for path in paths]
+            return [await calls.request("v", "GET", path, timeout_s=DEADLINE_S, bytes_max=1 << 20) for path in paths]
 
     plain, compressed = asyncio.run(body())
     assert (msgpack.unpackb(plain)[0], msgpack.unpackb(compressed)[0]) == (SNAPSHOT, COMPRESSED)

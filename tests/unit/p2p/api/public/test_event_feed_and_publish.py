@@ -16,6 +16,7 @@ from p2p.transport.server.connection_acceptor import create_limited_runner
 from p2p.transport.server.connection_slots import ConnectionLimits
 from tests.support.builders.cluster_state import NODE, StateBuilder
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
+from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.events.test_event_journal import read_back
 
 STREAM = {"Accept": "text/event-stream"}
@@ -33,7 +34,7 @@ def with_events(journal: EventJournal | None = None) -> FakeFacade:
 async def message(answer: ClientResponse) -> dict[str, str]:
     """The next message of a stream by its fields; a comment is under ""."""
     found: dict[str, str] = {}
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(DEADLINE_S):
         while (line := (await answer.content.readline()).decode()) not in {"\n", ""}:
             name, _, value = line.rstrip("\n").partition(": ")
             found[name.strip(":")] = value
@@ -232,7 +233,7 @@ def test_a_stream_ends_with_the_session_that_began_it():
         async with client.get("/events", headers={**STREAM, **outside, **cookie}) as answer:
             assert (await message(answer))["id"] == "4.0"
             assert (await client.delete("/session", headers=cookie)).status == 200
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(DEADLINE_S):
                 assert await answer.content.read() == b""
 
     run_with_client(found, use)
@@ -250,7 +251,7 @@ def test_a_client_that_has_gone_leaves_its_place_long_before_the_next_heartbeat(
         _, writer = await asyncio.open_connection("127.0.0.1", runner.addresses[0][1])
         writer.write(b"GET /events HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n")
         assert found.streams is not None
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(DEADLINE_S):
             while found.streams.open_count == 0:  # noqa: ASYNC110 - nobody tells
                 await asyncio.sleep(0.05)
             writer.transport.abort()
@@ -286,7 +287,7 @@ def test_all_streams_end_with_the_node():
             assert found.streams is not None
             await found.streams.close()
             assert found.streams.open_count == 0
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(DEADLINE_S):
                 await answer.content.read()
 
     run_with_client(found, use)

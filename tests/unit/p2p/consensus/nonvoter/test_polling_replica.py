@@ -41,10 +41,10 @@ from p2p.consensus.nonvoter.state_backup_file import read_state_copy
 from p2p.membership.voters.voter_status_monitor import VoterMonitor
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from ringrift_core.errors import StorageError
+from tests.support.system.waiting import DEADLINE_S, until
 
-SOON_S = 10.0
 TIMING = NonVoterTiming(
-    wait_s=2.0, interval_min_s=0.0, pause_min_s=0.001, pause_max_s=0.01, startup_s=SOON_S, behind_s=0.05
+    wait_s=2.0, interval_min_s=0.0, pause_min_s=0.001, pause_max_s=0.01, startup_s=DEADLINE_S, behind_s=0.05
 )
 SLOW_BYTES_S = 125_000  # 1 Mbit/s
 SMALL = WatchFeedLimits(records_max=5, response_bytes_max=300)
@@ -94,7 +94,7 @@ class Voters:
     async def do(self, body: CommandPayload, client: str = "a") -> CommandResult:
         self.sequence += 1
         command = CommandEnvelope(client=client, sequence=self.sequence, at=1000.0, body=body)
-        result = await self.consensus.propose(encode(command), SOON_S)
+        result = await self.consensus.propose(encode(command), DEADLINE_S)
         assert result.accepted, result.reason
         return result
 
@@ -117,17 +117,9 @@ def following(
 
 async def caught_up(follower: NonVoterConsensus, found: Voters) -> None:
     while follower.version < found.consensus.version:
-        assert await follower.changed(follower.version, SOON_S) > 0
+        assert await follower.changed(follower.version, DEADLINE_S) > 0
     machine = StateMachine()
     assert machine.dump(follower.state) == machine.dump(found.consensus.state)
-
-
-async def until(holds: Callable[[], bool]) -> None:
-    for _ in range(10_000):
-        if holds():
-            return
-        await asyncio.sleep(0.001)
-    raise AssertionError("it never came")
 
 
 def joining(number: int) -> Join:
@@ -159,7 +151,7 @@ def test_a_follower_has_the_state_of_the_voters_to_the_byte():
 
 def test_a_voter_that_has_vanished_is_left_as_soon_as_somebody_doubts_it():
     async def run() -> None:
-        async with voters("v1", "v2") as found, following(found, replace(TIMING, wait_s=SOON_S)) as follower:
+        async with voters("v1", "v2") as found, following(found, replace(TIMING, wait_s=2 * DEADLINE_S)) as follower:
             await caught_up(follower, found)
             await until(lambda: found.at_once == 1)
             (asked, _) = found.asked[-1].split()
@@ -180,7 +172,7 @@ def test_a_slow_request_does_not_cut_a_follower_off_from_the_only_voter(monkeypa
     monkeypatch.setattr("p2p.consensus.nonvoter.polling_replica.SILENT_S", 0)
 
     async def run() -> None:
-        async with voters("v1") as group, following(group, replace(TIMING, wait_s=SOON_S)) as follower:
+        async with voters("v1") as group, following(group, replace(TIMING, wait_s=2 * DEADLINE_S)) as follower:
             await caught_up(follower, group)
             await until(lambda: group.at_once == 1)
             VoterMonitor(
@@ -280,10 +272,10 @@ def test_the_same_bytes_serve_all_who_wait_for_a_version_and_too_many_are_refuse
     async def run() -> None:
         async with voters("v1", settings=WatchFeedLimits(waiters_max=3)) as found:
             feed, version = found.feeds["v1"], found.consensus.version
-            tasks = [asyncio.ensure_future(feed.answer(WatchRequest(version, SOON_S))) for _ in range(3)]
+            tasks = [asyncio.ensure_future(feed.answer(WatchRequest(version, DEADLINE_S))) for _ in range(3)]
             await until(lambda: feed.waiters == 3)
             with pytest.raises(BusyError):
-                await feed.answer(WatchRequest(version, SOON_S))
+                await feed.answer(WatchRequest(version, DEADLINE_S))
             await found.do(joining(1))
             answers = await asyncio.gather(*tasks)
             assert all(it is answers[0] for it in answers)
@@ -391,10 +383,10 @@ def test_a_newcomer_asks_its_contacts_in_order_and_then_any_voter():
 def test_what_is_proposed_is_answered_when_it_is_applied_here():
     async def run() -> None:
         async with voters("v1") as found, following(found) as follower:
-            result = await follower.propose(command(joining(7)), SOON_S)
+            result = await follower.propose(command(joining(7)), DEADLINE_S)
             assert result.accepted
             assert "n7" in follower.state.members
-            refused = await follower.propose(command(ResumeAll(by="x"), 2), SOON_S)
+            refused = await follower.propose(command(ResumeAll(by="x"), 2), DEADLINE_S)
             assert not refused.accepted
 
     asyncio.run(run())
@@ -405,7 +397,7 @@ def test_a_proposal_whose_answer_is_lost_takes_effect_once():
         async with voters("v1", "v2") as found, following(found) as follower:
             found.lost = 1
             seq = found.consensus.state.seq
-            assert (await follower.propose(command(HaltAll(by="x", reason="r")), SOON_S)).accepted
+            assert (await follower.propose(command(HaltAll(by="x", reason="r")), DEADLINE_S)).accepted
             assert found.consensus.state.seq == seq + 1
 
     asyncio.run(run())
@@ -415,7 +407,7 @@ def test_a_command_without_the_right_to_it_comes_back_refused():
     async def run() -> None:
         async with voters("v1") as found, following(found) as follower:
             found.refuse["v1"] = CallRefusedError("v1", 403, "not_allowed", "w may not halt", {})
-            result = await follower.propose(command(HaltAll(by="x", reason="r")), SOON_S)
+            result = await follower.propose(command(HaltAll(by="x", reason="r")), DEADLINE_S)
             assert (result.accepted, "may not halt" in result.reason) == (False, True)
 
     asyncio.run(run())
@@ -434,7 +426,7 @@ def test_what_no_voter_takes_is_said_with_the_reason(refused: CallRefusedError, 
         async with voters("v1") as found, following(found) as follower:
             found.refuse["v1"] = refused
             with pytest.raises(error, match=str(refused).partition(":")[2].strip().partition(" (")[0]):
-                await follower.propose(command(joining(1)), SOON_S)
+                await follower.propose(command(joining(1)), DEADLINE_S)
 
     asyncio.run(run())
 
@@ -561,7 +553,7 @@ def test_a_follower_in_a_large_cluster_asks_seldom_but_does_not_wait_for_its_own
                 for number in range(1, 20):
                     await found.do(joining(number))
                 assert found.asked == ["v1 /cluster/watch"]
-                assert (await follower.propose(command(joining(20)), SOON_S)).accepted
+                assert (await follower.propose(command(joining(20)), DEADLINE_S)).accepted
                 assert len(follower.state.members) == 21
 
     asyncio.run(run())
@@ -573,7 +565,7 @@ def test_a_follower_does_not_stay_with_a_voter_that_missed_the_finalization(stal
         for schema in range(2, newest + 1):
             body = FinalizeUpgrade(schema_version=schema)
             command = CommandEnvelope(version=schema, client="b", sequence=schema, at=1000.0, body=body)
-            await group.consensus.propose(encode(command), SOON_S)
+            await group.consensus.propose(encode(command), DEADLINE_S)
 
     async def run() -> None:
         async with voters("old") as stale, voters("new") as current:

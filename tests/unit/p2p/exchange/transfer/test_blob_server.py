@@ -18,6 +18,7 @@ from p2p.transport.server.error_responses import error_middleware
 from p2p.transport.server.refusal_log import RefusalLog
 from tests.support.nodes.file_holder import GAME, FileHolder, random_content, write_fake_shard
 from tests.support.nodes.in_process_mesh import InProcessMesh
+from tests.support.system.waiting import DEADLINE_S
 
 CONTENT = random_content(1.2)
 
@@ -148,7 +149,7 @@ def test_a_peer_that_drops_a_download_leaves_nothing_in_the_log(holder: FileHold
         await runner.cleanup()
 
     async def bounded() -> None:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(DEADLINE_S):
             await test()
 
     asyncio.run(bounded())

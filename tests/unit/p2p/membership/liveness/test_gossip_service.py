@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
-from functools import partial
 
 from managers.events.event_base_classes import Event
 from managers.events.event_router import EventRouter
@@ -17,7 +16,7 @@ from p2p.membership.liveness.event_signing import EventSigner
 from p2p.membership.liveness.gossip_service import GossipService, dial_probability
 from p2p.membership.liveness.user_event_broadcast import EventBroadcaster
 from tests.support.nodes.in_process_mesh import InProcessMesh, node_key
-from tests.support.system import waiting
+from tests.support.system.waiting import until
 
 QUICK = replace(LAN, probe_interval_s=0.1, timeout_min_s=0.3, timeout_max_s=0.3, indirect_s=0.1, gossip_interval_s=0.01)
 NAMES = ("a", "b", "c", "d")
@@ -61,9 +60,6 @@ class Node:
     def heard(self) -> set[str]:
         """Whom it hears."""
         return {node for node, it in self.gossip.member_observations().items() if it.is_alive}
-
-
-until = partial(waiting.until, limit_s=20.0)
 
 
 def run(test: Callable[[Node, list[Node]], Awaitable[None]]) -> None:

@@ -32,9 +32,9 @@ from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from tests.support.nodes.in_process_mesh import WALL, InProcessMesh
 from tests.support.nodes.lone_node import StubNode
 from tests.support.system.virtual_time import run_virtual
+from tests.support.system.waiting import DEADLINE_S
 from tests.unit.p2p.membership.liveness.released_heartbeats import ReleasedReport, ReleasedResponse
 
-SOON_S = 10.0
 GPU = GpuReport(
     index=0,
     name="H100",
@@ -75,7 +75,7 @@ class Cluster:
         for body in bodies:
             self.sequence += 1
             command = CommandEnvelope(client="a", sequence=self.sequence, at=1000.0, body=body)
-            assert (await self.consensus.propose(encode(command), SOON_S)).accepted
+            assert (await self.consensus.propose(encode(command), DEADLINE_S)).accepted
 
     async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
@@ -382,7 +382,9 @@ def test_the_leader_takes_reports_of_members_in_their_session(session: int, know
         ):
 
             async def tell() -> bytes:
-                return await calls.request("v", "POST", "/cluster/heartbeat", content, timeout_s=SOON_S, bytes_max=4096)
+                return await calls.request(
+                    "v", "POST", "/cluster/heartbeat", content, timeout_s=DEADLINE_S, bytes_max=4096
+                )
 
             good, content = content, content.replace(b'"gpus":null', b'"gpus":{"devices":[' + ODD_GPU + b"]}")
             with pytest.raises(CallRefusedError, match="beyond 1,125,899,906,842,624") as refused:

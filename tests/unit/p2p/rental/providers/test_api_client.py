@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from dataclasses import replace
 
 import pytest
 from aiohttp import web
@@ -11,10 +12,11 @@ from managers.rental.provider import OrderRefusedError, ProviderError
 from p2p.auth.token_credentials import SecretToken
 from p2p.rental.providers import api_client
 from p2p.rental.providers.api_client import ProviderClient, ProviderEndpoint
+from tests.support.system.waiting import DEADLINE_S
 
 KEY = "secret-key-0123456789"
 LIST = ProviderEndpoint("GET", "/machines/{}/", 3.0, is_idempotent=True)
-RENT = ProviderEndpoint("PUT", "/asks/{}/", 3.0, limit_s=0.3)
+RENT = ProviderEndpoint("PUT", "/asks/{}/", 3.0)
 
 
 class Provider:
@@ -31,7 +33,7 @@ class Provider:
         if answer == "cut":
             request.transport.abort()
         if answer == "hang":
-            await asyncio.sleep(1)
+            await asyncio.sleep(DEADLINE_S)
         return answer(request) if callable(answer) else web.Response(status=503)
 
     async def sleep(self, seconds: float) -> None:
@@ -89,10 +91,11 @@ def test_a_question_is_repeated_after_growing_waits_and_an_order_never():
         provider = Provider(answer)
         provider.use(lambda calls: calls.request(RENT, "1"))
         assert len(provider.calls) == 1
-    for answer, why in (("cut", "disconnected"), ("hang", "no response within 0.3 s")):
+    impatient = replace(RENT, limit_s=2.0)
+    for answer, endpoint, why in (("cut", RENT, "disconnected"), ("hang", impatient, "no response within 2 s")):
         provider = Provider(answer)
         with pytest.raises(ProviderError, match=why) as error:
-            provider.use(lambda calls: calls.request(RENT, "1"))
+            provider.use(lambda calls, endpoint=endpoint: calls.request(endpoint, "1"))
         assert len(provider.calls) == 1
         assert not isinstance(error.value, OrderRefusedError)  # it may have taken effect
 

@@ -21,6 +21,7 @@ from p2p.transport.client.signed_calls import (
 )
 from p2p.transport.server.error_responses import Handler
 from tests.support.nodes.in_process_mesh import WALL, InProcessMesh
+from tests.support.system.waiting import DEADLINE_S
 
 NOBODY = "127.0.0.1:1"  # a port that nobody listens at
 
@@ -99,7 +100,7 @@ def test_nodes_that_did_not_answer_are_named_once():
     async def test(calls: SignedClient) -> None:
         await ask(calls)
         with pytest.raises(UnreachableError):
-            await calls.request("c", "GET", "/jobs", timeout_s=5.0, bytes_max=1000)
+            await calls.request("c", "GET", "/jobs", timeout_s=DEADLINE_S, bytes_max=1000)
         assert (calls.pop_failed_nodes(), calls.pop_failed_nodes()) == ({"c"}, set())
 
     run(mesh(), test)
@@ -108,7 +109,7 @@ def test_nodes_that_did_not_answer_are_named_once():
 def test_a_refusal_has_status_code_and_words():
     async def test(calls: SignedClient) -> None:
         with pytest.raises(CallRefusedError) as caught:
-            await calls.request("b", "POST", "/admin/halt", b"{}", timeout_s=5.0, bytes_max=100)
+            await calls.request("b", "POST", "/admin/halt", b"{}", timeout_s=DEADLINE_S, bytes_max=100)
         assert (caught.value.status, caught.value.code, caught.value.node) == (403, "not_allowed", "b")
         assert "worker may not POST /admin/halt" in str(caught.value)
 
@@ -311,7 +312,7 @@ def test_an_order_that_may_have_been_taken_is_not_sent_to_another_address():
         async with made.serving_app("b", app), made.calls("a") as calls:
             made.addresses["b"] *= 2
             with pytest.raises(UnreachableError):
-                await calls.request("b", "POST", "/admin/halt", b"{}", timeout_s=5.0, bytes_max=100)
+                await calls.request("b", "POST", "/admin/halt", b"{}", timeout_s=DEADLINE_S, bytes_max=100)
 
     asyncio.run(inside())
     assert taken == [b"{}"]
@@ -352,7 +353,7 @@ def test_what_aiohttp_repeats_has_its_whole_body_again():
         app.add_routes([web.put("/jobs", breaking_at(2, taken))])
         async with made.serving_app("b", app), made.calls("a") as calls:
             for _ in range(2):
-                assert await calls.request("b", "PUT", "/jobs", body, timeout_s=5, bytes_max=100) == b"there"
+                assert await calls.request("b", "PUT", "/jobs", body, timeout_s=DEADLINE_S, bytes_max=100) == b"there"
 
     asyncio.run(inside())
     assert [it for _, it in taken] == [body] * 3
@@ -371,7 +372,7 @@ def test_the_errors_of_whoever_reads_an_answer_are_not_taken_for_those_of_the_no
         async with made.serving_app("b", app), made.calls("a", breaker) as calls:
             for error in (OSError("disk"), TimeoutError()):
                 with pytest.raises(type(error)):
-                    async with calls.fetch_range("b", "/blob", 0, 4, timeout_s=5.0, silence_s=1.0):
+                    async with calls.fetch_range("b", "/blob", 0, 4, timeout_s=DEADLINE_S, silence_s=1.0):
                         raise error
 
     asyncio.run(inside())
@@ -389,7 +390,7 @@ def test_a_part_is_no_longer_than_what_was_asked():
         app.add_routes([web.get("/blob", ranged)])
         async with made.serving_app("b", app), made.calls("a") as calls:
             with pytest.raises(ResponseTooLargeError):
-                async with calls.fetch_range("b", "/blob", 2, 6, timeout_s=5.0, silence_s=1.0) as parts:
+                async with calls.fetch_range("b", "/blob", 2, 6, timeout_s=DEADLINE_S, silence_s=1.0) as parts:
                     assert [part async for part in parts]
 
     asyncio.run(inside())

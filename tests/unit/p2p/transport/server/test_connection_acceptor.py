@@ -27,8 +27,9 @@ from p2p.transport.tls.contexts import create_server_context
 from tests.support.nodes.guarded_node import ADMIN_TOKEN, LIMITS, GuardedNode, build_credentials, guarded_node
 from tests.support.system.certificates import write_certificate
 from tests.support.system.slow_reader import read_slowly
+from tests.support.system.waiting import DEADLINE_S
 
-LIMIT = ClientTimeout(total=20)
+LIMIT = ClientTimeout(total=DEADLINE_S)
 
 
 def test_a_client_that_sends_a_lot_takes_turns_with_others():
@@ -47,7 +48,7 @@ def test_a_client_that_sends_a_lot_takes_turns_with_others():
         theirs.setblocking(False)
         await asyncio.get_running_loop().sock_sendall(theirs, content)
         theirs.close()
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(DEADLINE_S):
             while not transport.is_closing():  # noqa: ASYNC110 - nobody tells
                 await asyncio.sleep(0)
 
@@ -141,7 +142,7 @@ def test_a_voter_of_the_raft_group_uses_the_same_port_as_everybody_else(tmp_path
             for _ in range(2):  # a connection that is passed on takes no place
                 _, writer = await asyncio.open_connection("127.0.0.1", node.port)
                 writer.write(hello)
-                async with asyncio.timeout(20):
+                async with asyncio.timeout(DEADLINE_S):
                     with await taken.get() as connection:
                         assert await asyncio.get_running_loop().sock_recv(connection, 100) == hello
                 writer.close()
@@ -152,7 +153,7 @@ def test_a_voter_of_the_raft_group_uses_the_same_port_as_everybody_else(tmp_path
 
 
 def test_a_reader_that_takes_nothing_is_left():
-    limits = ConnectionLimits(reader_s=0.2)
+    limits = ConnectionLimits(reader_s=0.2, headers_s=600)
 
     async def run() -> None:
         left = asyncio.Event()
@@ -175,12 +176,12 @@ def test_a_reader_that_takes_nothing_is_left():
             async with ConnectionAcceptor(runner, listener, limits, log) as acceptor:
                 reader, writer = await asyncio.open_connection(*listener.getsockname()[:2], limit=1 << 10)
                 writer.write(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-                async with asyncio.timeout(20):
+                async with asyncio.timeout(DEADLINE_S):
                     assert await reader.readline()
                 assert len(acceptor._slots) == 1
                 assert isinstance(writer.transport, asyncio.Transport)
                 writer.transport.pause_reading()
-                async with asyncio.timeout(20):
+                async with asyncio.timeout(DEADLINE_S):
                     await left.wait()
                 assert len(acceptor._slots) == 0
                 writer.close()
@@ -287,11 +288,11 @@ def test_connections_that_are_displaced_in_a_burst_are_closed_at_once():
     """Not only when the garbage collector finds them."""
 
     async def run() -> None:
-        async with guarded_node(limits=ConnectionLimits(total=2, per_site=2)) as node:
+        async with guarded_node(limits=ConnectionLimits(total=2, per_site=2, headers_s=600)) as node:
             burst = [socket.create_connection(("127.0.0.1", node.port)) for _ in range(6)]
             streams = [await asyncio.open_connection(sock=it) for it in burst]
             try:
-                assert [await asyncio.wait_for(reader.read(), 10) for reader, _ in streams[:4]] == [b""] * 4
+                assert [await asyncio.wait_for(reader.read(), DEADLINE_S) for reader, _ in streams[:4]] == [b""] * 4
             finally:
                 for _, writer in streams:
                     writer.close()
