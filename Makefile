@@ -14,7 +14,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-slow test-fast test-costs check kernels tools javascript-tools system-packages bench learn soak settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim environments fmt clean
+.PHONY: demo test test-slow test-fast test-costs check kernels tools javascript-tools system-packages bench learn soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -76,6 +76,9 @@ learn: $(VENV)/run.stamp  ## how strong hex8_2p gets within 120 core-minutes, th
 	$(BIN)/ringrift warmup
 	for seed in 1 2 3; do $(BIN)/python -m benchmarks.learn $(OUT)/learn/hex8_2p-$$seed --seed $$seed || exit 1; done
 
+soak-short: $(VENV)/dev.stamp kernels tools  ## every soak program in its short mode, or those in SOAKS; some need root
+	$(BIN)/python -m pytest -vv $(or $(SOAKS:%='tests/soak/short_runs.py::test_soak[%]'),tests/soak/short_runs.py)
+
 soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a node and its clients, the loop killed 50 times, nodes of a cluster that learns 100 times, all voters 20 times, nodes that hang, vanish, are slow or full
 	RINGRIFT_TEST_SCALE=25 $(BIN)/python -m pytest tests/property
 	RINGRIFT_TEST_SCALE=50 $(BIN)/python -m pytest tests/property/test_lying_member.py
@@ -89,6 +92,7 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	$(BIN)/python -m tests.soak.node_soak --minutes 20
 	RINGRIFT_TEST_SCALE=2 $(BIN)/python -m pytest tests/e2e/serving/test_serve.py -k guide
 	RINGRIFT_TEST_SCALE=2 $(BIN)/python -m pytest tests/conformance/test_documents.py
+	RINGRIFT_TEST_SCALE=10 $(BIN)/python -m pytest tests/e2e/training/test_run_curves.py tests/deploy/test_services.py
 	RINGRIFT_TEST_SCALE=25 $(BIN)/python -m pytest tests/e2e/faults/test_faulty_nodes.py tests/e2e/cluster/test_removed_voter.py
 	$(BIN)/ringrift warmup
 	rm -rf $(OUT)/killed-loop
@@ -109,11 +113,9 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	rm -rf $(OUT)/dashboard
 	$(BIN)/python -m tests.soak.dashboard_cluster $(OUT)/dashboard/cluster
 	$(BIN)/python -m tests.soak.dashboard_games $(OUT)/dashboard/games
-	$(BIN)/python -m tests.soak.dashboard_page
 	$(BIN)/python -m tests.soak.first_minutes $(OUT)/dashboard/first
 	sh tests/get_web_servers.sh $(VENV)/web
 	$(BIN)/python -m tests.soak.proxied_dashboard $(OUT)/dashboard/proxied
-	$(BIN)/python -m tests.soak.dashboard_load $(OUT)/dashboard/load
 	$(BIN)/python -m tests.soak.planted_problems $(OUT)/dashboard/causes
 	rm -rf $(OUT)/killed-voters
 	$(BIN)/python -m tests.killer voters $(OUT)/killed-voters --kills 20 --writes 1000
@@ -156,7 +158,6 @@ hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small intern
 	$(BIN)/python -m tests.soak.servers $(OUT)/hosts/servers
 	$(BIN)/python -m tests.soak.mixes $(OUT)/hosts/mixes
 	$(BIN)/python -m tests.soak.lossy_path $(OUT)/hosts/lossy
-	$(BIN)/python -m tests.soak.idle_cluster $(OUT)/hosts/idle
 	RINGRIFT_TEST_SCALE=10 $(BIN)/python -m pytest tests/e2e/cluster/test_node_behind_nat.py
 	$(BIN)/python -m tests.soak.upgrade $(OUT)/hosts/upgrade --hosts --back
 	sh tests/get_sshd.sh $(VENV)/sshd

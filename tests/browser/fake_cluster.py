@@ -138,7 +138,6 @@ class FakeCluster:
     now: float = 0.0
     began: int = 0  # of the curves, which stay as they were first asked for
     orders: list[str] = field(default_factory=list)
-    happened: int = 0  # events since the first forty
     status_fields: dict[str, object] = field(default_factory=dict)  # they replace the prepared ones
 
     @property
@@ -468,17 +467,12 @@ class FakeCluster:
     # ---- events ----
 
     def on_events(self, _name: str, query: Query) -> BaseModel:
-        """Forty events, and what has happened since."""
+        """Forty events."""
         wanted = query.get("weight", ",".join(get_args(Importance))).split(",")
-        end = 0 if self.is_empty else 40 + self.happened
+        end = 0 if self.is_empty else 40
         some = [self._build_event(number) for number in range(int(query.get("since", 0)), end)]
         some = [event for event in some if event.type in query.get("types", event.type).split(",")]
         return EventsResponse(events=tuple(it for it in some if it.weight in wanted), next=str(end), gap=False)
-
-    def next_event(self) -> EventRow:
-        """Let something happen."""
-        self.happened += 1
-        return self._build_event(39 + self.happened)
 
     def _build_event(self, number: int) -> EventRow:
         kind, weight, text = EVENTS[number % 4 if number % 5 else 0]

@@ -2,7 +2,6 @@
 
 import asyncio
 import time
-from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -23,8 +22,6 @@ class FakeDashboardApi:
         self.cluster = FakeCluster()
         self.played = FakeGameRoutes(folder)
         self.is_silent = False
-        self.events_per_s = 0.0  # in the stream of events
-        self.answered = Counter[str]()  # requests by path
         self.changed: Callable[[BaseModel, str], object] | None = None  # other JSON for the answer of a path; None: 404
         self.url = ""
 
@@ -34,7 +31,6 @@ class FakeDashboardApi:
             request.transport.abort()
         cluster, path = self.cluster, request.path
         cluster.now = time.time()
-        self.answered[path] += 1
         body = await request.json() if request.method == "POST" else {}
         if path == "/events" and "text/event-stream" in request.headers.get("Accept", ""):
             return await self._stream(request)
@@ -56,9 +52,8 @@ class FakeDashboardApi:
         response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
         await response.prepare(request)
         while request.transport is not None and not request.transport.is_closing():
-            told = f"data: {self.cluster.next_event().model_dump_json()}" if self.events_per_s else ": heartbeat"
-            await response.write(f"{told}\n\n".encode())
-            await asyncio.sleep(1 / self.events_per_s if self.events_per_s else 0.5)
+            await response.write(b": heartbeat\n\n")
+            await asyncio.sleep(0.5)
         return response
 
 

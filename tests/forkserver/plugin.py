@@ -19,6 +19,7 @@ FORKED = (
     "tests/conformance/test_documents.py",
     "tests/e2e/",
     "tests/forkserver/",
+    "tests/soak/short_runs.py",
     "tests/unit/commands/test_worker_gpus.py",
     "tests/unit/managers/promotion/test_net_importer.py",
     "tests/unit/p2p/api/public/test_recorded_and_live_games.py",

@@ -1,1 +1,1 @@
-"""Long runs with real processes, for `make soak` and `make hosts`; tests in tests/e2e run short versions of some."""
+"""Long runs with real processes, for `make soak` and `make hosts`. Open first: short_runs.py, which lists them."""

@@ -1,9 +1,9 @@
 """Three real nodes keep learning while they run two experiments; the leader is killed during each.
 
-python -m tests.soak.experiments FOLDER
+python -m tests.soak.experiments FOLDER [--experiments 1]
 """
 
-import sys
+import argparse
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -82,7 +82,7 @@ def run_experiment(cluster, request, games, verdict):
     assert new_runs
 
 
-def main(folder):
+def main(folder, count):
     folder.mkdir(parents=True)
     cluster = ProcessCluster(folder, NODES, (*SETTINGS, *LEARNING))
     try:
@@ -91,11 +91,15 @@ def main(folder):
             cluster.until(is_converged)
         promotion = {"model_path": "expert", "board_type": "hex8", "num_players": 2, "force": True}
         cluster.request(await_leader(cluster), "POST", "/admin/promote", promotion)
-        for experiment in EXPERIMENTS:
+        for experiment in EXPERIMENTS[:count]:
             run_experiment(cluster, *experiment)
     finally:
         cluster.end()
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]).absolute())
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", type=Path)
+    parser.add_argument("--experiments", type=int, default=len(EXPERIMENTS))
+    options = parser.parse_args()
+    main(options.folder.absolute(), options.experiments)

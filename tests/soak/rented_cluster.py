@@ -5,6 +5,7 @@ The nodes are real ones that compute nothing, each on a host of its own whose ro
 takes a quarter of an hour.
 """
 
+import argparse
 import asyncio
 import subprocess
 import sys
@@ -44,14 +45,14 @@ async def killed_while_it_rents(owner: Owner, cloud: RentedMachines, process: "s
     return owner.start()
 
 
-async def life(folder: Path) -> None:
+async def life(folder: Path, *, is_short: bool) -> None:
     """AssertionError if the cluster does not grow, does not survive, or does not end."""
     hosts = [Host(f"h{at}", dollars_per_hour=DOLLARS + at / 100) for at in range(2 * SIZE)]
     with NamespaceHosts([it.host for it in hosts], "vast") as places:
-        await grown_and_ended(RentedMachines(folder, hosts, "vast", places))
+        await grown_and_ended(RentedMachines(folder, hosts, "vast", places), is_short=is_short)
 
 
-async def grown_and_ended(machines: RentedMachines) -> None:
+async def grown_and_ended(machines: RentedMachines, *, is_short: bool) -> None:
     """The same, with the machines of an account."""
     async with machines as cloud:
         market = cloud.market
@@ -78,6 +79,8 @@ async def grown_and_ended(machines: RentedMachines) -> None:
             tell("one command")
             costs = await owner.until(lambda it: joined(it) >= 3, GROWN_S)
             tell("it grows", costs)
+            if is_short:
+                return
             process = await killed_while_it_rents(owner, cloud, process)
             tell("the renting node was killed during an order")
             costs = await owner.until(lambda it: joined(it) == SIZE, GROWN_S)
@@ -109,10 +112,14 @@ async def disturbed(owner: Owner, cloud: RentedMachines) -> None:
 
 
 def main() -> int:
-    folder = Path(sys.argv[1]).absolute()
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", type=Path)
+    parser.add_argument("--short", action="store_true", help="only until three machines have joined")
+    options = parser.parse_args()
+    folder = options.folder.absolute()
     folder.mkdir(parents=True)
     try:
-        asyncio.run(life(folder))
+        asyncio.run(life(folder, is_short=options.short))
     except AssertionError as error:
         tell(f"FAILED: {error}")
         return 1

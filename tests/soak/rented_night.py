@@ -159,11 +159,12 @@ class NightRun:
                     process.resume()
         self.log(f"the owner woke up; {len(self.read_played()) - played} games were played meanwhile")
 
-    async def run(self, sleep_s: float) -> None:
+    async def run(self, sleep_s: float, *, is_short: bool) -> None:
         await self.owner.until(lambda _costs: True, JOIN_S)
         await self.wait_for("all machines are working", lambda: self.count_working() == MACHINES, JOIN_S)
-        await self.wait_for("the first net is trained", lambda: self.game["nets"], CHAMPION_S)
-        await self.wait_for("the owner has a champion", lambda: self.champions, CHAMPION_S)
+        if not is_short:
+            await self.wait_for("the first net is trained", lambda: self.game["nets"], CHAMPION_S)
+            await self.wait_for("the owner has a champion", lambda: self.champions, CHAMPION_S)
         await self.suspend_owner(sleep_s)
         earlier, played = set(self.champions), len(self.read_played())
         await self.wait_for("the count has caught up", lambda: self.game["games"] >= played, JOIN_S)
@@ -173,7 +174,8 @@ class NightRun:
             later = (champion for digest, champion in self.champions.items() if digest not in earlier)
             return any(champion["kind"] == "gate" and champion["previous"] in self.champions for champion in later)
 
-        await self.wait_for("the owner has the next champion", has_successor, CHAMPION_S)
+        if not is_short:
+            await self.wait_for("the owner has the next champion", has_successor, CHAMPION_S)
         self.owner.settings["rental"]["max_nodes"] = 0
         assert await asyncio.to_thread(self.owner.start().wait, JOIN_S) == 0, "the new plan was refused"
         await self.wait_for("all machines are released", lambda: self.cost_report["nothing_left"], RELEASE_S)
@@ -200,7 +202,7 @@ class NightRun:
         }
 
 
-async def run_night(folder: Path, sleep_s: float) -> None:
+async def run_night(folder: Path, sleep_s: float, *, is_short: bool) -> None:
     """AssertionError if the night fails."""
     offers = [Host(f"h{number}", gpu="", gpus=0) for number in range(MACHINES + 2)]
     with NamespaceHosts([offer.host for offer in offers], "vast", OWNER_LINK, RENTED_LINK) as places:
@@ -208,7 +210,7 @@ async def run_night(folder: Path, sleep_s: float) -> None:
         async with ComputingMachines(folder, offers, "vast", places) as cloud:
             night = NightRun(cloud, places.net)
             try:
-                await night.run(sleep_s)
+                await night.run(sleep_s, is_short=is_short)
                 figures = night.measure()
             finally:
                 night.process.terminate()
@@ -225,13 +227,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", type=Path)
     parser.add_argument("--sleep-seconds", type=float, default=300.0)
+    parser.add_argument("--short", action="store_true", help="wait for no champions")
     options = parser.parse_args()
     if reason := hindered():
         sys.exit(reason)
     options.folder.mkdir(parents=True)
     (options.folder / "played").touch()
     try:
-        asyncio.run(run_night(options.folder.absolute(), options.sleep_seconds))
+        asyncio.run(run_night(options.folder.absolute(), options.sleep_seconds, is_short=options.short))
     except AssertionError as error:
         sys.exit(f"FAILED: {error}; the logs are in {options.folder}")
 

@@ -36,6 +36,7 @@ def first_run(folder: Path, machines: int) -> str:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path)
-    root = parser.parse_args().folder
-    for number, count in enumerate((1, 2) * 3):
-        print(f"training.machines={count}: {first_run(root / str(number), count)}", flush=True)
+    parser.add_argument("--pairs", type=int, default=3)
+    options = parser.parse_args()
+    for number, count in enumerate((1, 2) * options.pairs):
+        print(f"training.machines={count}: {first_run(options.folder / str(number), count)}", flush=True)

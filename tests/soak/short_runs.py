@@ -1,0 +1,96 @@
+"""The short mode of every soak program: `make soak-short`, or some of them with `SOAKS='NAME ...'`.
+
+A short run shows that the program still works; it is too short to prove much about the product. A program without
+options here has a single scenario, and runs whole.
+"""
+
+import os
+import re
+import signal
+import subprocess
+import sys
+from contextlib import suppress
+
+import pytest
+
+from tests.soak.servers import require_hosts
+from tests.support.system.waiting import DEADLINE_S
+
+ON_LOOPBACK = (
+    "tests.killer cluster FOLDER --kills 1",  # the tiers run the kinds that are not here
+    "tests.killer voters FOLDER --kills 1 --writes 50",
+    "tests.soak.backups FOLDER 4",
+    "tests.soak.dashboard_cluster FOLDER",
+    "tests.soak.dashboard_games FOLDER --games 1",
+    "tests.soak.environments FOLDER lowest",
+    "tests.soak.experiment_guests FOLDER",
+    "tests.soak.experiments FOLDER --experiments 1",
+    "tests.soak.finalize FOLDER single",
+    "tests.soak.first_minutes FOLDER --runs 1 --compiled",
+    "tests.soak.gpu_sharing FOLDER --machine 8GiB-12",
+    "tests.soak.manager_methods",
+    "tests.soak.measurements.cheating_guests FOLDER --lie random --minutes 5",
+    "tests.soak.measurements.gpu_gauntlet --jobs canary --search 1 --size nano",
+    "tests.soak.measurements.many_guests FOLDER 3 --seconds 5",
+    "tests.soak.measurements.many_nodes FOLDER 4 --seconds 6",
+    "tests.soak.measurements.month_old_node FOLDER 10",
+    "tests.soak.measurements.shared_training FOLDER --pairs 1",
+    "tests.soak.measurements.simulated_gpu_node FOLDER --game hex8_2p --minutes 0.1 --set node.cores=1",
+    "tests.soak.node_soak --minutes 0.5 --clients 20",
+    "tests.soak.peer_lists FOLDER --every 24",
+    "tests.soak.planted_problems FOLDER --cause disk",
+    "tests.soak.proxied_dashboard FOLDER --servers nginx --plies 2",
+    "tests.soak.quiet_cluster FOLDER --minutes 10",
+    "tests.soak.settings_elections FOLDER --nodes 3 --kills 1",
+    "tests.soak.slurm_loop FOLDER",
+    "tests.soak.stopped_raft FOLDER --minutes 1",
+    "tests.soak.tls_bodies --bodies 6",
+    "tests.soak.upgrade FOLDER --released 2a0a7413",
+)
+IN_NAMESPACES = (
+    "tests.soak.containers FOLDER compose",
+    "tests.soak.ddp_faults FOLDER ranks",
+    "tests.soak.ddp_nodes FOLDER host",
+    "tests.soak.debian FOLDER --parts services",
+    "tests.soak.lossy_path FOLDER",
+    "tests.soak.measurements.broadcast_speed FOLDER --receivers 2 --mib 2 --ways spread",
+    "tests.soak.measurements.distribution_faults FOLDER",
+    "tests.soak.mixes FOLDER --seeds 1",
+    "tests.soak.rented_cluster FOLDER --short",
+    "tests.soak.rented_from_node FOLDER",
+    "tests.soak.rented_night FOLDER --sleep-seconds 10 --short",
+    "tests.soak.rollout FOLDER",
+    "tests.soak.servers FOLDER --orders abc",
+    "tests.soak.slurm_shared_disk FOLDER --minutes 10",
+    "tests.soak.sync_strategies FOLDER --parts mixed",
+)
+
+
+def name_of(command):
+    """Such as `backups` or `killer_voters`."""
+    program = re.split(" FOLDER| --", command)[0]
+    return program.rpartition(".")[2].replace(" ", "_")
+
+
+SHORT_RUNS = {name_of(command): command for command in (*ON_LOOPBACK, *IN_NAMESPACES)}
+
+
+def module_and_arguments(name, folder):
+    return [str(folder) if word == "FOLDER" else word for word in SHORT_RUNS[name].split()]
+
+
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize("name", SHORT_RUNS)
+def test_soak(name, tmp_path_factory):
+    if SHORT_RUNS[name] in IN_NAMESPACES:
+        require_hosts()
+    words = module_and_arguments(name, tmp_path_factory.mktemp("soak") / "run")  # short enough for sockets
+    with subprocess.Popen([sys.executable, "-m", *words], process_group=0) as soak:
+        try:
+            assert soak.wait() == 0
+        finally:
+            soak.send_signal(signal.SIGINT)  # it removes its nodes and namespaces
+            with suppress(subprocess.TimeoutExpired):
+                soak.wait(DEADLINE_S)
+            with suppress(ProcessLookupError):
+                os.killpg(soak.pid, signal.SIGKILL)
