@@ -10,8 +10,6 @@ from pathlib import Path
 
 import psutil
 
-from tests.forkserver.server import forking_children
-
 FORK = multiprocessing.get_context("fork")
 ENTRY_POINTS = {"ringrift": "p2p.cli.main", "ringrift-p2p": "p2p.cli.node"}
 TIMEOUT_S = 120
@@ -19,8 +17,7 @@ TIMEOUT_S = 120
 
 def run_command(words):
     sys.argv = list(words)
-    with forking_children():
-        import_module(ENTRY_POINTS[words[0]]).main()
+    import_module(ENTRY_POINTS[words[0]]).main()
 
 
 class Child:

@@ -17,7 +17,6 @@ from pathlib import Path
 from tests.contract.processes import ENTRY_POINTS, FORK, kill_tree
 from tests.contract.releases import ROOT
 from tests.contract.user import User
-from tests.forkserver.preload import preload
 from tests.support.system.archives import unpack
 from tests.support.system.ports import free_ports
 
@@ -92,8 +91,6 @@ def main(source, plan):
         assert Path(import_module(module).__file__).is_relative_to(source), f"{module} is not from {source}"
     if (Path(source) / "p2p" / "node").is_dir():  # since 0.2.0
         import_module("p2p.node.running")
-    if Path(source) == ROOT:
-        preload()
     for name, module in list(sys.modules.items()):
         if name.startswith("p2p.node") and vars(module).get("datetime") is datetime:
             module.datetime = ShiftedDatetime

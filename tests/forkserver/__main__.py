@@ -6,12 +6,14 @@ For a node that starts many processes where the server of pytest cannot reach, a
 import runpy
 import sys
 
+from tests.forkserver import linux
 from tests.forkserver.preload import preload
-from tests.forkserver.server import forking_children
+from tests.forkserver.server import fork_own_server
 
 if __name__ == "__main__":
-    preload()
+    if linux.is_supported():
+        preload()
+        fork_own_server()
     module = sys.argv.pop(2)
     sys.argv.remove("-m")
-    with forking_children():
-        runpy.run_module(module, run_name="__main__")
+    runpy.run_module(module, run_name="__main__")

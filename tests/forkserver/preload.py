@@ -26,10 +26,6 @@ def preload():
     gc.enable()
 
 
-def is_preloaded():
-    return all(name in sys.modules for name in LAZY_IMPORTS)
-
-
 def _load_kernels():
     from ringrift_core.game.rules import jit
     from ringrift_core.kernel_cache import KernelSet, is_compiled

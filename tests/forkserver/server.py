@@ -14,12 +14,12 @@ import signal
 import socket
 import sys
 import time
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 
 from tests.forkserver import linux
 from tests.forkserver.client import SERVER_NAME, ForkClient
-from tests.forkserver.preload import is_preloaded, preload, refresh_after_fork
+from tests.forkserver.preload import preload, refresh_after_fork
 from tests.forkserver.program import parse_program, run_and_exit
 
 REQUEST_BYTES_MAX = 1 << 20
@@ -63,7 +63,7 @@ def _become(request, descriptors):
     first_free = max(request["descriptors"]) + 1
     reply, *sources = [_move_up(descriptor, first_free) for descriptor in descriptors]
     if program.source not in CHILDLESS:
-        atexit.register(_reap, _fork_own_server([reply, *sources], first_free))
+        fork_own_server([reply, *sources], first_free)
     for source, target in zip(sources, request["descriptors"], strict=True):
         os.dup2(source, target)
         os.close(source)
@@ -81,16 +81,8 @@ def _move_up(descriptor, lowest):
     return moved
 
 
-@contextmanager
-def forking_children():
-    """For a process that has called `preload` itself: its children are forks of it, as it is on entering the block."""
-    with ExitStack() as stack:
-        if is_preloaded() and linux.is_supported():
-            stack.callback(_reap, _fork_own_server())
-        yield
-
-
-def _fork_own_server(private_descriptors=(), first_free=3):
+def fork_own_server(private_descriptors=(), first_free=3):
+    """From now on, the children of this process are forks of it as it is now."""
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     server = os.fork()
     if server == 0:
@@ -101,7 +93,7 @@ def _fork_own_server(private_descriptors=(), first_free=3):
     os.setpgid(server, server)  # out of reach of signals to the program's group
     theirs.close()
     ForkClient(socket.socket(fileno=_move_up(ours.detach(), first_free))).install()
-    return server
+    atexit.register(_reap, server)
 
 
 def _reap(server):

@@ -356,6 +356,7 @@ def test_each_broken_duty_is_reported_and_cleared(tmp_path, monkeypatch, fault):
         harness, (port,) = Harness(tmp_path, fault, monkeypatch, receiver), free_ports(1)
         for name in ("selfplay", "training", "gauntlet", "backup"):
             harness.plant(name)
+        (harness.faults / "rating").write_text("hang")  # no duty, and it would only slow the test down
         monkeypatch.setattr("p2p.node.orchestrator.job_command", lambda _: harness.wrap_command("", JOB_COMMAND))
         monkeypatch.setattr(
             external_drive_scheduler, "COMMAND", harness.wrap_command("backup", external_drive_scheduler.COMMAND)
