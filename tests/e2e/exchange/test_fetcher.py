@@ -17,6 +17,7 @@ from ringrift_core.blob_digest import CHUNK_BYTES
 from ringrift_core.errors import StorageError
 from tests.support.nodes.file_holder import (
     GAME,
+    SHORT_LIMITS,
     FileHolder,
     RangeFault,
     build_fetcher,
@@ -113,7 +114,7 @@ def test_a_holder_that_misbehaves_is_left_and_named_and_the_others_bring_the_fil
 ):
     holders = holding(tmp_path, "ab")
     holders["a"].fault = mischief
-    holders["b"].fault = delay_response(0.12)  # so that it does not bring everything before `a` has shown itself
+    holders["b"].fault = delay_response(SHORT_LIMITS.silence_s / 4)  # or it brings all before `a` has shown itself
 
     async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         path = await fetched(fetcher, holders, only(holders["b"]))

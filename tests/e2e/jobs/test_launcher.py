@@ -207,7 +207,7 @@ def test_nothing_of_a_job_is_left_when_it_has_ended(tmp_path: Path, rest, grace_
                 assert not any(gone(pid) for pid in pids)
                 await child.stop(grace_s)
             assert (await child.wait()).cause is cause
-            assert [pid for pid in [child.pid, *pids] if not gone(pid)] == []
+            await until(lambda: all(map(gone, [child.pid, *pids])))  # a killed process needs a core to exit
 
     run(work())
 

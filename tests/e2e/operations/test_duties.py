@@ -303,6 +303,7 @@ class Provider:
 async def rental(harness):
     renting = harness.node.renting
     provider = renting._providers["vast"] = Provider(renting.ledger.machine_name("guest.1000000a"))
+    renting._keys["vast"] = None  # only a node with a key has this duty; the fake provider needs none
     harness.break_method("rental", provider, "destroy", ProviderError)
     await renting.set_budget(BudgetChangeRequest(end_all=True))
     await harness.check("rental", work=renting._manage_machines)

@@ -39,7 +39,7 @@ from ringrift_core.storage import make_folder
 
 GAME = "hex8_2p"
 NOON = datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC)
-SHORT_LIMITS = DownloadTimeouts(silence_s=4.0, start_s=4.0, min_bytes_s=1 << 20, run_chunks=2)
+SHORT_LIMITS = DownloadTimeouts(silence_s=2.0, start_s=2.0, min_bytes_s=1 << 20, run_chunks=2)
 RangeFault = Callable[[web.Request, int, bytes], Awaitable[web.StreamResponse]]  # of a range: its start, its bytes
 
 
