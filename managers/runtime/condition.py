@@ -94,6 +94,7 @@ class ConditionType(StrEnum):
 
     # the replicated state, settings and upgrades
     STATE_NOT_REPLICATED = "StateNotReplicated"
+    STATE_DIVERGED = "StateDiverged"
     VOTERS_PREEMPTIBLE = "VotersPreemptible"
     MEMBER_LIMIT_NEAR = "MemberLimitNear"
     COUNT_LIMIT_NEAR = "CountLimitNear"

@@ -282,7 +282,7 @@ class Node:
         )
 
     def _network_conditions(self) -> Iterator[Condition]:
-        for part in (self.peer_watch, self.addresses, self.gossip):
+        for part in (self.peer_watch, self.addresses, self.gossip, self._voter_health):
             yield from part.health_conditions
         if self._paths is not None:
             yield from self._paths.conditions(self.local.name)

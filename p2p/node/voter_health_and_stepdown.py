@@ -7,9 +7,10 @@ contradict, hands its leadership over; and it polls the health of the other vote
 
 import math
 import time
-from collections.abc import Callable, Collection, Sequence, Set
+from collections.abc import Callable, Collection, Iterator, Sequence, Set
 
 from managers.local_node import LocalNode
+from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState, CommandResult
 from p2p.auth.request_signatures import SKEW_S
 from p2p.consensus.engine_switch import ConsensusSwitch
@@ -100,6 +101,13 @@ class VoterHealthMonitor:
             own = {self._node: f"its heartbeats are not reaching the leader: {problem}"}
             found = own if problem else self._recently_resynced_nodes()
             self._others.problems = {node: text for node, text in found.items() if node == self._node}
+
+    @property
+    def health_conditions(self) -> Iterator[Condition]:
+        """Whether this node's state has recently diverged from its leader's."""
+        engine = self._consensus.engine
+        if isinstance(engine, RaftConsensus | NonVoterConsensus):
+            yield from engine.outdated.conditions(self._node)
 
     def _recently_resynced_nodes(self) -> dict[str, str]:
         """Nodes that had to be brought up to date recently, and why."""

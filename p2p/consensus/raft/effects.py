@@ -69,17 +69,18 @@ class VoterStatus:
 
 
 class DivergenceKind(StrEnum):
-    """What is wrong with the log of a voter that has to be brought up to date."""
+    """What is wrong with the log of a voter."""
 
     FORGOT = "forgot"  # it lacks entries that it had confirmed
     OVERRULED = "overruled"  # it has committed entries that the leader lacks
+    REFUSED_TRUNCATION = "refused_truncation"  # its leader told it to drop committed entries, and it kept them
 
 
 @dataclass(frozen=True, slots=True)
 class VoterDiverged:
-    """The log of a voter is not the group's, because a folder was restored from an old copy.
+    """The log of a voter is not the group's, because a folder was restored from an old copy or a leader is faulty.
 
-    The leader reports it of its followers, and an overruled voter of itself.
+    The leader reports it of its followers, and a voter that is overruled or refuses of itself.
     """
 
     node: str

@@ -246,6 +246,9 @@ class RaftNode:
             if self._needs_resync or core.conflicts_with_committed(message):
                 self._request_resync(peer, message.term)
                 return
+            if core.truncates_committed(message):
+                self._effects.append(effects.VoterDiverged(self._node, DivergenceKind.REFUSED_TRUNCATION))
+                return
         self._deliver_to_syncobj(peer, message)
         if self._log_matched and isinstance(message, messages.AppendEntries):
             # A leader sends its whole log, so every acknowledged entry is here now.

@@ -161,6 +161,14 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
             first <= index <= self.raftCommitIndex and self._store[index - first][2] != term for index, term in claimed
         )
 
+    def truncates_committed(self, message: AppendEntries) -> bool:
+        """Return whether PySyncObj would drop committed entries; `message` is without its known part.
+
+        It drops all that follows a message. A correct leader sends its whole log, which has every committed entry.
+        """
+        first = self._store[0][1]
+        return not self._store.has_no_snapshot and first <= message.previous_index < int(self.raftCommitIndex)
+
     def match_index(self, peer: str) -> int:
         """Return the last entry that a follower has confirmed to this leader."""
         return int(self._SyncObj__raftMatchIndex.get(Node(peer), 0))
@@ -249,7 +257,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         PySyncObj waits until another entry is applied at their index, which may never happen in an idle group.
         """
         waiting = self._SyncObj__commandsWaitingCommit
-        applied = self._SyncObj__getEntries(self.applied_index, 1)  # empty if a faulty leader has truncated the log
+        applied = self._SyncObj__getEntries(self.applied_index, 1)
         applied_term = applied[0][2] if applied else 0
         for index in list(waiting):
             for term, on_outcome in waiting.pop(index):

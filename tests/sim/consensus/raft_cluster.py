@@ -165,6 +165,8 @@ class SimVoter:
                 self.standing = effect
             case VoterDiverged(_, DivergenceKind.OVERRULED):
                 ledger.overruled()
+            case VoterDiverged(_, DivergenceKind.REFUSED_TRUNCATION):
+                raise AssertionError("a leader has ordered the truncation of committed entries")
 
     def _dump_later(self, version: int, content: bytes, life: int) -> None:
         def answer() -> None:

@@ -372,11 +372,12 @@ def test_a_follower_refuses_a_forwarded_proposal_beyond_the_end_of_the_new_log()
     assert [(failure.number, failure.maybe) for failure in hand.refused] == [(1, False)]
 
 
-def test_a_voter_survives_a_leader_that_truncates_applied_entries():
+def test_a_voter_refuses_to_truncate_applied_entries():
     hand = RaftHarness()
     hand.append(1, BASE, entry(4, 1), entry(5, 1), commit=5)
     hand.append(1, BASE, commit=5)
-    hand.append(1, BASE, entry(4, 1), entry(5, 1), entry(6, 1), commit=6)
+    hand.append(1, BASE, entry(4, 1), commit=5)
+    hand.append(1, (5, 1), entry(6, 1), commit=6)
     assert hand.applied == [b"4", b"5", b"6"]
 
 
