@@ -539,8 +539,9 @@ class Pipeline:
             return
         log = logger.error if condition.needs_attention else logger.info
         log("distribution: canonical net of %s: %s: %s", condition.game, condition.reason.lower(), condition.message)
-        champion = self.node.state.learner(condition.game).champion
-        if condition.reason == "Damaged" and champion is not None:
+        if condition.reason != "Damaged":  # other conditions may be about the registry instead of a game
+            return
+        if (champion := self.node.state.learner(condition.game).champion) is not None:
             self.node.events.publish_damaged_champion(condition, champion)
 
     # ---- the state ----
