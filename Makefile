@@ -93,7 +93,7 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	RINGRIFT_TEST_SCALE=2 $(BIN)/python -m pytest tests/e2e/serving/test_serve.py -k guide
 	RINGRIFT_TEST_SCALE=2 $(BIN)/python -m pytest tests/conformance/test_documents.py
 	RINGRIFT_TEST_SCALE=10 $(BIN)/python -m pytest tests/e2e/training/test_run_curves.py tests/deploy/test_services.py
-	RINGRIFT_TEST_SCALE=25 $(BIN)/python -m pytest tests/e2e/faults/test_faulty_nodes.py tests/e2e/cluster/test_removed_voter.py
+	RINGRIFT_TEST_SCALE=10 $(BIN)/python -m pytest tests/virtual/test_services.py
 	$(BIN)/ringrift warmup
 	rm -rf $(OUT)/killed-loop
 	$(BIN)/python -m tests.killer loop $(OUT)/killed-loop --kills 50

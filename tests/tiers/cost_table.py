@@ -27,6 +27,21 @@ SMOKE_TESTS = frozenset(
         "tests/unit/jobs/test_rating_job.py::test_a_rating_stores_its_games_and_resumes_without_playing_them_again",
     }
 )
+# Also fast whatever they cost: tests of whole nodes on virtual time that guard the wiring and the deadlines
+WIRING_FILES = frozenset(
+    {
+        "tests/unit/managers/promotion/test_chunked_net_uploads.py",
+        "tests/unit/p2p/membership/test_schema_upgrade.py",
+        "tests/unit/p2p/node/test_orchestrator.py",
+        "tests/virtual/test_cluster_settings.py",
+        "tests/virtual/test_conditions.py",
+        "tests/virtual/test_member_lifecycle.py",
+        "tests/virtual/test_node_faults.py",
+        "tests/virtual/test_services.py",
+        "tests/virtual/test_tokens.py",
+        "tests/virtual/test_upgrade.py",
+    }
+)
 
 
 class Cost(NamedTuple):
@@ -50,7 +65,7 @@ def tier_of(node_id, table):
     name = function_of(node_id)
     cost = table.get(name, Cost())
     is_cheap = cost.cpu_s <= FAST_CPU_S * cost.cases and cost.wall_s <= FAST_WALL_S * cost.cases
-    return "fast" if is_cheap or name in SMOKE_TESTS else "slow"
+    return "fast" if is_cheap or name in SMOKE_TESTS or file_of(name) in WIRING_FILES else "slow"
 
 
 def total_cost(table, tier):

@@ -7,14 +7,10 @@ import urllib.request
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from time import monotonic, sleep
 
 import pytest
 
 from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, is_converged
-from tests.support.system.cli_runner import run_cli
-
-NAMED_S = 15.0
 
 
 @pytest.fixture
@@ -85,42 +81,3 @@ def test_a_cluster_of_one_grows_to_three_keeps_what_it_knows_and_outlives_its_le
     assert {it["cluster_id"] for it in back} == {alone["cluster_id"]}
     twin = cluster.command("--data-dir", str(copy), "--port", "0")
     assert (twin.returncode, f"{copy} is a copy: its node is already running at" in twin.stderr) == (2, True), twin
-
-
-def ask_to_halt(cluster: ProcessCluster, name: str) -> str:
-    """With what words a node refuses a halt; "" where it does not, or takes longer than ASK_S."""
-    error = cluster.request(name, "POST", "/admin/halt", {"reason": "alone"}).get("error", {})
-    assert isinstance(error, dict)
-    return str(error.get("message", ""))
-
-
-def refusals(cluster: ProcessCluster, left: str, gone: Sequence[str]) -> Sequence[str]:
-    """Of a node whose peers went a moment ago, from the first one to the second that names them."""
-    named, began = f"missing: {', '.join(gone)}", monotonic()
-    found = [ask_to_halt(cluster, left)]
-    while named not in found[-1]:
-        assert monotonic() - began < NAMED_S, found
-        sleep(0.05)
-        found.append(ask_to_halt(cluster, left))
-    return [*found, ask_to_halt(cluster, left)]
-
-
-def test_a_minority_refuses_writes_within_seconds_and_names_who_is_missing(cluster: ProcessCluster):
-    for name in "abc":
-        cluster.start(name, "abc".replace(name, ""))
-    (cluster_id,) = {str(it["cluster_id"]) for it in cluster.until(three)}
-    for goes, comes, leads in (
-        (cluster.kill, cluster.start, True), (cluster.kill, cluster.start, False),
-        (cluster.freeze, cluster.unfreeze, True), (cluster.freeze, cluster.unfreeze, False),
-    ):  # fmt: skip
-        found = cluster.until(three)
-        left = next(str(it["node_id"]) for it in found if (it["role"] == "leader") == leads)
-        gone = sorted(set("abc") - {left})
-        for name in gone:
-            goes(name)
-        assert all(refusals(cluster, left, gone))
-        done = run_cli("loop", "--halt", "--data-dir", cluster.folder / left)
-        assert (done.returncode, f"missing: {', '.join(gone)}" in done.stderr) == (2, True), done
-        for name in gone:
-            comes(name)
-    assert {str(it["cluster_id"]) for it in cluster.until(three)} == {cluster_id}

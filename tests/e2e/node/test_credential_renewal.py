@@ -17,10 +17,10 @@ import pytest
 
 from p2p.auth.expiry_warnings import DAY_S
 from p2p.membership.join.guest_tokens import redeem_join_token
-from tests.e2e.node.test_tokens import FAR, ask
 from tests.support.nodes.process_cluster import WAIT_S, ProcessCluster, is_converged
 from tests.support.nodes.recorded_node import RecordedNode
 from tests.support.system.certificates import IssuedCertificate, mount_secret
+from tests.virtual.test_tokens import FAR, ask
 
 OLD = {"admin": "old-admin-token-of-a-test", "cluster": "old-cluster-token-of-a-test"}
 NEW = {"admin": "new-admin-token-of-a-test", "cluster": "new-cluster-token-of-a-test"}

@@ -7,8 +7,7 @@ import pytest
 from typer.testing import CliRunner
 
 from p2p.cli.node import app
-from tests.e2e.faults.test_faulty_nodes import COMPUTES
-from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster, is_converged
+from tests.support.nodes.process_cluster import COMPUTES, SETTINGS, ProcessCluster, is_converged
 
 API_KEY = "0123-a-key-of-a-provider"
 # Loaded by each Python process of the guest, so that its jobs crash as they would with a broken library

@@ -6,8 +6,7 @@ from time import monotonic, sleep
 
 import pytest
 
-from tests.e2e.faults.test_faulty_nodes import COMPUTES
-from tests.support.nodes.process_cluster import SETTINGS, WAIT_S, JsonResponse, ProcessCluster, is_converged
+from tests.support.nodes.process_cluster import COMPUTES, SETTINGS, WAIT_S, JsonResponse, ProcessCluster, is_converged
 
 
 @pytest.fixture

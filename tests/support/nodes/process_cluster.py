@@ -26,6 +26,7 @@ SETTINGS = (
     "node.disk_floor_gb=0", "node.disable_local_tasks=true", "node.metrics_port=0", "node.health_port=0",
     "jobs.stop_seconds=1",
 )  # fmt: skip
+COMPUTES = "node.disable_local_tasks=false"
 JsonResponse = dict[str, object]
 
 

@@ -261,7 +261,7 @@ def of_services() -> set[DataEventType]:
 def test_every_event_has_one_emitter():
     sources: list[Callable[[], set[DataEventType]]] = [of_transitions, of_a_node, of_services]
     found = [name for source in sources for name in source()]
-    # Incidents need a whole node: tests/e2e/operations/test_incidents.py checks that each type is emitted
+    # Incidents need a whole node: tests/virtual/test_incidents.py checks that each type is emitted
     assert sorted([*found, *INCIDENT_TYPES]) == sorted(DataEventType)
 
 

@@ -9,6 +9,9 @@ from managers.promotion.chunked_net_uploads import IDLE_S, UPLOADS_MAX, UploadSt
 from managers.promotion.net_importer import NetImporter
 from managers.state.ports import BusyError
 from ringrift_core.errors import RulesError, StorageError
+from tests.support.nodes.process_cluster import is_converged
+from tests.support.virtual.cluster import virtual_cluster
+from tests.support.virtual.machines import FREE_BYTES
 
 
 def open_store(path, clock=float):
@@ -51,3 +54,14 @@ def test_uploads_are_limited_and_abandoned_ones_are_deleted(tmp_path):
         assert not uploads[0].path.exists()
 
     asyncio.run(run())
+
+
+def test_a_node_refuses_an_upload_that_would_cross_its_disk_floor(tmp_path):
+    def upload(size_bytes):
+        return cluster.request("a", "POST", "/admin/uploads", {"filename": "net.pth", "size_bytes": size_bytes})
+
+    with virtual_cluster(tmp_path) as cluster:
+        cluster.start("a", (), f"node.disk_floor_gb={FREE_BYTES // 10**9 - 1}")
+        cluster.until(is_converged)
+        assert "disk is too full" in str(upload(600 * 10**6))
+        assert "id" in upload(400 * 10**6)

@@ -4,6 +4,7 @@ import pytest
 
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
+from managers.rental.failed_or_idle_machines import extend_deadlines_after_pause
 from managers.rental.provider import MachineStatus
 from managers.rental.rented_machine_ledger import RentalPhase
 from tests.unit.managers.rental.ledger_harness import HOUR, WISH, LedgerHarness
@@ -109,3 +110,12 @@ def test_a_machine_that_fails_verification_ends_at_once_and_its_host_is_avoided(
     it.later(10 * HOUR)
     it.list()
     assert "were faulty" in AutoScaler(it.settings).offer_rejection_reason(it.ledger, WISH, it.offer(), it.now)
+
+
+@pytest.mark.parametrize("timer", ["since", "heard_at", "worked_at", "gpu_idle_since"])
+def test_the_sleep_of_the_owner_counts_toward_no_deadline(timer):
+    harness = LedgerHarness()
+    name = harness.join("aa")
+    ledger = harness.ledger.with_rentals(harness.ledger.rentals[name].model_copy(update={timer: 1000.0}))
+    now = 1060.0 + HOUR
+    assert now - getattr(extend_deadlines_after_pause(ledger, HOUR, now).rentals[name], timer) == 60

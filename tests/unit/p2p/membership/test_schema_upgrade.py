@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import time
 from types import SimpleNamespace
 
 import pytest
@@ -21,7 +22,9 @@ from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
 from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.process_cluster import is_converged
 from tests.support.system.waiting import DEADLINE_S
+from tests.support.virtual.cluster import virtual_cluster
 
 SUPPORTS_2 = b'{"supported_schema": 2}'
 
@@ -165,3 +168,17 @@ def test_a_long_poll_of_an_old_node_does_not_deliver_the_finalization():
 )
 def test_an_invalid_header_counts_as_the_oldest_schema(text, schema):
     assert parse_schema_header({SCHEMA_HEADER: text}) == schema
+
+
+def test_a_member_stops_counting_as_ready_a_lease_after_it_went_offline(tmp_path):
+    with virtual_cluster(tmp_path) as cluster:
+        cluster.scheduler.timer_slack_s = 1.0
+        cluster.start("a", (), "node.initial_schema=2")
+        cluster.until(is_converged)
+        cluster.start("b", "a")
+        cluster.until(is_converged)
+        cluster.kill("b")
+        time.sleep(20)
+        assert cluster.request("a", path="/upgrade")["can_finalize"]
+        time.sleep(11)
+        assert not cluster.request("a", path="/upgrade")["can_finalize"]

@@ -3,40 +3,25 @@
 import asyncio
 import json
 import shutil
-from collections.abc import Iterator, Sequence
-from pathlib import Path
-
-import pytest
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import AddNet, CommandEnvelope, CommandPayload, InitClusterId, Promote, encode
 from p2p.node.data_folder_startup import open_stopped_node_state
 from ringrift_core.config.schema import Settings
-from ringrift_core.registry import ModelRegistry
 from tests.support.builders.cluster_state import GAME
-from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, is_converged
-from tests.unit.registry.nets import NOW, saved_net
+from tests.support.nodes.process_cluster import JsonResponse, is_converged
+from tests.support.virtual.cluster import has_three_voters
 
 OLD = "0" * 32
 
 
-@pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
-    made = ProcessCluster(tmp_path, "abcde")
-    try:
-        yield made
-    finally:
-        made.end()
-
-
-def crowned(folder: Path) -> str:
+def crowned(cluster) -> str:
     """A node's folder as it is when a cluster of one has a champion; the champion.
 
     Its net is there: nodes that look for it in vain leave each other alone for a minute, and learn nothing meanwhile.
     """
-    folder.mkdir()
-    net = saved_net(folder.parent, 1)
-    ModelRegistry(NodeFolder(folder).models).register(net.path, NOW)
+    folder = cluster.folder / "a"
+    net = cluster.jobs.register_net(NodeFolder(folder), GAME)
     bodies: tuple[CommandPayload, ...] = (
         InitClusterId(cluster_id=OLD),
         AddNet(game=GAME, sha256=net.sha256, version=1, parent=None, size_bytes=1, evaluations=0, samples_total=0),
@@ -54,18 +39,14 @@ def crowned(folder: Path) -> str:
     return net.sha256
 
 
-def three(found: Sequence[JsonResponse]) -> bool:
-    return is_converged(found) and len(str(found[0]["voters"]).split(",")) == 3
+def said(status: JsonResponse) -> str:
+    return json.dumps(status.get("champions"))
 
 
-def said(found: JsonResponse) -> str:
-    return json.dumps(found.get("champions"))
-
-
-def test_a_node_that_never_voted_goes_on_from_its_copy_when_the_only_voter_is_lost(cluster: ProcessCluster):
-    champion = crowned(cluster.folder / "a")
+def test_a_node_that_never_voted_goes_on_from_its_copy_when_the_only_voter_is_lost(cluster):
+    champion = crowned(cluster)
     cluster.start("a")
-    cluster.until(lambda found: found[0]["role"] == "leader")
+    cluster.until(lambda statuses: statuses[0]["role"] == "leader")
     cluster.start("b", "a")
     cluster.until(is_converged)
     copy = NodeFolder(cluster.folder / "b").state_copy
@@ -75,28 +56,28 @@ def test_a_node_that_never_voted_goes_on_from_its_copy_when_the_only_voter_is_lo
     done = cluster.command("voters", "recover", "--data-dir", str(cluster.folder / "b"), "--yes")
     assert (done.returncode, "run the recovery there instead" in done.stdout) == (0, True), done.stderr
     cluster.start("b")
-    (alone,) = cluster.until(lambda found: found[0]["role"] == "leader")
+    (alone,) = cluster.until(lambda statuses: statuses[0]["role"] == "leader")
     assert alone["cluster_id"] not in {OLD, None}
     assert champion in said(alone)
 
 
-def test_a_voter_goes_on_alone_with_all_that_was_acknowledged_and_grows_to_three_again(cluster: ProcessCluster):
-    champion = crowned(cluster.folder / "a")
+def test_a_voter_goes_on_alone_with_all_that_was_acknowledged_and_grows_to_three_again(cluster):
+    champion = crowned(cluster)
     cluster.start("a")
-    cluster.until(lambda found: found[0]["role"] == "leader")
+    cluster.until(lambda statuses: statuses[0]["role"] == "leader")
     for name in "bc":
         cluster.start(name, "a")
-    before = cluster.until(three)
-    assert {it["cluster_id"] for it in before} == {OLD}
+    before = cluster.until(has_three_voters)
+    assert {status["cluster_id"] for status in before} == {OLD}
     assert cluster.request("a", "POST", "/admin/halt", {"reason": "the last one"})["changed"]
 
-    survivor = next(str(it["node_id"]) for it in before if it["role"] == "follower")
-    cluster.until(lambda found: all(it["halt"] for it in found))
+    survivor = next(str(status["node_id"]) for status in before if status["role"] == "follower")
+    cluster.until(lambda statuses: all(status["halt"] for status in statuses))
     for name in "abc".replace(survivor, ""):
         cluster.kill(name)
         if name != "a":
-            shutil.rmtree(cluster.folder / name, ignore_errors=True)  # its raft process may live for a moment
-    cluster.until(lambda found: "no majority" in str(found[0]["health"]))
+            shutil.rmtree(cluster.folder / name)
+    cluster.until(lambda statuses: "no majority" in str(statuses[0]["health"]))
     assert "error" in cluster.request(survivor, "POST", "/admin/resume", {})
     folder = str(cluster.folder / survivor)
     running = cluster.command("voters", "recover", "--data-dir", folder, "--yes")
@@ -110,7 +91,7 @@ def test_a_voter_goes_on_alone_with_all_that_was_acknowledged_and_grows_to_three
     assert OLD in done.stdout
     assert f"{GAME} {champion[:10]}" in done.stdout
     cluster.start(survivor)
-    (alone,) = cluster.until(lambda found: found[0]["role"] == "leader")
+    (alone,) = cluster.until(lambda statuses: statuses[0]["role"] == "leader")
     assert alone["cluster_id"] not in {OLD, None}
     assert isinstance(alone["halt"], dict)
     assert alone["halt"]["reason"] == "the last one"
@@ -121,7 +102,7 @@ def test_a_voter_goes_on_alone_with_all_that_was_acknowledged_and_grows_to_three
     # an old voter that comes back after all is of another cluster, and writes nothing
     if survivor != "a":
         cluster.start("a", survivor)
-        returned = cluster.until(lambda found: "voters leave" in str(found[-1]["health"]))[-1]
+        returned = cluster.until(lambda statuses: "voters leave" in str(statuses[-1]["health"]))[-1]
         assert (returned["node_id"], returned["cluster_id"], returned["role"]) == ("a", OLD, "follower")
         assert "error" in cluster.request("a", "POST", "/admin/resume", {})
         cluster.stop("a")
@@ -130,6 +111,6 @@ def test_a_voter_goes_on_alone_with_all_that_was_acknowledged_and_grows_to_three
 
     cluster.start("d", survivor)
     cluster.start("a" if survivor != "a" else "e", survivor)
-    grown = cluster.until(three)
-    assert {it["cluster_id"] for it in grown} == {alone["cluster_id"]}
-    assert all(it["halt"] is None and champion in said(it) for it in grown)
+    grown = cluster.until(has_three_voters)
+    assert {status["cluster_id"] for status in grown} == {alone["cluster_id"]}
+    assert all(status["halt"] is None and champion in said(status) for status in grown)

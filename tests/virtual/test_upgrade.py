@@ -1,42 +1,40 @@
-"""Finalizing an upgrade on real nodes; tests/soak/finalize.py does it with nodes of the earlier release."""
+"""Finalizing an upgrade on nodes; tests/soak/finalize.py does it with nodes of the earlier release."""
 
 import json
 import sys
 
+import aiohttp
 import pytest
 from typer.testing import CliRunner
 
 from managers.state.schema import SCHEMA_NEWEST
+from p2p.auth.outdated_node_fence import SCHEMA_HEADER
 from p2p.cli.node import app
 from p2p.doctor.local_node_probes import probe_running_node
 from p2p.rollout import rollback_check
-from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster, is_converged
+from tests.support.nodes.process_cluster import is_converged
 
 FINALIZE = "/admin/upgrade/finalize"
-# This release, but its requests name schema 2. It is also what this release is to a cluster with a later schema.
-OLD_NODE = (
-    "-c",
-    (
-        "from p2p.transport.client import http_client as c; c.HEADERS[c.SCHEMA_HEADER] = '2'\n"
-        "from p2p.cli.node import main; main()"
-    ),
-)
+
+
+def start_founder(cluster, schema=2):
+    cluster.start("a", (), f"node.initial_schema={schema}")
+    cluster.until(is_converged)
 
 
 @pytest.fixture
-def initial_schema():
-    return 2
+def old_nodes(cluster):
+    """The requests of these nodes name schema 2, which is also what this release is to a later one."""
+    names = set()
+    create_session = aiohttp.ClientSession.__init__
 
+    def create_old_session(session, *arguments, **options):
+        create_session(session, *arguments, **options)
+        if cluster.current in names:
+            session.headers[SCHEMA_HEADER] = "2"
 
-@pytest.fixture
-def cluster(tmp_path, initial_schema):
-    nodes = ProcessCluster(tmp_path, "ab", (*SETTINGS, f"node.initial_schema={initial_schema}"))
-    try:
-        nodes.start("a")
-        nodes.until(is_converged)
-        yield nodes
-    finally:
-        nodes.end()
+    cluster.patch.setattr(aiohttp.ClientSession, "__init__", create_old_session)
+    return names
 
 
 def upgrade(cluster, name, *words):
@@ -44,12 +42,15 @@ def upgrade(cluster, name, *words):
     return json.loads(CliRunner().invoke(app, arguments, catch_exceptions=False).stdout)
 
 
-def test_an_upgrade_is_finalized_once_all_members_are_ready_and_then_locks_out_old_nodes(cluster):
-    cluster.start("b", "a", module=OLD_NODE)
+def test_an_upgrade_is_finalized_once_all_members_are_ready_and_then_locks_out_old_nodes(cluster, old_nodes):
+    start_founder(cluster)
+    old_nodes.add("b")
+    cluster.start("b", "a")
     cluster.until(lambda statuses: is_converged(statuses) and "Too old: b." in upgrade(cluster, "a", "status")["text"])
     assert "Too old: b." in cluster.request("a", "POST", FINALIZE, {"ignore_offline": True})["error"]["message"]
 
     cluster.kill("b")
+    old_nodes.clear()
     cluster.start("b", "a")
     cluster.until(lambda _: cluster.request("b", "GET", "/advice").get("hints"))
     assert cluster.request("a", "GET", "/health")["status"] == "ok"
@@ -59,15 +60,17 @@ def test_an_upgrade_is_finalized_once_all_members_are_ready_and_then_locks_out_o
     assert len(cluster.request("b", "GET", "/events?types=UPGRADE_FINALIZED")["events"]) == 1
 
     cluster.kill("b")
-    cluster.start("b", "a", module=OLD_NODE)
-    assert cluster.processes["b"].wait(cluster.wait_s) != 0
-    del cluster.processes["b"]
-    assert "upgrade RingRift on b" in (cluster.folder / "b.log").read_text()
+    old_nodes.add("b")
+    cluster.start("b", "a")
+    assert "upgrade RingRift on b" in str(cluster.wait_for_exit("b"))
     cluster.until(lambda _: "b is too old" in json.dumps(cluster.request("a", "GET", "/advice")))
 
 
 @pytest.mark.parametrize(("initial_schema", "script"), [(1, "exit 1"), (2, "echo 2")], ids=["0.3.0", "0.4.0"])
-def test_a_stopped_single_node_is_finalized_in_its_folder_and_not_rolled_back_afterwards(cluster, script):
+def test_a_stopped_single_node_is_finalized_in_its_folder_and_not_rolled_back_afterwards(
+    cluster, initial_schema, script
+):
+    start_founder(cluster, initial_schema)
     stub = cluster.folder / "python"  # responds as that release does to the query for its newest schema
     stub.write_text(f"#!/bin/sh\n{script}\n")
     stub.chmod(0o755)

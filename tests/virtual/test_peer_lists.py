@@ -1,25 +1,14 @@
 """Two clusters whose nodes come to know of each other stay two and say so; lists that overlap make one leader each."""
 
-import subprocess
-import sys
-from collections.abc import Iterator
-from pathlib import Path
-
 import pytest
 
 from tests.soak.peer_lists import LISTS, LeaderHistory, start
-from tests.support.nodes.process_cluster import ProcessCluster, is_converged
-
-DOCTOR_S = 60.0
+from tests.support.nodes.process_cluster import is_converged
 
 
 @pytest.fixture
-def watch(tmp_path: Path) -> Iterator[LeaderHistory]:
-    cluster = ProcessCluster(tmp_path, "abcde")
-    try:
-        yield LeaderHistory(cluster)
-    finally:
-        cluster.end()
+def watch(cluster):
+    return LeaderHistory(cluster)
 
 
 def in_clusters(watch: LeaderHistory, *names: str) -> bool:
@@ -27,17 +16,15 @@ def in_clusters(watch: LeaderHistory, *names: str) -> bool:
     return sorted("".join(it) for it in watch.cluster_ids().values()) == sorted(names)
 
 
-def doctor(folder: Path) -> str:
-    words = [sys.executable, "-P", "-m", "p2p", "doctor", "--data-dir", str(folder)]
-    return subprocess.run(words, capture_output=True, text=True, timeout=DOCTOR_S, check=False).stdout
+def doctor(cluster, name):
+    settings = (f"--set={setting}" for setting in (*cluster.settings, f"node.port={cluster.ports[name]}"))
+    return cluster.command("doctor", "--data-dir", cluster.folder / name, *settings).stdout
 
 
-def test_clusters_of_disjoint_lists_never_merge_whatever_their_nodes_are_told_later(
-    watch: LeaderHistory, tmp_path: Path
-):
+def test_clusters_of_disjoint_lists_never_merge_whatever_their_nodes_are_told_later(watch: LeaderHistory):
     cluster = watch.cluster
     start(watch, LISTS["disjoint"], "abcd", 0.0)
-    cluster.until(lambda found: in_clusters(watch, "ab", "cd") and all(it.get("leader_id") for it in found))
+    cluster.until(lambda statuses: in_clusters(watch, "ab", "cd") and all(it.get("leader_id") for it in statuses))
     ids = {name: next(iter(watch.ids[name])) for name in "abcd"}
 
     cluster.kill("b")
@@ -48,8 +35,8 @@ def test_clusters_of_disjoint_lists_never_merge_whatever_their_nodes_are_told_la
     cluster.until(
         lambda _found: "for you to choose a cluster: the peers are in" in str(cluster.request("e").get("waits_for"))
     )
-    assert "never merged" in doctor(tmp_path / "b")
-    assert "for you to choose a cluster" in doctor(tmp_path / "e")
+    assert "never merged" in doctor(cluster, "b")
+    assert "for you to choose a cluster" in doctor(cluster, "e")
 
     watch.settle(2.0)
     assert in_clusters(watch, "ab", "cd")
@@ -58,7 +45,7 @@ def test_clusters_of_disjoint_lists_never_merge_whatever_their_nodes_are_told_la
 
 def test_lists_that_overlap_make_one_cluster_with_one_leader(watch: LeaderHistory):
     start(watch, LISTS["star"], "abcd", 1.0)  # each needs d, which adopts one cluster; other lists may make two
-    watch.cluster.until(lambda found: in_clusters(watch, "abcd") and is_converged(found))
+    watch.cluster.until(lambda statuses: in_clusters(watch, "abcd") and is_converged(statuses))
     watch.settle(2.0)
     assert not watch.faults()
     assert in_clusters(watch, "abcd")

@@ -1,0 +1,1 @@
+"""Whole nodes in this process, on virtual time (docs/design/virtual-cluster.md). Open cluster.py first."""

@@ -1,0 +1,155 @@
+"""What a virtual node has in place of its host: hardware, free disk space, variables, threads and child processes."""
+
+import asyncio
+import errno
+import os
+import shutil
+import socket
+import sqlite3
+import subprocess
+import time
+from collections import defaultdict
+from dataclasses import dataclass, field
+from functools import partial
+from types import SimpleNamespace
+
+from managers.log.disk_io_layer import DiskFile
+from managers.machine import state_manager
+from managers.machine.cpu_and_boot_id import CpuAndBootInfo, read_cpu_and_boot_id
+from managers.machine.gpu_probe import GpuProbe, GpuSnapshot
+from p2p.consensus.process import raft_child_handle
+from p2p.consensus.process.raft_process_loop import run_raft_process
+from p2p.exchange.shard_reader_process import ShardReaderProcess
+from p2p.transport.tcp_options_and_timing import read_round_trip_s
+from ringrift_core.config.environment import copy_environment
+from ringrift_core.system.cgroups import read_cgroups
+from ringrift_core.system.usable_cpu_memory import CpuUtilizationMeter, UsableMemory, usable_cores, usable_memory
+from tests.support.virtual.clock import rebind
+from tests.support.virtual.scheduler import WouldBlock
+
+CORES = 2
+MEMORY_BYTES = 32 * 10**9
+DISK_BYTES = 10**12
+FREE_BYTES = DISK_BYTES // 2
+
+
+@dataclass
+class Machine:
+    """Tests may change it while its node runs."""
+
+    environment: dict = field(default_factory=dict)
+    is_disk_full: bool = False
+    gpus: GpuSnapshot = field(default_factory=GpuSnapshot)
+
+
+class InlineStateManager(state_manager.StateManager):
+    """Without its thread, which the virtual clock would not wait for."""
+
+    async def __aenter__(self):
+        self.note = self._store.open()
+        return self
+
+    async def __aexit__(self, *_):
+        self._store.close()
+
+    async def _submit_and_wait(self, action, read):
+        loop = asyncio.get_running_loop()
+        call = state_manager._StoreCall(loop, loop.create_future(), action, read)
+        self._execute_batch([call])
+        return await call.future
+
+
+class RaftPopen:
+    """Runs the Raft process of the calling node as a virtual process."""
+
+    def __init__(self, *descriptors):
+        parent = asyncio.get_running_loop()
+        self.pid = os.getpid()
+        self._waits_since = None
+        sockets = [socket.socket(fileno=os.dup(descriptor)) for descriptor in descriptors]
+        self._process = parent.scheduler.spawn(parent.machine, run_raft_process(*sockets))
+        self._process.is_killed = parent.is_killed
+        for connection in sockets:
+            parent.sockets.remove(connection)
+            self._process.adopt_socket(connection)
+
+    def wait(self, timeout_s):
+        if self._process.main.done():
+            return
+        self._waits_since = self._waits_since or time.monotonic()
+        if time.monotonic() < self._waits_since + timeout_s:
+            raise WouldBlock
+        self._waits_since = None
+        raise subprocess.TimeoutExpired("raft", timeout_s)
+
+    def kill(self):
+        self._process.kill()
+
+
+async def read_shards_inline(_reader, query):
+    from ringrift_core.selfplay.reader import handle_request  # loads the rules, which few tests need
+
+    return await asyncio.to_thread(handle_request, query)
+
+
+def install_machines(patch, scheduler):
+    """Returns the machines by name."""
+    machines = defaultdict(Machine)
+    open_socket = socket.socket.__init__
+
+    def current_name():
+        return scheduler.current.machine if scheduler.current else ""
+
+    def open_owned_socket(connection, *arguments, **options):
+        open_socket(connection, *arguments, **options)
+        if scheduler.current and connection.type == socket.SOCK_STREAM:  # not that of the tests' fork server
+            scheduler.current.adopt_socket(connection)
+
+    replacements = {
+        copy_environment: lambda: {**os.environ, **machines[current_name()].environment},
+        read_cpu_and_boot_id: lambda *_: CpuAndBootInfo("virtual", CORES, current_name()),
+        read_cgroups: lambda *_: (),
+        read_round_trip_s: lambda _: 0.001,
+        usable_cores: lambda *_: CORES,
+        usable_memory: lambda *_: UsableMemory(MEMORY_BYTES, MEMORY_BYTES // 2),
+    }
+    rebind(patch, replacements)
+    patch.setattr(socket.socket, "__init__", open_owned_socket)
+    patch.setattr("p2p.node.orchestrator.StateManager", InlineStateManager)
+    patch.setattr("p2p.transport.server.local_proxy_detector._find_running_proxies", lambda *_: ())
+    patch.setattr(CpuUtilizationMeter, "busy_percent", lambda _: 50.0)
+    patch.setattr(GpuProbe, "look", lambda _: machines[current_name()].gpus)
+    patch.setattr(raft_child_handle, "_spawn_raft_process", RaftPopen)
+    patch.setattr(ShardReaderProcess, "_send_query", read_shards_inline)
+    _install_disks(patch, lambda: machines[current_name()].is_disk_full)
+    return machines
+
+
+def _install_disks(patch, is_full):
+    """A full disk fails every durable write. Others skip their fsync, since no crash here loses the page cache."""
+    write = DiskFile.write
+
+    def require_space(*_):
+        if is_full():
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    def write_what_fits(file, offset, content):
+        write(file, offset, content[: len(content) // 2] if is_full() else content)
+        require_space()
+
+    def disk_usage(_path):
+        free = 0 if is_full() else FREE_BYTES
+        return SimpleNamespace(total=DISK_BYTES, used=DISK_BYTES - free, free=free)
+
+    class Connection(sqlite3.Connection):
+        def execute(self, sql, *values):
+            if is_full() and sql.startswith(("INSERT", "UPDATE", "REPLACE")):
+                error = sqlite3.OperationalError("database or disk is full")
+                error.sqlite_errorcode = sqlite3.SQLITE_FULL
+                raise error
+            return super().execute(sql.replace("synchronous = FULL", "synchronous = OFF"), *values)
+
+    patch.setattr(os, "fsync", require_space)
+    patch.setattr(DiskFile, "write", write_what_fits)
+    patch.setattr(shutil, "disk_usage", disk_usage)
+    patch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=Connection))

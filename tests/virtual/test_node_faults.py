@@ -1,0 +1,197 @@
+"""Nodes that vanish, hang or are slow, and disks that are full: every node says so, and the others continue."""
+
+import time
+
+import pytest
+
+from managers.log.disk_io_layer import DiskFolder
+from managers.machine.node_folder import NodeFolder
+from p2p.consensus.raft.log_store import RaftStore
+from tests.support.nodes.file_holder import GAME, random_content, write_fake_shard
+from tests.support.nodes.process_cluster import COMPUTES, is_converged
+from tests.support.system.cli_runner import run_cli
+from tests.support.virtual.cluster import has_three_voters
+from tests.virtual.test_services import promote
+
+FULL = "No space left on device; the disk is full: free some space"
+HEALTHY = {"status": "ok", "reasons": [], "degraded": [], "nodes": []}
+LEASE_S = 30
+
+
+def is_healthy(statuses):
+    return is_converged(statuses) and all(status["health"] == HEALTHY for status in statuses)
+
+
+def can_write(cluster, name):
+    return all("seq" in cluster.request(name, "POST", f"/admin/{action}", {}) for action in ("halt", "resume"))
+
+
+def wait_for_successor(cluster, limit_s):
+    cluster.wait(lambda: all(cluster.request(name)["leader_id"] in {"b", "c"} for name in "bc"), limit_s)
+
+
+@pytest.mark.parametrize("alone", "ab", ids=["leader", "follower"])
+@pytest.mark.parametrize(("fault", "repair"), [("kill", "start"), ("freeze", "unfreeze")])
+def test_a_minority_refuses_writes_within_seconds_and_names_who_is_missing(cluster, alone, fault, repair):
+    cluster_id = cluster.start_voters()[0]["cluster_id"]
+    gone = "abc".replace(alone, "")
+    missing = f"missing: {', '.join(gone)}"
+    for name in gone:
+        getattr(cluster, fault)(name)
+    cluster.wait(lambda: missing in cluster.request(alone, "POST", "/admin/halt", {})["error"]["message"], 15)
+    refused = run_cli("loop", "--halt", "--data-dir", cluster.folder / alone)
+    assert refused.returncode == 2
+    assert missing in refused.stderr
+    for name in gone:
+        getattr(cluster, repair)(name)
+    assert cluster.until(has_three_voters)[0]["cluster_id"] == cluster_id
+
+
+def test_an_isolated_leader_is_replaced_and_follows_when_it_is_back(cluster):
+    cluster.start_voters()
+    cluster.partition("a", "bc")
+    wait_for_successor(cluster, 10)
+    assert can_write(cluster, "b")
+    assert not can_write(cluster, "a")
+    cluster.heal("a")
+    cluster.until(is_healthy)
+
+
+def test_a_node_that_is_gone_loses_its_jobs_and_its_games_are_missing(cluster):
+    for number in range(2):
+        write_fake_shard(NodeFolder(cluster.folder / "b").shards(GAME), random_content(0.1, number))
+    cluster.settings += ("exchange.shards_gb=0.000001",)  # nobody has room for a copy
+    cluster.jobs.faults["selfplay"] = "hang"
+    cluster.start_voters(b=[COMPUTES], c=[COMPUTES])
+    time.sleep(15)  # the others have listed its files
+    job = cluster.jobs.running_on("b")[0].name
+    cluster.kill("b")
+    time.sleep(LEASE_S / 2)
+    assert "lost on b" not in str(cluster.request("a")["recent"])
+
+    def is_lost(status):
+        (peer,) = (peer for peer in status["peers"] if peer["node_id"] == "b")
+        return not peer["alive"] and peer["unfit"].startswith("silent for") and f"{job} lost on b" in str(status)
+
+    cluster.until(lambda statuses: all(map(is_lost, statuses)), LEASE_S)
+    for status in cluster.until(lambda statuses: all(status["missing"] for status in statuses)):
+        (missing,) = status["missing"]
+        assert (missing["nodes"], missing["shards"], missing["games"]) == (["b"], 2, 4)
+        assert {job["node"] for job in status["jobs"] if job["status"] == "running"} == {"c"}
+    cluster.until(lambda statuses: all("4 games of hex8_2p (2 shards)" in str(status) for status in statuses))
+
+
+def test_a_job_that_hangs_is_shown_by_every_node(cluster):
+    def is_silent(status):
+        return any((job["silent_s"] or 0) > 5 and "no activity" in job["progress"] for job in status["jobs"])
+
+    cluster.settings += ("jobs.hang_seconds=10", "node.cores=1")
+    cluster.jobs.faults["selfplay"] = "hang"
+    cluster.start_voters(b=[COMPUTES])
+    cluster.until(lambda statuses: all(map(is_silent, statuses)), 30)
+
+
+def test_the_leader_takes_back_a_hung_job_that_its_node_fails_to_stop(cluster):
+    cluster.jobs.faults["selfplay"] = "hang"
+    cluster.start("a", (), COMPUTES, "node.cores=1")
+    (hung,) = cluster.wait(lambda: cluster.jobs.running)
+    cluster.scheduler.timer_slack_s = 5.0
+    time.sleep(19 * 60)
+    assert cluster.jobs.running == [hung]
+    cluster.wait(lambda: cluster.jobs.running not in ([], [hung]), 2 * 60)
+    assert "showed no activity on a" in cluster.read_log()
+
+
+def test_a_slow_node_holds_up_no_writes_and_gives_way_where_it_leads(cluster):
+    def stutter(name):
+        """The node stands still for nine tenths of the time."""
+        cluster.unfreeze(name)
+        time.sleep(0.2)
+        cluster.freeze(name)
+        time.sleep(1.8)
+
+    epoch = cluster.start_voters()[0]["epoch"]
+    for _ in range(5):
+        stutter("b")
+        assert can_write(cluster, "c")
+    assert cluster.request("c")["epoch"] == epoch, "a slow voter deposes nobody"
+    cluster.unfreeze("b")
+    cluster.until(is_converged)
+    stutter("a")
+    wait_for_successor(cluster, 5)
+    epoch = cluster.request("c")["epoch"]
+    for _ in range(5):
+        stutter("a")
+        assert can_write(cluster, "c")
+    assert cluster.request("c")["epoch"] == epoch, "it does not return to office and lose it again"
+
+
+def test_a_leader_whose_disk_hangs_gives_way_and_every_node_names_it(cluster):
+    cluster.start_voters()
+    cluster.raft_process("a").is_frozen = True  # its only thread waits for the disk
+    wait_for_successor(cluster, 10)
+    reason = "the raft process has not responded"
+    cluster.until(lambda statuses: all(reason in str(status["health"]) for status in statuses))
+    assert can_write(cluster, "b")
+    cluster.unfreeze("a")
+    cluster.until(is_healthy)
+
+
+def test_a_leader_whose_disk_is_full_says_so_gives_way_and_comes_back_by_itself(cluster):
+    cluster.start_voters()
+    cluster.machines["a"].is_disk_full = True
+    assert not can_write(cluster, "a"), "it finds out when it writes"
+    wait_for_successor(cluster, 10)
+    assert can_write(cluster, "b")
+    seq = cluster.nodes["b"].local.state.seq
+    for _ in range(20):  # its raft process is started again and again
+        health = cluster.request("a", path="/health")
+        assert health["status"] == "failing"
+        assert FULL in str(health["reasons"])
+        time.sleep(0.1)
+    assert cluster.request("b", path="/health")["status"] == "ok"
+
+    cluster.machines["a"].is_disk_full = False
+    assert cluster.until(is_healthy)[0]["seq"] >= seq
+    cluster.stop("a")
+    store = RaftStore(DiskFolder(NodeFolder(cluster.folder / "a").group))
+    store.load_read_only()
+    assert store.voters == ("a", "b", "c")
+
+
+def test_a_leader_whose_main_process_hangs_gives_way_and_every_other_node_names_it(cluster):
+    cluster.start_voters()
+    cluster.processes["a"].is_frozen = True  # its raft process lives on
+    wait_for_successor(cluster, 15)
+    assert can_write(cluster, "b")
+    cluster.until(lambda statuses: all("a: its main process" in str(status["health"]) for status in statuses), 45)
+    cluster.unfreeze("a")
+    cluster.until(is_healthy)
+
+
+def test_machines_that_come_and_go_leave_a_group_that_can_write(cluster):
+    """A voter vanishes while a spot machine leaves; another machine joins and vanishes too."""
+    cluster.start_voters()
+    cluster.start("d", "a", "node.spot=true")
+    cluster.until(is_converged)
+    cluster.stop("d")
+    cluster.kill("c")
+    cluster.start("e", "a")
+    cluster.until(is_converged)
+    time.sleep(20)
+    cluster.kill("e")
+    cluster.wait(lambda: can_write(cluster, "a"), 15)
+
+
+def test_a_champion_that_arrives_on_a_full_disk_is_installed_as_soon_as_there_is_room(cluster):
+    cluster.scheduler.timer_slack_s = 1.0
+    cluster.start("a", (), COMPUTES)  # it rates the champion
+    cluster.until(is_converged)
+    cluster.start("b", "a")
+    cluster.until(is_converged)
+    cluster.machines["b"].is_disk_full = True
+    net = promote(cluster)
+    time.sleep(40)
+    assert "ChampionNotInstalled" in {condition.type for condition in cluster.conditions("b")}
+    cluster.machines["b"].is_disk_full = False
+    cluster.wait(lambda: cluster.nodes["b"].local.installer.installed == {GAME: net}, 20)
