@@ -36,7 +36,7 @@ from tests.e2e.guests.test_audited_guests import OWNER, A, B, begin, count, play
 from tests.e2e.programs.exchange_cluster import ExchangeCluster
 from tests.support.builders.training_shards import games, shard
 from tests.support.nodes.file_holder import GAME
-from tests.support.nodes.process_cluster import is_converged
+from tests.support.nodes.process_cluster import COMPUTES, is_converged
 from tests.support.system import waiting
 from tests.support.virtual.cluster import LEARNS
 from tests.support.virtual.rental import API_KEY, open_market
@@ -348,3 +348,14 @@ def test_each_broken_duty_is_reported_and_cleared(cluster, webhook, fault):
     cluster.wait_s = len(ROW_NAMES) * WAIT_S
     cluster.call("a", run())
     assert {duty.name for duty in harness.local.duties.statuses} == ROW_NAMES
+
+
+def test_the_leader_takes_back_a_hung_job_that_its_node_fails_to_stop(cluster):
+    cluster.jobs.faults["selfplay"] = "hang"
+    cluster.start("a", (), COMPUTES, "node.cores=1")
+    (hung,) = cluster.wait(lambda: cluster.jobs.running)
+    cluster.scheduler.timer_slack_s = 5.0
+    time.sleep(19 * 60)
+    assert cluster.jobs.running == [hung]
+    cluster.wait(lambda: cluster.jobs.running not in ([], [hung]), 2 * 60)
+    assert "showed no activity on a" in cluster.read_log()

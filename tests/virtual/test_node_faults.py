@@ -91,17 +91,6 @@ def test_a_job_that_hangs_is_shown_by_every_node(cluster):
     cluster.until(lambda statuses: all(map(is_silent, statuses)), 30)
 
 
-def test_the_leader_takes_back_a_hung_job_that_its_node_fails_to_stop(cluster):
-    cluster.jobs.faults["selfplay"] = "hang"
-    cluster.start("a", (), COMPUTES, "node.cores=1")
-    (hung,) = cluster.wait(lambda: cluster.jobs.running)
-    cluster.scheduler.timer_slack_s = 5.0
-    time.sleep(19 * 60)
-    assert cluster.jobs.running == [hung]
-    cluster.wait(lambda: cluster.jobs.running not in ([], [hung]), 2 * 60)
-    assert "showed no activity on a" in cluster.read_log()
-
-
 def test_a_slow_node_holds_up_no_writes_and_gives_way_where_it_leads(cluster):
     def stutter(name):
         """The node stands still for nine tenths of the time."""
@@ -167,20 +156,6 @@ def test_a_leader_whose_main_process_hangs_gives_way_and_every_other_node_names_
     cluster.until(lambda statuses: all("a: its main process" in str(status["health"]) for status in statuses), 45)
     cluster.unfreeze("a")
     cluster.until(is_healthy)
-
-
-def test_machines_that_come_and_go_leave_a_group_that_can_write(cluster):
-    """A voter vanishes while a spot machine leaves; another machine joins and vanishes too."""
-    cluster.start_voters()
-    cluster.start("d", "a", "node.spot=true")
-    cluster.until(is_converged)
-    cluster.stop("d")
-    cluster.kill("c")
-    cluster.start("e", "a")
-    cluster.until(is_converged)
-    time.sleep(20)
-    cluster.kill("e")
-    cluster.wait(lambda: can_write(cluster, "a"), 15)
 
 
 def test_a_champion_that_arrives_on_a_full_disk_is_installed_as_soon_as_there_is_room(cluster):

@@ -1,4 +1,4 @@
-"""A voter whose place was taken while it was away comes back with its old log, and follows."""
+"""Voters that stay away are replaced, but not by machines that may soon be gone too."""
 
 import time
 
@@ -21,3 +21,17 @@ def test_a_voter_that_was_removed_while_it_was_away_finds_out_and_follows(cluste
     back = cluster.until(lambda statuses: is_converged(statuses) and statuses[0]["voters"] == voters)
     assert len(back) == 4
     assert not (cluster.folder / away / "raft" / "group").exists()
+
+
+def test_machines_that_come_and_go_leave_a_group_that_can_write(cluster):
+    """A voter vanishes while a spot machine leaves; another machine joins and vanishes too."""
+    cluster.start_voters()
+    cluster.start("d", "a", "node.spot=true")
+    cluster.until(is_converged)
+    cluster.stop("d")
+    cluster.kill("c")
+    cluster.start("e", "a")
+    cluster.until(is_converged)
+    time.sleep(20)
+    cluster.kill("e")
+    cluster.wait(lambda: "seq" in cluster.request("a", "POST", "/admin/halt", {}), 15)
