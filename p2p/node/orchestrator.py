@@ -12,7 +12,7 @@ import secrets
 import ssl
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 
 from managers.deciders.audit.job_trust_and_quarantine import is_trusted_net
@@ -301,7 +301,7 @@ class Node:
     async def _save_contacts_loop(self, beat: Beat) -> None:
         """Store for the next start the schema, and whom to contact: the voters, or the leader if there are none."""
 
-        async def poll() -> None:
+        async def save() -> None:
             found = tuple(it for it in list_voter_contacts(self.local.state) if it.node != self.local.name)
             if found and found != self._saved_contacts:
                 if self.link.basics.pins is not None:
@@ -312,6 +312,10 @@ class Node:
             if (schema := self.local.state.schema_version) != self._stored_schema:
                 await self.link.basics.store.save_state({SCHEMA_FACT: schema})
                 self._stored_schema = schema
+
+        async def poll() -> None:
+            with suppress(StorageError):  # LocalStateSaver reports a disk that fails; the next poll tries again
+                await save()
 
         await every(CONTACTS_S, poll, timeout_s=VOTING_TIMEOUT_S, beat=beat)
 

@@ -160,7 +160,7 @@ class MemberLifecycle:
         durations = _parse_silence_durations(facts.get(SILENCES))
         silence = SilenceAccumulator(self._local.live_settings, stored_at, durations)
         former = cloned_node_check.last_run_addresses(facts)
-        await self._store.save_state({cloned_node_check.ADDRESSES_FACT: [*self._local.own_record.addresses]})
+        await self._save_addresses_and_silences(durations)
 
         async def poll() -> None:
             nonlocal stored_at
@@ -173,9 +173,17 @@ class MemberLifecycle:
             if at - stored_at >= STORE_S:
                 stored_at = at
                 former.clear()  # a clone that has started together with this node would respond there by now
-                await self._store.save_state({SILENCES: dict(islice(silence.silent_s.items(), STORED_MAX)) or None})
+                await self._save_addresses_and_silences(silence.silent_s)
 
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
+
+    async def _save_addresses_and_silences(self, silent_s: Mapping[str, float]) -> None:
+        facts: dict[str, Json] = {
+            cloned_node_check.ADDRESSES_FACT: [*self._local.own_record.addresses],
+            SILENCES: dict(islice(silent_s.items(), STORED_MAX)) or None,
+        }
+        with suppress(StorageError):  # LocalStateSaver reports a disk that fails; this is repeated every STORE_S
+            await self._store.save_state(facts)
 
     async def _rejoin_or_exit_if_removed(self, status: MembershipStatus) -> None:
         if status is MembershipStatus.FORGOTTEN:

@@ -1,5 +1,6 @@
 """Nodes that vanish, hang or are slow, and disks that are full: every node says so, and the others continue."""
 
+import re
 import time
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from managers.log.disk_io_layer import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from p2p.consensus.raft.log_store import RaftStore
+from p2p.membership.join.stored_membership import load_contacts
 from tests.support.nodes.file_holder import GAME, random_content, write_fake_shard
 from tests.support.nodes.process_cluster import COMPUTES, is_converged
 from tests.support.system.cli_runner import run_cli
@@ -170,3 +172,23 @@ def test_a_champion_that_arrives_on_a_full_disk_is_installed_as_soon_as_there_is
     assert "ChampionNotInstalled" in {condition.type for condition in cluster.conditions("b")}
     cluster.machines["b"].is_disk_full = False
     cluster.wait(lambda: cluster.nodes["b"].local.installer.installed == {GAME: net}, 20)
+
+
+def test_no_service_gives_up_on_a_full_disk(cluster):
+    """It would stay down for ten minutes, however soon there is room again."""
+
+    def fill_disk(*_):
+        cluster.machines["b"].is_disk_full = "b" in cluster.nodes  # not while it is joining
+
+    cluster.scheduler.timer_slack_s = 1.0
+    cluster.start("a")
+    cluster.until(is_converged)
+    cluster.patch.setattr("p2p.api.server.write_socket_record", fill_disk)  # the last write before services start
+    cluster.start("b", "a")
+    cluster.until(is_converged)
+    cluster.scheduler.timer_slack_s = 4.0
+    time.sleep(120)
+    assert re.findall(r"service (\w+) failed too often", cluster.read_log()) == []
+    assert "LocalStateFailing" in {condition.type for condition in cluster.conditions("b")}
+    cluster.machines["b"].is_disk_full = False
+    cluster.wait(lambda: cluster.call("b", load_contacts(cluster.nodes["b"].link.basics.store)), 20)

@@ -205,10 +205,11 @@ def test_a_member_that_is_cut_off_loses_its_jobs_plays_on_its_own_and_is_forgott
 
 @exercises("NEW_SHARDS", "HANDOVER")
 def test_the_files_of_a_spot_machine_are_copied_early(cluster):
-    cluster.settings += ("exchange.interval_seconds=3600",)
     owner = start(cluster, "a").local
+    post(cluster, "/admin/daemons/SHARD_SYNC/stop", {})  # it would copy the shards a few seconds later
     spot = start(cluster, "b", COMPUTES, "node.spot=true").local
     cluster.wait(lambda: any(owner.folder.fetched_shards(GAME).glob("*.npz")), 15)
+    post(cluster, "/admin/daemons/SHARD_SYNC/start", {})
     net = cluster.jobs.register_net(spot.folder, GAME)
     cluster.call("a", owner.write(add_net_command(net.sha256)))
     post(cluster, "/admin/nodes/b/drain", {})

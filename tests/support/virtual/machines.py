@@ -145,7 +145,7 @@ def _install_disks(patch, is_full):
         def execute(self, sql, *values):
             if is_full() and sql.startswith(("INSERT", "UPDATE", "REPLACE")):
                 error = sqlite3.OperationalError("database or disk is full")
-                error.sqlite_errorcode = sqlite3.SQLITE_FULL
+                error.sqlite_errorname = "SQLITE_FULL"
                 raise error
             return super().execute(sql.replace("synchronous = FULL", "synchronous = OFF"), *values)
 
