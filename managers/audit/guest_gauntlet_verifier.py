@@ -23,6 +23,7 @@ from managers.deciders.audit.exclude_guest_canary_games import GetWithdrawn
 from managers.deciders.audit.job_trust_and_quarantine import Quarantine, is_trusted_net
 from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.deciders.scheduling.gauntlet_chunk_queries import find_gauntlet_part_jobs, part_chunk
+from managers.deciders.scheduling.release_requirements import NO_NET_SCHEMA
 from managers.jobs.node_context import LOCAL_JOB_PREFIX
 from managers.jobs.progress_estimator import gauntlet_opponent_roles
 from managers.jobs.spec_builder import build_job_spec
@@ -115,6 +116,8 @@ class GauntletVerifier:
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
         if not any(guest_played_blocks(self._source.state, job)):
             return ""
+        if self._source.state.schema_version < NO_NET_SCHEMA and _has_failed_an_ablation(job):
+            return self._faults.setdefault(job.outcome.result, "")  # it has no file that could be verified
         if (stem := job.outcome.result) not in self._faults:
             key = job.game, job.outcome.verdict
             _, waiting = self._wanted.setdefault(key, (stem, job))
@@ -262,6 +265,13 @@ def guest_played_blocks(state: ClusterState, gauntlet: Job) -> Iterator[BlockRan
         yield from ((matchup, 0, BLOCKS_MAX) for matchup in range(len(roles)))
     else:
         yield from map(_part_blocks, _guest_parts(state, gauntlet))
+
+
+def _has_failed_an_ablation(job: Job) -> bool:
+    assert isinstance(job.task, GauntletTask), "it is a gauntlet"
+    assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
+    has_passed_baselines = all(matchup.outcome == "passed" for matchup in job.outcome.rows)
+    return job.task.champion is None and job.outcome.verdict != "passed" and has_passed_baselines
 
 
 def _match_stems(job: Job, folder: NodeFolder) -> list[str]:

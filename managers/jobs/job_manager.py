@@ -20,7 +20,6 @@ from pydantic import ValidationError
 
 from managers.deciders.scheduling.cores_per_selfplay_job import is_open_ended
 from managers.deciders.scheduling.job_gpu_and_memory_needs import uses_gpu
-from managers.jobs.gauntlet_compatibility import UNREADABLE_RESULT
 from managers.jobs.gpu import allocator
 from managers.jobs.gpu.selfplay_process_scaler import SelfplayGpuPool
 from managers.jobs.lost_games_detection import GamesLostError
@@ -459,8 +458,6 @@ class JobManager:
         self, running: ActiveJob, job_exit: JobExit, done: JobMessage | None, proposer: Proposer
     ) -> None:
         job = running.job
-        if not running.stop_reason and await self.host.gauntlets.must_repeat(done):
-            running.stop_reason = UNREADABLE_RESULT
         if running.stop_reason:
             return
         if job_exit.cause is ExitCause.DONE and done is not None:

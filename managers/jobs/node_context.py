@@ -15,6 +15,7 @@ from managers.state.ports import (
 )
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import TrainingTask
+from managers.state.schema import SCHEMA_NEWEST
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import GameRecordingSpec, GauntletSpec, SelfplaySpec
@@ -61,7 +62,8 @@ class JobNodeContext:
         threads = self.thread_count(job, cores, devices)
         spec = build_job_spec(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
         if isinstance(spec, GauntletSpec):
-            spec = await self.gauntlets.adapt_spec(job, spec)
+            state = self.live_settings.state
+            spec = await self.gauntlets.adapt_spec(job, spec, SCHEMA_NEWEST if state is None else state.schema_version)
         if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
             spec = spec.model_copy(update={"record": GameRecordingSpec(folder=folder.games, bytes_max=bytes_max)})
         kind, game = job.process_kind, job.game

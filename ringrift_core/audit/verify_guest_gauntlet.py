@@ -86,7 +86,7 @@ def verify_gauntlet(wanted: RequestedGauntlet, folder: Path, stem: str) -> tuple
         )
     due = wanted.opponents
     if all(matchup.opponent not in ABLATIONS for matchup in result.rows):
-        # Earlier releases play none. That is no fraud, and PromotionPolicy refuses such a result.
+        # None are stored before finalization. That is no fraud, and afterwards PromotionPolicy refuses such a result.
         due = [(role, sha256) for role, sha256 in due if role not in ABLATIONS]
     if result.verdict is not SprtOutcome.PASSED:
         due = due[: len(result.rows)]

@@ -64,6 +64,11 @@ def write_named_by_digest(folder: Path, record: ResultFileBase) -> Path:
     return path
 
 
+def record_stem(record: ResultFileBase) -> str:
+    """The name under which a record would be written."""
+    return _digest_stem(_serialize(record))
+
+
 def read_record(path: Path, kind: type[ResultT], what: str, size_max: int) -> ResultT:
     """Read a record; StorageError, with `what` as the expected type, if it is invalid, changed or of other rules."""
     content = read_bounded(path, size_max)
@@ -76,7 +81,7 @@ def read_record(path: Path, kind: type[ResultT], what: str, size_max: int) -> Re
         raise StorageError(f"{path}: not a valid {what}: {replace_unprintable(place + found['msg'])}") from None
     except ValueError as error:
         raise StorageError(str(error)) from None
-    if not untouched and path.stem != (stem := _digest_stem(_serialize(record))):
+    if not untouched and path.stem != (stem := record_stem(record)):
         raise StorageError(
             f"{path}: damaged or renamed: its content requires the name {stem}.json; copy the original again "
             "without renaming it"

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
+from ringrift_core.evaluation.digest_named_json import record_stem
 from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
 from ringrift_core.evaluation.gate.distributed_matchup import NO_HELPERS, ChunkStarted, FileChunkSource, HelperHooks
 from ringrift_core.evaluation.gate.gauntlet import (
@@ -21,7 +22,8 @@ from ringrift_core.evaluation.gate.gauntlet import (
     gauntlet_opponents,
     validate_opponents,
 )
-from ringrift_core.evaluation.gate.gauntlet_result import MatchupResult
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, MatchupResult, oldest_format, write_gauntlet
+from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS
 from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.matches.crash_recovery_journal import ChunkJournal
 from ringrift_core.evaluation.matches.match_file_format import write_match
@@ -71,11 +73,11 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
         except JobStopped:
             emit({"event": "stopped"})
             return
-        path = gauntlet.save_result(result)
+        stem = store_result(spec, result)
     emit(
         {
             "event": "done",
-            "result": path.stem,
+            "result": stem,
             "candidate": result.candidate.sha256,
             "verdict": result.verdict.value,
             "reason": result.reason,
@@ -85,6 +87,17 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
             "qualification": qualification,
         }
     )
+
+
+def store_result(spec: GauntletSpec, result: GauntletResult) -> str:
+    """Write as much of a result as the spec allows; returns its name."""
+    others = tuple(matchup for matchup in result.rows if matchup.opponent not in ABLATIONS)
+    if spec.store_ablations or others == result.rows:
+        return write_gauntlet(spec.out, result).stem
+    if all(matchup.passes for matchup in others) and not result.rows[-1].passes:
+        return record_stem(result)  # no file: without the failed ablation it would read as a pass
+    readable = result.model_copy(update={"rows": others, "form": oldest_format(result.candidate, others)})
+    return write_gauntlet(spec.out, readable).stem
 
 
 def load_gauntlet_agents(spec: GauntletSpec, key: ConfigKey) -> tuple[Agent, list[GauntletOpponent]]:
@@ -119,7 +132,7 @@ def job_fingerprint(spec: GauntletSpec, candidate: Agent, opponents: list[Gauntl
     gauntlet = GameGauntlet(ConfigKey.parse(spec.game), gauntlet_settings(spec), spec.out)
     matchups = gauntlet.matchup_order(candidate, opponents)
     fields = {
-        "spec": spec.model_dump(mode="json", exclude={*RELOCATABLE_FIELDS, "no_net_baseline"}),
+        "spec": spec.model_dump(mode="json", exclude={*RELOCATABLE_FIELDS, "no_net_baseline", "store_ablations"}),
         "agents": [candidate.identity.id, *(f"{one.role} {one.agent.identity.id}" for one in matchups)],
         "book": OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search]).record.sha256,
         "rules_digest": Game.RULES_DIGEST,

@@ -204,6 +204,7 @@ class GauntletSpec(BaseSpec):
     candidate_number: Annotated[int, Field(ge=1)] = 1  # this is the n-th candidate since the champion was promoted
     rates: RequiredWinRates = RequiredWinRates()
     no_net_baseline: bool = True  # False: a first gauntlet as 0.4.0 plays it, which only such a leader accepts
+    store_ablations: bool = True  # False: they decide the verdict, but stay out of the result file for 0.4.0
     qualify_games: Annotated[int, Field(ge=0)] = 64  # in the match before the gate; 0: no such match
     sims: Annotated[int, Field(ge=0, le=100_000)] = NET_SIMS  # of all nets; the gate promotes only with the default
     search: SearchVersion = 1  # also selects the opening book

@@ -1,5 +1,9 @@
 """Random weights, and a run that learns nothing, against the real gate, rating, canary and experiment."""
 
+import subprocess
+import sys
+from pathlib import Path
+
 import pytest
 
 from managers.deciders.learning.rollback_manager import RollbackManager
@@ -23,6 +27,7 @@ from ringrift_core.players.ladder import EXPERT_ELOS
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import PresentState, PromotionPolicy
 from ringrift_core.registry.model_files import file_sha256
+from tests.contract.format_marks import find_unreadable
 from tests.support.builders import training_shards
 from tests.support.builders.cluster_state import single_node
 from tests.support.builders.settings import build_settings
@@ -90,6 +95,24 @@ def test_the_gate_promotes_the_bundled_net_and_its_games_pass_an_audit(tmp_path)
     report = run(verify_guest_gauntlet, audit)
     assert report["fault"] == ""
     assert report["decisions"] > 0
+
+
+def test_before_finalization_the_gate_holds_and_writes_only_what_the_last_release_reads(tmp_path, nets):
+    config = tmp_path / "node.yaml"
+    config.write_text("node: {initial_schema: 2}")
+    promote = [
+        Path(sys.executable).with_name("ringrift"),
+        "promote",
+        "--config",
+        config,
+        "--data-dir",
+        tmp_path / "node",
+    ]
+    for net, code in ((nets["random weights"], 1), (EXPERT, 0)):
+        done = subprocess.run([*promote, "--model", net], capture_output=True, text=True, check=False)
+        assert done.returncode == code, done.stdout + done.stderr
+        assert code == 0 or "solver off" in done.stdout + done.stderr
+        assert find_unreadable(tmp_path / "node", "0.4.0") == []
 
 
 def test_a_run_that_learns_nothing_does_not_replace_its_parent(tmp_path, nets):

@@ -8,10 +8,11 @@ every leader knows.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.learning.feedback_loop_controller import newest_candidate
+from managers.deciders.scheduling.release_requirements import NO_NET_SCHEMA
 from managers.runtime.condition import ConditionType
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
@@ -56,7 +57,7 @@ class PromotionController:
         self._find_blocker = blocker
         self.requested = set[str]()  # nets that had passed before a person submitted them
         self.refused = dict[str, str]()  # gauntlets that were passed but lead to no promotion, and why
-        self.outdated = set[str]()  # first gauntlets of earlier releases, which have to be played again
+        self.outdated = set[str]()  # first gauntlets from before finalization, which have to be played again
         self._wanted = dict[str, float]()  # gauntlets that are not here yet, and since when
 
     @property
@@ -91,14 +92,14 @@ class PromotionController:
             if reason is not None:
                 return Decision(waits=(wait_condition(learner.game, "promotion", reason, is_stuck=True),))
         net = (requested or passed)[-1]
-        decision = self._decide_promotion(learner, net, now)
+        decision = self._decide_promotion(state, learner, net, now)
         if net.gauntlet is not None and any(wait.type is ConditionType.WORK_STUCK for wait in decision.waits):
             self.refused[net.gauntlet] = decision.waits[0].message
         if not decision.commands and not requested:
             # Verification may take longer than a gauntlet, and then the newest net would always be waiting for it.
             verified = (older for older in reversed(passed[:-1]) if self._find_blocker(learner, older) is None)
             fallback = next(verified, None)
-            if fallback is not None and (earlier := self._decide_promotion(learner, fallback, now)).commands:
+            if fallback is not None and (earlier := self._decide_promotion(state, learner, fallback, now)).commands:
                 return earlier
         return decision
 
@@ -108,7 +109,7 @@ class PromotionController:
         task = None if gauntlet is None else gauntlet.task
         return net.sha256 in self.requested or (isinstance(task, GauntletTask) and task.form.asked)
 
-    def _decide_promotion(self, learner: Learner, net: NetRecord, now: float) -> Decision:
+    def _decide_promotion(self, state: ClusterState, learner: Learner, net: NetRecord, now: float) -> Decision:
         """The promotion of a net that has passed, if its stored gauntlet confirms it; else a wait with the reason."""
         stem = net.gauntlet or ""
         try:
@@ -117,9 +118,10 @@ class PromotionController:
             is_late = now - self._wanted.setdefault(stem, now) >= FETCH_S
             reason = f"the gauntlet result cannot be read: {error}"
             return Decision(waits=(wait_condition(learner.game, "promotion", reason, is_stuck=is_late),))
-        if not result.isolates_net:
+        present = replace(build_promotion_context(learner), stores_ablations=state.schema_version >= NO_NET_SCHEMA)
+        if present.stores_ablations and not result.isolates_net:
             self.outdated.add(stem)
-        decision = self._policy.decide(result, build_promotion_context(learner))
+        decision = self._policy.decide(result, present)
         if not decision.promoted or decision.candidate != net.sha256:
             return Decision(waits=(wait_condition(learner.game, "promotion", decision.reason, is_stuck=True),))
         if (blocker := self._find_blocker(learner, net)) is not None:

@@ -4,9 +4,8 @@ import json
 
 import pytest
 
-from managers.jobs.gauntlet_compatibility import UNREADABLE_RESULT
-from tests.support.builders.cluster_state import A, B, StateBuilder, gauntlet_outcome
-from tests.unit.managers.jobs.test_job_manager import JobManagerHarness, run, until
+from tests.support.builders.cluster_state import A, B, StateBuilder
+from tests.unit.managers.jobs.test_job_manager import JobManagerHarness, run
 
 
 def start_gauntlet(folder, *, has_champion=False):
@@ -25,12 +24,6 @@ def elect_leader(node, supported):
     node.manager.host.gauntlets.leader_lacks_schema = lacks_schema
 
 
-def done_report(last_opponent):
-    report = gauntlet_outcome().model_dump(mode="json")
-    first = report["rows"][0]
-    return report | {"event": "done", "rows": [first, first | {"opponent": last_opponent}]}
-
-
 @pytest.mark.parametrize(
     ("leader_schema", "has_champion", "skips"), [(2, False, True), (2, True, False), (3, False, False)]
 )
@@ -47,26 +40,3 @@ def test_only_a_first_gauntlet_under_an_older_leader_skips_the_baseline(
     run(main)
     assert json.loads(node.child.order.spec)["no_net_baseline"] != skips
     assert ("the leader runs an earlier release" in caplog.text) == skips
-
-
-@pytest.mark.parametrize(
-    ("leader_schema", "last_opponent", "status"),
-    [(2, "no_net", "queued"), (2, "heuristic", "succeeded"), (3, "no_net", "succeeded")],
-)
-def test_a_gauntlet_is_requeued_if_the_next_leader_cannot_read_its_result(
-    tmp_path, leader_schema, last_opponent, status
-):
-    node, job = start_gauntlet(tmp_path)
-
-    async def main(group):
-        child = await node.started(group)
-        elect_leader(node, leader_schema)
-        child.emit(done_report(last_opponent))
-        child.end()
-        await until(lambda: not node.manager.running)
-
-    run(main)
-    assert node.job(job).status == status
-    if status == "queued":
-        assert node.job(job).reason == UNREADABLE_RESULT
-        assert node.job(job).attempts == 0

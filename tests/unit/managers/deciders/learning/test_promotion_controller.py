@@ -272,3 +272,5 @@ def test_a_first_gauntlet_of_an_earlier_release_promotes_nothing_and_is_marked_f
     controller = PromotionController(LiveSettings(settings()), world.read)
     assert "the search without a net" in why(controller.decide(world.state, world.now))
     assert controller.outdated == {stem}
+    unfinalized = world.state.model_copy(update={"form": "ringrift.state/2"})
+    assert controller.decide(unfinalized, world.now).commands
