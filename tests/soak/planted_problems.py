@@ -39,7 +39,7 @@ class PlantedProblem:
 
 
 CAUSES = {
-    "disk": PlantedProblem("trainer: disk: .* free some space", settings=(f"node.disk_floor_gb={NO_DISK_GB}",)),
+    "disk": PlantedProblem("trainer .disk: .* free some space", settings=(f"node.disk_floor_gb={NO_DISK_GB}",)),
     "crashes": PlantedProblem("Training of hex8_2p is stuck. Failed ", planted="crashing"),
     "memory": PlantedProblem("Training of hex8_2p is stuck. .* GB of memory; trainer has the most", planted="poor"),
 }

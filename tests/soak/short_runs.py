@@ -18,7 +18,7 @@ from tests.support.system.waiting import DEADLINE_S
 
 ON_LOOPBACK = (
     "tests.killer cluster FOLDER --kills 1",  # the tiers run the kinds that are not here
-    "tests.killer voters FOLDER --kills 1 --writes 50",
+    "tests.killer voters FOLDER --kills 1",
     "tests.soak.backups FOLDER 4",
     "tests.soak.dashboard_cluster FOLDER",
     "tests.soak.dashboard_games FOLDER --games 1",
