@@ -171,7 +171,7 @@ def test_a_net_takes_the_place_of_a_compiled_one_on_a_gpu(nets: Nets, monkeypatc
 
 
 def test_memory_does_not_grow_with_the_changes(nets: Nets):
-    """After each of 20 there are as many nets in memory as after the first."""
+    """After 20 there are as many nets in memory as after the first."""
     living = []
 
     def nets_alive() -> int:
@@ -182,8 +182,9 @@ def test_memory_does_not_grow_with_the_changes(nets: Nets):
     judge = load_evaluator(str(nets.folder / "a.pth"), KEY, deterministic=True)
     for number in range(20):
         judge = load_next_net(judge, str(nets.folder / f"{'ba'[number % 2]}.pth"), KEY, "cpu")
-        living.append(nets_alive() - nets_before)
-    assert living == [living[0]] * 20
+        if number in {0, 19}:  # each count searches the whole heap
+            living.append(nets_alive() - nets_before)
+    assert living[1] == living[0]
 
 
 def test_a_guest_records_where_its_net_took_over_and_packs_all_when_it_ends(nets: Nets):
