@@ -232,7 +232,7 @@ def test_a_planted_rule_bug_is_noticed(bug: str, tmp_path: Path):
     """The shipped source with one rule broken, uncompiled, on scenario recordings."""
     name, right, wrong = PLANTED[bug]
     for package in ("config", "ringrift_core", "p2p"):
-        shutil.copytree(ROOT / package, tmp_path / package)  # with the bytecode, which only the changed file outdates
+        shutil.copytree(ROOT / package, tmp_path / package, ignore=shutil.ignore_patterns("__pycache__"))
     source = tmp_path / "ringrift_core" / "game" / "rules" / name
     text = source.read_text()
     assert text.count(right) == 1
