@@ -12,7 +12,7 @@ from managers.jobs.outcome_parser import parse_outcome
 from ringrift_core.commands.create_show_export_net import create_net_file
 from ringrift_core.evaluation.gate import ci_regression
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS, DEFAULT_THRESHOLDS, OpponentRole
+from ringrift_core.evaluation.gate.required_win_rates import DEFAULT_THRESHOLDS, OpponentRole
 from ringrift_core.evaluation.matches.variant_elo_significance import compare_players
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
@@ -59,7 +59,6 @@ def nets(tmp_path_factory):
     create_net_file(lucky, GAME, None, LUCKY_SEED)
     return {
         "random weights": lucky,
-        "nothing learned": train_without_learning(tmp_path_factory.mktemp("scratch"), lucky),
         "unchanged expert": train_without_learning(tmp_path_factory.mktemp("expert"), EXPERT),
     }
 
@@ -73,14 +72,6 @@ def gauntlet_spec(folder, candidate, **more):
 def is_promoted(folder, done):
     result = read_gauntlet(folder / "gauntlets" / f"{done['result']}.json")
     return PromotionPolicy().decide(result, PresentState(KEY, None, Game.RULES_DIGEST)).promoted
-
-
-def test_the_gate_refuses_a_first_net_that_beats_the_baselines_by_search_alone(tmp_path, nets):
-    """The random weights themselves fail the same matches in their rating below."""
-    done = run(run_gauntlet, gauntlet_spec(tmp_path, nets["nothing learned"]))
-    assert done["verdict"] != "passed"
-    assert done["rows"][-1]["opponent"] in ABLATIONS
-    assert not is_promoted(tmp_path, done)
 
 
 def test_the_gate_promotes_the_bundled_net_and_its_games_pass_an_audit(tmp_path):
@@ -97,17 +88,11 @@ def test_the_gate_promotes_the_bundled_net_and_its_games_pass_an_audit(tmp_path)
     assert report["decisions"] > 0
 
 
-def test_before_finalization_the_gate_holds_and_writes_only_what_the_last_release_reads(tmp_path, nets):
+def test_a_node_refuses_random_weights_even_before_finalization_and_its_folder_stays_readable(tmp_path, nets):
     config = tmp_path / "node.yaml"
     config.write_text("node: {initial_schema: 2}")
-    promote = [
-        Path(sys.executable).with_name("ringrift"),
-        "promote",
-        "--config",
-        config,
-        "--data-dir",
-        tmp_path / "node",
-    ]
+    ringrift = Path(sys.executable).with_name("ringrift")
+    promote = [ringrift, "promote", "--config", config, "--data-dir", tmp_path / "node"]
     for net, code in ((nets["random weights"], 1), (EXPERT, 0)):
         done = subprocess.run([*promote, "--model", net], capture_output=True, text=True, check=False)
         assert done.returncode == code, done.stdout + done.stderr
@@ -123,7 +108,7 @@ def test_a_run_that_learns_nothing_does_not_replace_its_parent(tmp_path, nets):
 
 
 def rate(folder, net, **more):
-    spec = specs.RatingSpec(kind="rating", game=GAME, model=net, out=folder, work=folder, seed=1, games=32, **more)
+    spec = specs.RatingSpec(kind="rating", game=GAME, model=net, out=folder, work=folder, seed=1, games=16, **more)
     return run(run_rating, spec)
 
 

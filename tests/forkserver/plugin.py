@@ -17,6 +17,7 @@ from tests.forkserver.client import ROOT, ForkClient
 FORKED = (
     "tests/browser/",
     "tests/conformance/test_documents.py",
+    "tests/controls/",
     "tests/e2e/",
     "tests/forkserver/",
     "tests/soak/short_runs.py",

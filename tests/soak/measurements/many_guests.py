@@ -254,8 +254,8 @@ def main() -> None:
     parser.add_argument("guests", type=int)
     parser.add_argument("--seconds", type=float, default=60.0)
     parser.add_argument("--pause", type=float, default=0.0)
-    logging.disable(logging.WARNING)  # failed calls are counted
     options = parser.parse_args()
+    logging.disable(logging.WARNING)  # failed calls are counted
     options.folder.mkdir(parents=True)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with running_node(options.folder, SETTINGS) as node:

@@ -41,6 +41,8 @@ def test_what_was_written_after_the_state_is_forgotten(tmp_path):
 
 def test_tensorboard_shows_the_same_curve_as_the_journal(tmp_path):
     write(tmp_path, 1, 10, 0.0, state=0)
+    (first,) = (tmp_path / "tensorboard").iterdir()
+    first.rename(first.with_name("events.out.tfevents.0"))  # names from the same second may sort in either order
     write(tmp_path, 6, 12, 100.0, state=5)
     shown = EventAccumulator(str(tmp_path / "tensorboard"))
     shown.Reload()
