@@ -1,5 +1,6 @@
 """The processes of one training run: joins those that torchrun started, and lets them stop at the same step."""
 
+import atexit
 import re
 import sys
 from collections.abc import Iterator
@@ -33,6 +34,7 @@ def join_process_group(spec: TrainingSpec) -> Iterator[Rank]:
     spans_machines = spec.group is not None and local.world_size < int(environment["WORLD_SIZE"])
     try:
         dist.init_process_group("cpu:gloo,cuda:nccl" if on_gpu else "gloo")  # `CollectiveStopVote` counts on CPUs
+        _keep_group_until_exit()
         rank = Rank(dist.get_rank(), dist.get_world_size(), local if spans_machines else None)
         if spec.batch % rank.world_size and spec.group is None:
             raise InvalidArgumentError(f"a batch of {spec.batch} cannot be divided among {rank.world_size} processes")
@@ -46,6 +48,16 @@ def join_process_group(spec: TrainingSpec) -> Iterator[Rank]:
         # With a lost machine, NCCL would block here and hold back the error.
         if dist.is_initialized() and not (spans_machines and sys.exception()):
             dist.destroy_process_group()
+
+
+def _keep_group_until_exit() -> None:
+    """Prevent a deadlock at the end of a run.
+
+    The group's last owner waits for gloo's threads, which may need the GIL to free a tensor. DDP's reducer would hold
+    the GIL meanwhile; the group's own Python object releases it.
+    """
+    references = [dist.group.WORLD]
+    atexit.register(references.clear)
 
 
 def is_connection_error(error: RuntimeError) -> bool:
