@@ -7,6 +7,7 @@ import asyncio
 import json
 import time
 from dataclasses import replace
+from functools import partial
 from unittest import mock
 
 import pytest
@@ -159,7 +160,8 @@ def test_a_gauntlet_is_shared_and_repeated_after_a_failure_whose_log_is_copied(c
     gauntlet.node.folder.job_logs.mkdir(parents=True, exist_ok=True)
     (gauntlet.node.folder.job_logs / f"{gauntlet.name}.log").write_text("its last words\n")
     cluster.jobs.faults["gauntlet"] = "error"
-    cluster.wait(lambda: any(part.node.folder.log_tails.rglob(f"*{gauntlet.name}*")), 30)
+    copies = partial(part.node.folder.log_tails.rglob, f"*{gauntlet.name}*.json")
+    cluster.wait(lambda: any('"failure":"' in path.read_text() for path in copies()), 30)
     assert wait_for_job(cluster, "gauntlet").name != gauntlet.name
 
 

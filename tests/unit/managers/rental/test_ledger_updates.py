@@ -185,3 +185,13 @@ def test_a_machine_that_ends_costs_nothing_while_lists_are_without_it_unless_it_
     assert it.rental(name).dollars == before
     it.list("aa")
     assert it.rental(name).dollars == pytest.approx(before + 0.005)
+
+
+def test_a_machine_is_not_charged_for_the_time_before_its_order():
+    harness = LedgerHarness()
+    harness.watch({})
+    harness.later(3600)
+    name = harness.rent("aa")
+    harness.later(36)
+    harness.watch({})
+    assert harness.rental(name).dollars == pytest.approx(0.005)
