@@ -9,5 +9,6 @@ training:
   steps: 800
 evaluation:
   shadow_interval_seconds: 120
+  shadow_games_per_config: 4
   time_share: 1
-  rating_games: 40
+  rating_games: 16
