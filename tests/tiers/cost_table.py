@@ -16,7 +16,7 @@ TABLE = Path(__file__).with_name("costs.csv")
 FAST_CPU_S = 0.5  # per case
 FAST_WALL_S = 3.0  # per case; a test that only waits still occupies a worker
 LISTED_CPU_S = 0.2  # a fast function that costs less has no line of its own
-BUDGETS_CPU_S = {"fast": 480, "slow": 1420}  # on the host named in docs/measurements.md
+BUDGETS_CPU_S = {"fast": 420, "slow": 1550}  # on the host named in docs/measurements.md
 # Fast whatever they cost, so that `make test` also runs real processes
 SMOKE_TESTS = frozenset(
     {
