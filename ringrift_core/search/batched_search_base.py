@@ -102,6 +102,7 @@ class BatchedSearch(ABC):
     def __setstate__(self, state: dict[str, Any]) -> None:
         """Copying and pickling turn views of the trees into separate arrays, so they are made again."""
         vars(self).update(state)
+        self._g = jit.as_kernel_arg(self.board.flat)  # a copy is writable, for which kernels would be compiled again
         self._bind_kernel_arrays()
 
     @abstractmethod

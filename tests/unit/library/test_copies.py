@@ -8,6 +8,7 @@ import pytest
 
 import ringrift
 from ringrift.pettingzoo import RingRiftEnv, env
+from ringrift_core.game.rules import jit
 
 GAME = "hex8_2p"
 
@@ -74,3 +75,5 @@ def test_a_copied_player_makes_the_same_choices(clone, name):
         action = ringrift.choose_action(player, game)
         assert ringrift.choose_action(other, game) == action
         game.decide(action)
+    for kernel, entry in jit.ENTRIES.items():
+        assert set(entry.compiled.signatures) <= {entry.arguments}, f"the copy has compiled {kernel} again"
