@@ -189,7 +189,7 @@ def test_a_machine_that_ends_costs_nothing_while_lists_are_without_it_unless_it_
 
 def test_a_machine_is_not_charged_for_the_time_before_its_order():
     harness = LedgerHarness()
-    harness.watch({})
+    harness.rent("bb")  # an order into an empty ledger would reset the time of the last charge
     harness.later(3600)
     name = harness.rent("aa")
     harness.later(36)
