@@ -97,7 +97,7 @@ class SettingsSync:
     def conditions(self) -> Iterator[Condition]:
         """Where this start has not had the effect that its owner may expect."""
         yield from self._failure_conditions()
-        yield from self._kept_value_conditions()
+        yield from self._omitted_setting_conditions()
 
     def start_notes(self) -> Iterator[str]:
         """The conditions and conflicts that are known so far, for the terminal in which the node starts."""
@@ -107,7 +107,7 @@ class SettingsSync:
             difference = describe_differences({key: value}, in_force, "cluster")
             yield f"not applied: {difference}; change the cluster's value with `ringrift-p2p config set`"
 
-    def _kept_value_conditions(self) -> Iterator[Condition]:
+    def _omitted_setting_conditions(self) -> Iterator[Condition]:
         settings = self._local.state.settings or ClusterSettings()
         kept = [
             f"{key} = {format_yaml_value(value)}"

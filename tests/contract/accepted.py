@@ -184,6 +184,7 @@ DELIBERATE = {
         "On state schema 1, an upload or a follower refuses a net of version 2 at once, not in a promotion's ticket.",
         "The web game uses the bundled net in place of a weaker champion, and names bundled nets with their version.",
         "A renewed certificate that clients would refuse is loaded only by a restart.",
+        "Tuning: the demo profile plays 4 canary games instead of 15.",
         "A repeated `curves --tensorboard` writes a numbered file, and empties the earlier one.",
     ),
 }
