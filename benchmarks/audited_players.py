@@ -18,9 +18,7 @@ from ringrift_core.search.gumbel import RootResults
 from ringrift_core.selfplay.game_loop import ActiveGame, Selfplay
 
 PRECISIONS = ("fp32", "tf32", "fp16", "bf16", "int8", "limit")
-LIMIT_FACTOR = (
-    4  # takes the error of the bundled nets in bf16 to about what autotune/precision_accuracy_check.py allows
-)
+LIMIT_FACTOR = 4  # takes the error of the bundled nets in bf16 to about what autotune/accuracy.py allows
 ROUNDED_OPERATIONS = {"conv2d", "linear", "embedding_bag", "matmul", "add_", "cat"}
 TF32_MASK = -(1 << 13)  # keeps ten bits of the mantissa
 

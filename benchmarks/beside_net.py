@@ -26,7 +26,7 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.nn.backends import packed_gpu_transfer
+from ringrift_core.nn.backends import gpu_transfer
 from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Evaluation, Positions
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
@@ -52,7 +52,7 @@ class NullEvaluator:
     def evaluate(self, positions: Positions) -> Evaluation:
         """Answer some positions."""
         arrays = timed(self._spent, "encode", lambda: self._encoder.encode(positions))
-        timed(self._spent, "pack", lambda: packed_gpu_transfer.pack_arrays(arrays, pinned=False))
+        timed(self._spent, "pack", lambda: gpu_transfer.pack_arrays(arrays, pinned=False))
         self._first = (self._first + SHIFT) % (SEATED // 2)
         first = self._first
         return Evaluation(

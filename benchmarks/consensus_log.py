@@ -19,12 +19,12 @@ from statistics import median
 from tempfile import TemporaryDirectory
 from time import perf_counter
 
-from managers.log.disk_io_layer import DiskFolder
+from managers.log.disk import DiskFolder
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus, LogWriteLimits
-from ringrift_core.commands.bench.rules_engine_speed import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.storage import fsync_file
-from ringrift_core.system.usable_cpu_memory import usable_cores
+from ringrift_core.system.resources import usable_cores
 
 BODY_BYTES = 200  # a command
 PROPOSERS = (1, 64)

@@ -13,13 +13,13 @@ from numpy.typing import ArrayLike
 from benchmarks.gate_statistics import MODELS, SEED, chances_of
 from ringrift_core.evaluation.confidence_intervals import design_effect
 from ringrift_core.evaluation.elo_conversion import PLAYERS, elo_to_win_rate
-from ringrift_core.evaluation.matches.equal_time_net_comparison import (
+from ringrift_core.evaluation.matches.size_comparison import (
     STAGES,
     can_stop_early,
     significant_win_rate,
     win_rate_and_games,
 )
-from ringrift_core.jobs.larger_net_training_contest import MATCH_GAMES_MAX
+from ringrift_core.jobs.contest import MATCH_GAMES_MAX
 
 ELOS = (-20, 0, 35, 70, 100)
 

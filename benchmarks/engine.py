@@ -14,7 +14,7 @@ import numba
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.commands.bench.rules_engine_speed import bench_engine, report_to_dict
+from ringrift_core.commands.bench.engine import bench_engine, report_to_dict
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
@@ -32,7 +32,7 @@ REFERENCE_PLIES_PER_S = {"square8_2p": 1927, "hex8_2p": 1196, "hexagonal_2p": 16
 def uncompiled(key: str) -> dict[str, Any]:
     """Play a few games with the same source as plain Python; the checksum must equal that of the compiled engine."""
     code = (
-        "import json; from ringrift_core.commands.bench.rules_engine_speed import bench_engine, report_to_dict\n"
+        "import json; from ringrift_core.commands.bench.engine import bench_engine, report_to_dict\n"
         "from ringrift_core.game.config_key import ConfigKey\n"
         f"print(json.dumps(report_to_dict(bench_engine(ConfigKey.parse({key!r}), games={UNCOMPILED_GAMES}, runs=1))))"
     )

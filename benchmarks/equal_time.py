@@ -14,7 +14,7 @@ from time import process_time
 import numpy as np
 
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.matches.batched_match_runner import MatchResult, play_match
+from ringrift_core.evaluation.matches.runner import MatchResult, play_match
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray

@@ -18,10 +18,11 @@ from typing import Any, Protocol
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from ringrift_core.commands.bench.rules_engine_speed import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.evaluation.confidence_intervals import clopper_pearson
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, to_multiplayer_win_rate
-from ringrift_core.evaluation.gate.required_win_rates import (
+from ringrift_core.evaluation.gate.sprt import Sprt
+from ringrift_core.evaluation.gate.thresholds import (
     GAMES_MIN,
     MatchupTestSpec,
     OpponentRole,
@@ -29,7 +30,6 @@ from ringrift_core.evaluation.gate.required_win_rates import (
     alpha_for_nth_candidate,
     matchup_rules,
 )
-from ringrift_core.evaluation.gate.sprt import Sprt
 
 Floats = NDArray[np.float64]
 Ints = NDArray[np.int64]

@@ -16,7 +16,7 @@ from time import perf_counter
 
 from benchmarks.gossip_world import GossipSim, SimNode
 from p2p.gossip.events import GossipEffect, MemberChanged
-from p2p.gossip.signed_member_record import MemberStatus
+from p2p.gossip.member_record import MemberStatus
 from p2p.gossip.timing_profile import INTERNET, LAN, GossipProfile
 
 IDLE_S = 120.0

@@ -30,9 +30,7 @@ from p2p.gossip.events import (
     SendFrame,
     TimerTick,
 )
-from p2p.gossip.member_table import MemberState, MemberTable
-from p2p.gossip.protocol import GossipProtocol, RecordSignerVerifier
-from p2p.gossip.signed_member_record import (
+from p2p.gossip.member_record import (
     SIGNATURE_BYTES,
     Dialability,
     MemberStatus,
@@ -40,6 +38,8 @@ from p2p.gossip.signed_member_record import (
     RecordVersion,
     sign_record,
 )
+from p2p.gossip.member_table import MemberState, MemberTable
+from p2p.gossip.protocol import GossipProtocol, RecordSignerVerifier
 from p2p.gossip.timing_profile import LAN, GossipProfile
 
 DIAL_LIMIT_S = 3.0  # a driver gives up

@@ -13,14 +13,11 @@ import numba
 import numpy as np
 
 from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
-from ringrift_core.evaluation.matches.batched_match_runner import play_match
+from ringrift_core.evaluation.matches.runner import play_match
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.factory import build_player
-from ringrift_core.players.heuristic_scoring import HEURISTIC_V1, score_positions
-from ringrift_core.players.names import EXPERT
-from ringrift_core.players.protocol_and_baselines import (
+from ringrift_core.players.baselines import (
     GreedyPlayer,
     HeuristicPlayer,
     Player,
@@ -28,6 +25,9 @@ from ringrift_core.players.protocol_and_baselines import (
     argmax_legal_ids,
     to_evaluator_input,
 )
+from ringrift_core.players.factory import build_player
+from ringrift_core.players.heuristic_scoring import HEURISTIC_V1, score_positions
+from ringrift_core.players.names import EXPERT
 
 SMALL, LARGE = ("square8", "hex8"), ("square19", "hexagonal")
 GAMES = {("random", 2): 200, ("random", 3): 100, ("random", 4): 100, ("greedy", 2): 200}

@@ -22,10 +22,10 @@ from scipy.special import expit
 from ringrift_core.evaluation.confidence_intervals import Z, design_effect
 from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT
 from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES
-from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries
-from ringrift_core.evaluation.matches.variant_elo_significance import count_games, count_wins
+from ringrift_core.evaluation.matches.series import MatchSeries
+from ringrift_core.evaluation.matches.significance import count_games, count_wins
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
-from ringrift_core.evaluation.ratings.joint_elo_fit import ANCHOR_ELO
+from ringrift_core.evaluation.ratings.joint_fit import ANCHOR_ELO
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.factory import load_agent
 from ringrift_core.players.ladder import LADDER_SEARCH, RATED_PLAYERS, REFERENCE, TABLE_FILE

@@ -39,9 +39,9 @@ from time import sleep
 import psutil
 
 from managers.machine.node_folder import NodeFolder
-from p2p.transport.client.unix_socket_client import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
 from p2p.transport.server.error_responses import RequestError
-from ringrift_core.commands.bench.rules_engine_speed import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint_metadata import parse_zip_comment

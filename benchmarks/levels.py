@@ -15,7 +15,7 @@ from time import process_time
 
 import numpy as np
 
-from ringrift_core.evaluation.matches.batched_match_runner import play_match
+from ringrift_core.evaluation.matches.runner import play_match
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.difficulty_levels import LEVEL_NAMES, LEVEL_PREFIX, LEVELS

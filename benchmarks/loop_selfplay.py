@@ -31,11 +31,11 @@ from managers.state.commands import AddNet, CommandPayload, Promote
 from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
 from p2p.node.running import run_embedded_node
-from ringrift_core.commands.bench.rules_engine_speed import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.registry.import_user_checkpoint import to_admitted_net
+from ringrift_core.registry.checkpoint_import import to_admitted_net
 
 NEVER = 100_000_000  # new games before a training: so many that none begins
 RATIOS = ("per_s", "per_core_s")

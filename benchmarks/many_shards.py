@@ -29,9 +29,10 @@ from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import RulesError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
-from ringrift_core.selfplay.list_shard_files import list_shard_paths
+from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay.played_game import GameEnding
+from ringrift_core.selfplay.shard_arrays import ShardColumns
+from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.selfplay.shard_manifest import (
     ARRAYS_SUFFIX,
@@ -43,7 +44,6 @@ from ringrift_core.selfplay.shard_manifest import (
     ShardPlayer,
 )
 from ringrift_core.selfplay.shard_merge import merge_folder
-from ringrift_core.selfplay.shard_npz_arrays import ShardColumns
 from ringrift_core.storage import make_folder
 
 KEY = ConfigKey.parse("hex8_2p")

@@ -20,8 +20,8 @@ from time import monotonic
 from benchmarks.loop_selfplay import NEVER, answer, arguments, loop_command, shown
 from benchmarks.selfplay_sides import READY_S, Rates, Side, await_ready, in_turns, kill_all, register_random_net, start
 from managers.machine.node_folder import NodeFolder
-from p2p.cli.node_commands.run_local_cluster import ensure_cluster_token, require_free_ports
-from p2p.local_cluster.node_launch_plan import NodeLaunchPlan, SharedNodeOptions, build_node_arguments, plan_nodes
+from p2p.cli.node_commands.up import ensure_cluster_token, require_free_ports
+from p2p.local_cluster.launch_plan import NodeLaunchPlan, SharedNodeOptions, build_node_arguments, plan_nodes
 from ringrift_core.config.loading import load_settings
 from ringrift_core.errors import RulesError
 from ringrift_core.storage import make_folder

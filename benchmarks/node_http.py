@@ -30,9 +30,9 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from benchmarks.node_process import Connection, NodeProcess, cpu_s, load_of_machine, running_node
-from ringrift_core.commands.bench.rules_engine_speed import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.errors import RulesError
-from ringrift_core.system.usable_cpu_memory import usable_cores
+from ringrift_core.system.resources import usable_cores
 
 HEALTH = "/health"
 ASKED_EVERY_S = 1.0

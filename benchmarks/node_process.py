@@ -20,7 +20,7 @@ from time import monotonic, sleep
 import psutil
 
 from ringrift_core.errors import RulesError
-from ringrift_core.system.usable_cpu_memory import usable_cores
+from ringrift_core.system.resources import usable_cores
 
 COMMAND = Path(sys.executable).parent / "ringrift-p2p"
 HERE = "127.0.0.1"

@@ -26,10 +26,10 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.nn.autotune.inference_settings import make_evaluator
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
-from ringrift_core.nn.formats.onnx_safetensors_export import export_net
+from ringrift_core.nn.formats.export import export_net
 from ringrift_core.nn.net_evaluator import split_positions
+from ringrift_core.players.baselines import pick_random_legal_ids, to_evaluator_input
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.players.protocol_and_baselines import pick_random_legal_ids, to_evaluator_input
 from ringrift_core.search.evaluator import Positions
 
 GAMES = ("square8_2p", "hex8_3p", "square19_3p", "hexagonal_2p")

@@ -16,8 +16,8 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.factory import load_evaluator
-from ringrift_core.players.policy_sampling_player import PolicySamplingPlayer
-from ringrift_core.search.batched_search_base import RootResults
+from ringrift_core.players.policy_player import PolicySamplingPlayer
+from ringrift_core.search.batched_search import RootResults
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.factory import create_search
 from ringrift_core.search.settings import SELFPLAY_TARGET_WEIGHT, AnySettings, selfplay_search_settings

@@ -16,7 +16,7 @@ from zlib import crc32
 
 from benchmarks.ladder import play_missing
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
-from ringrift_core.evaluation.matches.variant_elo_significance import count_games, count_wins
+from ringrift_core.evaluation.matches.significance import count_games, count_wins
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.rating import run_rating
 from ringrift_core.jobs.spec import RatingSpec

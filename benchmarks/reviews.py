@@ -23,10 +23,10 @@ from ringrift_core.commands.play import ComputerPlayerAdapter
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.play import puzzle_finder
+from ringrift_core.play.engine import PlayEngine, PositionSnapshot
 from ringrift_core.play.game_review import game_after_plies, list_unforced_plies, review_game
-from ringrift_core.play.move_search_engine import PlayEngine, PositionSnapshot
+from ringrift_core.players.baselines import Player
 from ringrift_core.players.factory import load_agent
-from ringrift_core.players.protocol_and_baselines import Player
 
 KEY = ConfigKey("hex8", 2)
 PLAYER = "level:intermediate"  # samples its moves, so that games differ

@@ -18,7 +18,7 @@ import numpy.typing as npt
 from scipy.stats import beta
 
 from ringrift_core.evaluation.elo_conversion import win_rate_after_drop
-from ringrift_core.registry.anytime_valid_mean_bounds import (
+from ringrift_core.registry.betting_bounds import (
     STAKES,
     FloatArray,
     log_capital_factors,

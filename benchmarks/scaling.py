@@ -19,8 +19,8 @@ from pathlib import Path
 
 from benchmarks.learn import SIMS, LearningRun, net_at, played
 from benchmarks.scaling_law import GAME, RatedNet, fit_law
-from managers.deciders.learning.auto_steps_and_sims import SIMS_MIN
-from ringrift_core.commands.bench.rules_engine_speed import cpu_name
+from managers.deciders.learning.pacing import SIMS_MIN
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.evaluation.confidence_intervals import Z
 from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
 from ringrift_core.game.config_key import ConfigKey

@@ -14,7 +14,7 @@ import numpy.typing as npt
 from scipy.optimize import least_squares
 
 from ringrift_core.evaluation.elo_conversion import ELO_SCALE
-from ringrift_core.nn.parameter_and_flop_counts import inference_multiplications
+from ringrift_core.nn.net_cost import inference_multiplications
 
 GAME = "hex8_2p"
 UNIT_SIZE, UNIT_SAMPLES = "nano", 1e6

@@ -21,15 +21,15 @@ import numpy as np
 import torch
 
 from benchmarks.audited_players import PRECISIONS, CheatingPlayer, evaluator_in, perturbed
-from ringrift_core.audit import repeat_selfplay_searches
-from ringrift_core.audit.cheat_detection_tests import AuditCounts, CheatingTest
-from ringrift_core.audit.recompute_match_moves import recompute_decisions
-from ringrift_core.evaluation.matches.batched_match_runner import play_match
+from ringrift_core.audit import repeated_searches
+from ringrift_core.audit.cheat_detection import AuditCounts, CheatingTest
+from ringrift_core.audit.match_moves import recompute_decisions
+from ringrift_core.evaluation.matches.runner import play_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.guest_gauntlet_verification import make_decision_checker
 from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
+from ringrift_core.jobs.verification import make_decision_checker
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.players.names import NET_SIMS, expert_net_path
@@ -104,15 +104,15 @@ def audit(
     totals, rng = defaultdict[str, AuditCounts](AuditCounts), np.random.default_rng(spec.seed)
     for turn, games in finished.items():
         shard, auditor = read_shard(write_shard(spec.out / label, games, head)), nets[turn][1]
-        totals[label] += repeat_selfplay_searches.audit_by_repeat_search(shard, 0, len(shard), auditor, rng)
+        totals[label] += repeated_searches.audit_by_repeat_search(shard, 0, len(shard), auditor, rng)
         if nets[1:]:
             shard = replace(shard, manifest=replace(shard.manifest, takeovers=None))
-            totals["  without takeovers"] += repeat_selfplay_searches.audit_by_repeat_search(
+            totals["  without takeovers"] += repeated_searches.audit_by_repeat_search(
                 shard, 0, len(shard), auditor, rng
             )
         else:
-            with patch.object(repeat_selfplay_searches, "CONTROL_NOISE", 0.0):
-                totals["  without noise"] += repeat_selfplay_searches.audit_by_repeat_search(
+            with patch.object(repeated_searches, "CONTROL_NOISE", 0.0):
+                totals["  without noise"] += repeated_searches.audit_by_repeat_search(
                     shard, 0, len(shard), auditor, rng
                 )
     for name, total in totals.items():

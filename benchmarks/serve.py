@@ -32,9 +32,9 @@ import aiohttp
 import numpy as np
 
 from benchmarks.serve_process import ServeProcess
-from ringrift_core.commands.create_show_export_net import create_net_file
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.matches.batched_match_runner import play_match
+from ringrift_core.evaluation.matches.runner import play_match
 from ringrift_core.evaluation.openings import Opening, choose_openings
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey

@@ -22,14 +22,14 @@ import numba
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.commands.bench.rules_engine_speed import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, GameEnding, PlayedGame
 from ringrift_core.selfplay.shard_check import check_shard
 from ringrift_core.selfplay.shard_io import read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
-from ringrift_core.system.usable_cpu_memory import usable_cores
+from ringrift_core.system.resources import usable_cores
 
 DEFAULT = ("hex8_2p", "square8_2p", "square8_4p", "hexagonal_2p")
 GAMES = {"square8": 400, "hex8": 400, "square19": 20, "hexagonal": 20}

@@ -20,13 +20,13 @@ import torch
 
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.remote_training_worker import WARMUP_STEPS
+from ringrift_core.jobs.training_helper import WARMUP_STEPS
 from ringrift_core.nn.net import Net
-from ringrift_core.training.diloco_delta_merging import DeltaMerger, WeightDelta
-from ringrift_core.training.diloco_round_files import DILOCO_ROUNDS
-from ringrift_core.training.loading.device_tensor_builder import Batch, BatchTensorBuilder
-from ringrift_core.training.loading.multiprocess_batch_feed import open_batch_feed
-from ringrift_core.training.loading.resumable_batch_stream import SampleStream
+from ringrift_core.training.diloco_deltas import DeltaMerger, WeightDelta
+from ringrift_core.training.diloco_files import DILOCO_ROUNDS
+from ringrift_core.training.loading.batch_feed import open_batch_feed
+from ringrift_core.training.loading.batch_stream import SampleStream
+from ringrift_core.training.loading.tensors import Batch, BatchTensorBuilder
 from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.replay_window.window_builder import ShardReader, build_replay_window
 from ringrift_core.training.trainer import Trainer, TrainerSettings

@@ -20,19 +20,19 @@ from pydantic import BaseModel
 
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.backends.cpu_kernel_training import CpuTrainingNet
+from ringrift_core.nn.backends.cpu_training import CpuTrainingNet
 from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.weight_transfer import upgrade_net_version
 from ringrift_core.selfplay.shard_io import read_shard
-from ringrift_core.training.loading.device_tensor_builder import BatchTensorBuilder
-from ringrift_core.training.loading.resumable_batch_stream import (
+from ringrift_core.training.loading.batch_stream import (
     TrainingSamples,
     add_training_targets,
     concatenate_samples,
     draw_weighted_indices,
 )
+from ringrift_core.training.loading.tensors import BatchTensorBuilder
 from ringrift_core.training.losses import compute_losses
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 

@@ -17,9 +17,9 @@ from benchmarks.policy_targets import sample_positions
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.players.baselines import Player
 from ringrift_core.players.factory import build_player, load_evaluator
-from ringrift_core.players.protocol_and_baselines import Player
-from ringrift_core.search.immediate_win_finder import can_win_this_turn
+from ringrift_core.search.win_finder import can_win_this_turn
 
 EFFORT = 1 << 15
 SAFE_SHARE_MAX = 0.2

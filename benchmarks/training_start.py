@@ -16,7 +16,7 @@ from pathlib import Path
 from time import process_time
 
 from benchmarks.many_shards import KEY, MONTH, ShardMaker
-from ringrift_core.selfplay.list_shard_files import list_shard_paths
+from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from ringrift_core.storage import make_folder

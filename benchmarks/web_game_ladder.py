@@ -21,16 +21,16 @@ import numpy as np
 
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.legal_ply_notation import Position
+from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.names import EXPERT_V1
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult, SearchScheduler
-from ringrift_core.serving.web_game.client_safe_move_filter import is_overlength_line, list_accepted_moves
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER
-from ringrift_core.serving.web_game.difficulty_tier_player import TierPlayer
 from ringrift_core.serving.web_game.position_decoding import reset_last_standing_rounds
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
+from ringrift_core.serving.web_game.safe_moves import is_overlength_line, list_accepted_moves
+from ringrift_core.serving.web_game.tier_player import TierPlayer
 from ringrift_core.storage import write_atomic
 
 BATCH_GAMES = 100

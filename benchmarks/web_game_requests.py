@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 
 from ringrift_core.game import Game
-from ringrift_core.game.legal_ply_notation import Position
+from ringrift_core.game.notation import Position
 from ringrift_core.serving.web_game.move_encoding import encode_cell_key, encode_move
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 

@@ -20,11 +20,11 @@ from ringrift_core.errors import StorageError
 from ringrift_core.nn.formats.checkpoint import load_checkpoint, round_to_bfloat16
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.weight_transfer import grow_net
-from ringrift_core.training.diloco_delta_merging import DeltaValidator, WeightDelta
-from ringrift_core.training.diloco_round_files import DILOCO_ROUNDS
-from ringrift_core.training.loading.device_tensor_builder import Batch, BatchTensorBuilder
-from ringrift_core.training.loading.multiprocess_batch_feed import open_batch_feed
-from ringrift_core.training.loading.resumable_batch_stream import SampleStream
+from ringrift_core.training.diloco_deltas import DeltaValidator, WeightDelta
+from ringrift_core.training.diloco_files import DILOCO_ROUNDS
+from ringrift_core.training.loading.batch_feed import open_batch_feed
+from ringrift_core.training.loading.batch_stream import SampleStream
+from ringrift_core.training.loading.tensors import Batch, BatchTensorBuilder
 from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.replay_window.window_builder import ShardReader, build_replay_window
 from ringrift_core.training.trainer import Trainer, TrainerSettings

@@ -15,11 +15,11 @@ import asyncio
 import sys
 from pathlib import Path
 
-from p2p.rollout.release_archive_and_install import ReleaseArchive, SshRolloutTarget
+from p2p.rollout.release import ReleaseArchive, SshRolloutTarget
 from p2p.rollout.rolling_upgrade import roll_back_all, roll_out
 from ringrift_core.config.address_parsing import NODE_PORT
 from ringrift_core.config.environment import ConfigError, copy_environment, read_secret
-from ringrift_core.config.readers.ssh_hosts_file import read_hosts
+from ringrift_core.config.readers.hosts_file import read_hosts
 
 CHECKOUT = Path(__file__).resolve().parent.parent
 TOKENS = ("RINGRIFT_CLUSTER_AUTH_TOKEN", "RINGRIFT_ADMIN_TOKEN")

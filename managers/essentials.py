@@ -8,9 +8,9 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from managers.deciders.learning.rating_scheduler import choose_links
-from managers.rental.rented_machine_ledger import Ledger
+from managers.rental.ledger import Ledger
 from managers.state.cluster_state import ClusterState
-from managers.state.exclusive_role_lease import LEASE_S
+from managers.state.exclusive_role import LEASE_S
 from managers.state.records.members import RENTER
 
 ANCHORS = 2  # former champions that gauntlets and canaries use by default; the first is the target of a rollback

@@ -10,37 +10,37 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from managers.cluster.join_and_heartbeat_builders import OwnMemberFields, build_node_report
-from managers.cluster.last_contact_tracker import GossipView
-from managers.cluster.leader_heartbeat_table import NodeReport, reported_capacities
-from managers.cluster.live_member_view import Membership
-from managers.cluster.rented_gpu_waste_meter import GpuEfficiency
-from managers.cluster.warnings_in_heartbeats import collect_member_conditions
-from managers.deciders.scheduling.node_free_capacity import ReportedCapacity
+from managers.cluster.contacts import GossipView
+from managers.cluster.forwarded_conditions import collect_member_conditions
+from managers.cluster.gpu_efficiency import GpuEfficiency
+from managers.cluster.heartbeat_table import NodeReport, reported_capacities
+from managers.cluster.membership import Membership
+from managers.cluster.self_description import OwnMemberFields, build_node_report
+from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.events.event_router import EventRouter
 from managers.events.publishers import NodeEventPublisher, ServiceEventPublisher
 from managers.jobs.gpu.allocator import GpuAllocator
-from managers.jobs.gpu.slow_mode_warnings import GpuSlowModeTracker
+from managers.jobs.gpu.slow_modes import GpuSlowModeTracker
 from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport
-from managers.machine.local_machine_status import LocalMachine
+from managers.machine.local_machine import LocalMachine
 from managers.machine.node_folder import NodeFolder
 from managers.machine.node_pause import NodePause
-from managers.promotion.champion_file_installer import ModelInstaller
+from managers.promotion.installer import ModelInstaller
 from managers.runtime.cancellation import await_unless_impossible
 from managers.runtime.circuit_breaker import CircuitBreaker
+from managers.runtime.clock import SteadyClock
 from managers.runtime.condition import Condition, ConditionRegistry
+from managers.runtime.duties import DutyRegistry
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
-from managers.runtime.monotonic_wall_clock import SteadyClock
-from managers.runtime.overdue_duty_monitor import DutyRegistry
 from managers.runtime.service import Service, ServiceStatus
 from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandPayload
-from managers.state.exclusive_role_lease import ExclusiveRole
+from managers.state.exclusive_role import ExclusiveRole
 from managers.state.leadership_claim import Leadership
 from managers.state.ports import JobMessage, Launcher, LeaderAwareConsensus
+from managers.state.proposer import Clock, Proposer
 from managers.state.records.jobs import Job
-from managers.state.retrying_command_proposer import Clock, Proposer
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 

@@ -16,44 +16,44 @@ from functools import partial
 from types import TracebackType
 from typing import Protocol, Self
 
-from managers.audit.guest_gauntlet_verifier import GauntletVerifier
-from managers.cluster.champion_download_reports import ChampionInstallReports, PendingNetDownload, Receipts
-from managers.cluster.join_and_heartbeat_builders import build_join_command
-from managers.cluster.learning_loop_watchdog import LearningWatchdog, LearningWatchdogInputs
+from managers.audit.gauntlet_verifier import GauntletVerifier
+from managers.cluster.download_reports import ChampionInstallReports, PendingNetDownload, Receipts
+from managers.cluster.learning_watchdog import LearningWatchdog, LearningWatchdogInputs
+from managers.cluster.self_description import build_join_command
+from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, wait_condition
-from managers.deciders.learning.keep_training_off_cpus import has_usable_gpu
-from managers.deciders.learning.lost_or_missing_net_fallback import lost_net_conditions, replace_lost_nets
+from managers.deciders.learning.gpu_runs import has_usable_gpu
 from managers.deciders.learning.promotion_controller import PromotionController
 from managers.deciders.learning.rollback_manager import RollbackManager
+from managers.deciders.learning.starting_net import lost_net_conditions, replace_lost_nets
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.raft_voter_selection import VoterPolicy, describe_voter_shortage, find_better_leader
-from managers.deciders.scheduling.distributed_training_planner import decide_helper_jobs, undersized_group_conditions
-from managers.deciders.scheduling.experiment_trial_scheduler import decide_experiments
-from managers.deciders.scheduling.gauntlet_chunk_queries import PendingChunks, parse_pending_chunks
-from managers.deciders.scheduling.helper_and_rival_placement import decide_rival_training
+from managers.deciders.scheduling.child_jobs import decide_rival_training
+from managers.deciders.scheduling.gauntlet_parts import PendingChunks, parse_pending_chunks
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, curriculum_weights
-from managers.deciders.stateless_decider_set import DeciderSet
-from managers.jobs.game_count_reporter import COUNTING_DUTY, GameCountReporter
-from managers.jobs.gpu.jobs_per_gpu import count_jobs_per_gpu
-from managers.jobs.selfplay_without_quorum import NoQuorumSelfplay
-from managers.jobs.small_net_distillation import DistillationService, LocalTrainingRunner
+from managers.deciders.scheduling.training_groups import decide_helper_jobs, undersized_group_conditions
+from managers.deciders.scheduling.trial_scheduler import decide_experiments
+from managers.deciders.voter_policy import VoterPolicy, describe_voter_shortage, find_better_leader
+from managers.jobs.distillation import DistillationService, LocalTrainingRunner
+from managers.jobs.game_counts import COUNTING_DUTY, GameCountReporter
+from managers.jobs.gpu.occupancy import count_jobs_per_gpu
+from managers.jobs.offline_selfplay import NoQuorumSelfplay
 from managers.local_node import LocalNode
 from managers.machine.gpu_probe import create_gpu_probe
 from managers.machine.resource_monitor import ResourceMonitor, ResourceSnapshot
-from managers.promotion.cross_game_warm_start import WarmStarter
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.net_importer import NetImporter
+from managers.promotion.warm_start import WarmStarter
 from managers.runtime.condition import Condition
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState, CommandResult, TransitionKind
 from managers.state.commands import CommandPayload
 from managers.state.ports import JobInputs
+from managers.state.proposer import Proposer
 from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.members import DISTILLATION_LEADER
-from managers.state.retrying_command_proposer import Proposer
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
 

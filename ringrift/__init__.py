@@ -39,32 +39,32 @@ __all__ = [
 ]
 
 _NAMES_BY_MODULE = {
-    "managers.experiments.request_and_report_models": ["ExperimentReport", "ExperimentRequest"],
+    "managers.experiments.schemas": ["ExperimentReport", "ExperimentRequest"],
     "ringrift.cluster": ["Cluster"],
     "ringrift.dataset": ["iter_samples", "load_samples"],
     "ringrift.nets": ["encode", "evaluate", "load_net", "new_net", "save_net"],
     "ringrift.players": ["choose_action", "load_player", "play_match"],
     "ringrift_core.errors": ["RingriftError", "RulesError", "StorageError"],
-    "ringrift_core.evaluation.matches.batched_match_runner": ["MatchResult"],
+    "ringrift_core.evaluation.matches.runner": ["MatchResult"],
     "ringrift_core.game": ["Board", "Game", "GameBatch"],
     "ringrift_core.nn.net": ["Net"],
-    "ringrift_core.players.protocol_and_baselines": ["Player"],
-    "ringrift_core.selfplay.build_training_samples": ["Samples"],
+    "ringrift_core.players.baselines": ["Player"],
+    "ringrift_core.selfplay.samples": ["Samples"],
     "ringrift_core.training.losses": ["policy_loss"],
 }
 
 if TYPE_CHECKING:
-    from managers.experiments.request_and_report_models import ExperimentReport, ExperimentRequest
+    from managers.experiments.schemas import ExperimentReport, ExperimentRequest
     from ringrift.cluster import Cluster
     from ringrift.dataset import iter_samples, load_samples
     from ringrift.nets import encode, evaluate, load_net, new_net, save_net
     from ringrift.players import choose_action, load_player, play_match
     from ringrift_core.errors import RingriftError, RulesError, StorageError
-    from ringrift_core.evaluation.matches.batched_match_runner import MatchResult
+    from ringrift_core.evaluation.matches.runner import MatchResult
     from ringrift_core.game import Board, Game, GameBatch
     from ringrift_core.nn.net import Net
-    from ringrift_core.players.protocol_and_baselines import Player
-    from ringrift_core.selfplay.build_training_samples import Samples
+    from ringrift_core.players.baselines import Player
+    from ringrift_core.selfplay.samples import Samples
     from ringrift_core.training.losses import policy_loss
 else:  # hidden from type checkers, so that they report misspelled names
 

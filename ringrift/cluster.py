@@ -7,10 +7,10 @@ from pathlib import Path
 
 from managers.report.status_records import NodeStatus
 from p2p.api.schemas.pipeline_triggers import ExportResponse
-from p2p.cli.choose_and_call_node import TOKEN, call_node, parse_response, resolve_node_target
+from p2p.cli.target_node import TOKEN, call_node, parse_response, resolve_node_target
 from p2p.client.experiments import ExperimentClient
 from p2p.client.pipeline_actions import EXPORT_S
-from p2p.transport.client.unix_socket_client import fetch_blocking
+from p2p.transport.client.unix_socket import fetch_blocking
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey

@@ -10,15 +10,15 @@ from typing import Any
 
 import numpy as np
 
-from managers.files.find_shard_and_match_folders import infer_game, is_data_dir, list_shard_folders
+from managers.files.data_folders import infer_game, is_data_dir, list_shard_folders
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.build_training_samples import Samples
+from ringrift_core.selfplay.samples import Samples
 from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_io import Shard
 from ringrift_core.selfplay.shard_manifest import MANIFEST_SUFFIX
-from ringrift_core.training.replay_window.lazy_manifest_scanner import ShardScanner, error_without_path
+from ringrift_core.training.replay_window.manifest_scanner import ShardScanner, error_without_path
 from ringrift_core.training.replay_window.shard_selector import newest_first_key
 from ringrift_core.training.replay_window.shard_validator import read_first_intact_copy
 

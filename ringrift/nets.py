@@ -18,7 +18,7 @@ from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.players.names import EXPERTS, expert_net_path
 from ringrift_core.search.evaluator import Positions
-from ringrift_core.selfplay.build_training_samples import Samples
+from ringrift_core.selfplay.samples import Samples
 from ringrift_core.text_normalization import normalize_keyword
 
 

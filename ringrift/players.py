@@ -6,12 +6,12 @@ from pathlib import Path
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
-from ringrift_core.evaluation.matches import batched_match_runner
+from ringrift_core.evaluation.matches import runner
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.baselines import Player
 from ringrift_core.players.factory import build_player
-from ringrift_core.players.protocol_and_baselines import Player
 
 
 def load_player(name: str | Path, game: str, *, seed: int = 0) -> Player:
@@ -31,7 +31,7 @@ def choose_action(player: Player, position: Game) -> int:
 
 def play_match(
     players: Sequence[Player | str | Path], game: str, *, games: int = 100, seed: int = 1
-) -> batched_match_runner.MatchResult:
+) -> runner.MatchResult:
     """Play from the opening book, with every player in every seat; `games` is rounded up to full rotations.
 
     `players` are names or objects. The last one fills the remaining seats.
@@ -46,4 +46,4 @@ def play_match(
         for player, rng in zip(players, np.random.default_rng(seed).spawn(len(players)), strict=True)
     ]
     openings, _ = choose_openings(key, games, seed)
-    return batched_match_runner.play_match(key, seats + seats[-1:] * (key.players - len(seats)), openings)
+    return runner.play_match(key, seats + seats[-1:] * (key.players - len(seats)), openings)

@@ -30,16 +30,16 @@ from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game import batch  # noqa: F401 - this import and the next ones register all entries
 from ringrift_core.game.rules import jit, jit_cache
 from ringrift_core.game.rules.jit_cache import COMPLETE
-from ringrift_core.jobs.runtime.stop_signals_and_reports import exit_with_parent
-from ringrift_core.nn.kernels import encode_net_inputs, forward, trunk_backprop  # noqa: F401
-from ringrift_core.nn.tactics.kernels import compute_all_features  # noqa: F401
-from ringrift_core.players.kernels import one_ply_lookahead  # noqa: F401
+from ringrift_core.jobs.runtime.lifecycle import exit_with_parent
+from ringrift_core.nn.kernels import encoding, forward, trunk_backprop  # noqa: F401
+from ringrift_core.nn.tactics.kernels import features  # noqa: F401
+from ringrift_core.players.kernels import lookahead  # noqa: F401
 from ringrift_core.search.kernels import (  # noqa: F401
-    graph_leaf_batching,
+    graph_leaves,
     graph_results,
     tree_simulations,
-    win_in_turn_solver,
-    winning_action_dfs,
+    turn_solver,
+    winning_decisions,
 )
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
 

@@ -1,4 +1,4 @@
 """Checks what untrusted machines report: their gauntlets, shards and trained nets.
 
-The pure rules of trust are in deciders/audit. Open first: guest_gauntlet_verifier.py.
+The pure rules of trust are in deciders/audit. Open first: gauntlet_verifier.py.
 """

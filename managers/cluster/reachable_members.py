@@ -1,12 +1,12 @@
 """Reachability: which members this node is in contact with, whoever is at fault.
 
-Leases (last_contact_tracker.py) stop counting when many members vanish at once, because this node may be cut off.
+Leases (contacts.py) stop counting when many members vanish at once, because this node may be cut off.
 That is exactly when a person needs to know, so outages are detected from this view.
 """
 
 from collections.abc import Collection
 
-from managers.cluster.live_member_view import Membership
+from managers.cluster.membership import Membership
 from managers.state.cluster_state import ClusterState
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload
-from managers.state.reason_code_messages import describe_job_end_reason
+from managers.state.reason_messages import describe_job_end_reason
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from ringrift_core.backoff import backoff_s
 

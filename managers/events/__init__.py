@@ -1,4 +1,4 @@
 """Typed events: derived from changes of the replicated state, routed to subscribers, and kept for later readers.
 
-Open first: builtin_event_classes.py (the table of all events), event_router.py.
+Open first: catalog.py (the table of all events), event_router.py.
 """

@@ -23,8 +23,8 @@ from operator import attrgetter
 
 from pydantic import ValidationError
 
-from managers.events.builtin_event_classes import INCIDENT_TYPES
-from managers.events.event_base_classes import DataEventType, Event, EventType
+from managers.events.base import DataEventType, Event, EventType
+from managers.events.catalog import INCIDENT_TYPES
 from managers.events.event_text import describe_event, event_importance
 from managers.events.transition_events import derive_events
 from managers.events.transition_text import Importance

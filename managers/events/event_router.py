@@ -1,6 +1,6 @@
 """EventRouter: delivers typed events to subscribers that are isolated from each other (docs/design/runtime.md).
 
-Events that programs publish are passed on to the other nodes (p2p/membership/liveness/user_event_broadcast.py). Events
+Events that programs publish are passed on to the other nodes (p2p/membership/liveness/event_broadcast.py). Events
 inform people and subscribers; nothing that must happen depends on them.
 """
 
@@ -16,11 +16,11 @@ from itertools import count
 from types import TracebackType
 from typing import Any, Self, TypeVar, overload
 
-from managers.events import isolated_handler_delivery as delivery
-from managers.events.builtin_event_classes import make_event_by_name
-from managers.events.event_base_classes import CUSTOM, Event, parse_event_type
+from managers.events import delivery
+from managers.events.base import CUSTOM, Event, parse_event_type
+from managers.events.catalog import make_event_by_name
+from managers.events.delivery import DeadLetter, Handler, Subscriber
 from managers.events.event_journal import EVENTS_KEPT_MAX, LAST, EventJournal
-from managers.events.isolated_handler_delivery import DeadLetter, Handler, Subscriber
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 
 EVERYTHING = "*"

@@ -5,12 +5,12 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any
 
-from managers.events import builtin_event_classes as events
-from managers.events.event_base_classes import CustomEvent, Event
-from managers.events.event_base_classes import DataEventType as Type
+from managers.events import catalog as events
+from managers.events.base import CustomEvent, Event
+from managers.events.base import DataEventType as Type
 from managers.events.transition_text import Importance, short_digest
 from managers.runtime.condition import Severity
-from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS, OpponentRole
+from ringrift_core.evaluation.gate.thresholds import ABLATIONS, OpponentRole
 
 OUTCOMES = frozenset(
     {

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping
 
 from pydantic import BaseModel, ValidationError
 
-from managers.events.builtin_event_classes import ConditionCleared, ConditionEvent, make_event_by_name
-from managers.events.event_base_classes import Event
+from managers.events.base import Event
+from managers.events.catalog import ConditionCleared, ConditionEvent, make_event_by_name
 from managers.events.event_journal import Cursor, JournalEntry
 from managers.events.event_router import EventRouter
 from managers.machine.state_manager import StateManager

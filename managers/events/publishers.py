@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping
 
 from pydantic import ValidationError
 
-from managers.events.builtin_event_classes import DaemonStarted, DaemonStatusChanged, DaemonStopped
-from managers.events.event_base_classes import DataEventType
+from managers.events.base import DataEventType
+from managers.events.catalog import DaemonStarted, DaemonStatusChanged, DaemonStopped
 from managers.events.event_router import EventRouter
 from managers.events.transition_events import derive_events
 from managers.machine.resource_monitor import ResourceSnapshot

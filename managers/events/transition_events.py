@@ -8,16 +8,16 @@ in publishers.py.
 from collections.abc import Callable, Iterator, Mapping
 
 from managers.deciders.learning.signal_computer import elo_with_margin
-from managers.events.builtin_event_classes import EVENTS
-from managers.events.event_base_classes import DataEventType, Event
+from managers.events.base import DataEventType, Event
+from managers.events.catalog import EVENTS
 from managers.events.transition_text import describe_rating, format_net_name
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
-from managers.state.reason_code_messages import describe_job_end_reason
+from managers.state.reason_messages import describe_job_end_reason
 from managers.state.records import tasks
 from managers.state.records.base import TEXT_MAX, truncate
-from managers.state.records.cluster_settings_revisions import SettingsChangeSource, SettingsRevision
 from managers.state.records.jobs import Job
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
+from managers.state.records.settings import SettingsChangeSource, SettingsRevision
 
 SOURCE = "cluster"  # replicated facts do not come from a single node
 NO_REASON = "no reason given"

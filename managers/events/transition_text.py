@@ -9,14 +9,14 @@ from typing import Literal
 
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.printable_line import Line
-from managers.state.reason_code_messages import describe_job_end_reason
+from managers.state.reason_messages import describe_job_end_reason
 from managers.state.records import tasks
 from managers.state.records.base import StateRecord, Time
-from managers.state.records.cluster_settings_revisions import SettingsChangeSource, SettingsRevision
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.ladder_ratings import RatingOutcome, RatingResult, RatingTask
 from managers.state.records.learners import Learner
-from ringrift_core.evaluation.gate.required_win_rates import OpponentRole
+from managers.state.records.settings import SettingsChangeSource, SettingsRevision
+from ringrift_core.evaluation.gate.thresholds import OpponentRole
 from ringrift_core.evaluation.ratings.estimates import format_elo
 
 DIGEST_CHARS = 10  # of a net's digest, in texts for people

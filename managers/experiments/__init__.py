@@ -1,4 +1,4 @@
-"""Experiments as users see them: requests, plans and reports. Pure. Open first: cost_and_size_planner.py.
+"""Experiments as users see them: requests, plans and reports. Pure. Open first: planner.py.
 
-state/records/experiments.py stores them, and deciders/scheduling/experiment_trial_scheduler.py queues their trials.
+state/records/experiments.py stores them, and deciders/scheduling/trial_scheduler.py queues their trials.
 """

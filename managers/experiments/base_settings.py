@@ -4,12 +4,12 @@ They are derived from the base's run, so experiments of every release have them.
 """
 
 from managers.deciders.learning.training_coordinator import LATER_RATE
-from managers.experiments.request_to_arms import TESTABLE
+from managers.experiments.arms import TESTABLE
 from managers.state.cluster_state import ClusterState
-from managers.state.records.cluster_settings_revisions import SettingValue
 from managers.state.records.experiments import Experiment
-from ringrift_core.config.cluster_settings_patch import cluster_values
+from managers.state.records.settings import SettingValue
 from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_patch import cluster_values
 
 RUN_FIELDS = {"batch_size": "batch", "ema_decay": "ema"}  # where a run's field is not named like its setting
 TUNED = frozenset({"training.steps", "training.batch_size", "training.size"})  # a run does not show if they were auto

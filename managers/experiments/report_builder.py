@@ -3,19 +3,19 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
 
-from managers.deciders.scheduling.experiment_trial_scheduler import SHARES_MAX, admitted_experiments
+from managers.deciders.scheduling.trial_scheduler import SHARES_MAX, admitted_experiments
+from managers.experiments.arms import format_values, stable_net_name
 from managers.experiments.base_settings import find_changed_values, read_base_values
-from managers.experiments.cost_and_size_planner import format_cost
-from managers.experiments.request_and_report_models import ExperimentReport, TrialReport, VariantReport
-from managers.experiments.request_to_arms import format_values, stable_net_name
+from managers.experiments.planner import format_cost
+from managers.experiments.schemas import ExperimentReport, TrialReport, VariantReport
 from managers.report.text_format import count_with_noun
 from managers.state.cluster_state import ClusterState
-from managers.state.reason_code_messages import describe_job_end_reason
+from managers.state.reason_messages import describe_job_end_reason
 from managers.state.records.experiments import Experiment, ExperimentPlan, ExperimentStatus
 from managers.state.records.jobs import ASSIGNED
-from ringrift_core.config.cluster_settings_patch import Values
 from ringrift_core.config.schema import Settings
-from ringrift_core.evaluation.matches.variant_elo_significance import (
+from ringrift_core.config.settings_patch import Values
+from ringrift_core.evaluation.matches.significance import (
     POWER,
     compare_across_seeds,
     compare_players,

@@ -1,1 +1,1 @@
-"""What this node knows of its own files, above all its shards. No network. Open first: local_shard_inventory.py."""
+"""What this node knows of its own files, above all its shards. No network. Open first: shard_table.py."""

@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 from pydantic import BaseModel, ConfigDict, Field
 
 from managers.state.records.base import Digest, Game, Stem
-from managers.state.records.invitations_and_access_tokens import GuestName
+from managers.state.records.tokens import GuestName
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX, STEM_DIGITS
 
 SIZE_MAX = 1 << 30  # of a file that can be fetched

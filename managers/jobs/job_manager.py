@@ -3,7 +3,7 @@
 Level-triggered: on every state change it starts assigned jobs that do not run and stops jobs that it should no longer
 run (released, cancelled, reassigned, halted). Each running job has one task, which reads its reports and proposes its
 outcome at the end; if the state refuses a completion, the job has failed. Selfplay continues with the next net of its
-configuration (selfplay_net_updater.py), and runs one process per core (multiprocess_selfplay_job.py). After a restart a
+configuration (net_updater.py), and runs one process per core (multiprocess_selfplay.py). After a restart a
 sweep first stops leftover processes; training and gauntlets then resume from their folders.
 """
 
@@ -18,22 +18,22 @@ from itertools import count
 
 from pydantic import ValidationError
 
-from managers.deciders.scheduling.cores_per_selfplay_job import is_open_ended
-from managers.deciders.scheduling.job_gpu_and_memory_needs import uses_gpu
+from managers.deciders.scheduling.job_resources import uses_gpu
+from managers.deciders.scheduling.teams import is_open_ended
 from managers.jobs.gpu import allocator
-from managers.jobs.gpu.selfplay_process_scaler import SelfplayGpuPool
-from managers.jobs.lost_games_detection import GamesLostError
-from managers.jobs.multiprocess_selfplay_job import (
+from managers.jobs.gpu.selfplay_pool import SelfplayGpuPool
+from managers.jobs.lost_games import GamesLostError
+from managers.jobs.multiprocess_selfplay import (
     PROCESS_KEY,
     PROCESS_SEPARATOR,
     MultiprocessSelfplayJob,
     split_into_processes,
 )
+from managers.jobs.net_updater import NetSymlink, SelfplayNetUpdater, initial_net_symlink
 from managers.jobs.node_context import LOCAL_JOB_PREFIX, JobNodeContext
 from managers.jobs.outcome_parser import build_complete_command
 from managers.jobs.progress_estimator import ProgressEstimator
 from managers.jobs.progress_summary import ProgressMetrics
-from managers.jobs.selfplay_net_updater import NetSymlink, SelfplayNetUpdater, initial_net_symlink
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.redaction import redact_text
@@ -52,10 +52,10 @@ from managers.state.ports import (
     LaunchMemoryError,
 )
 from managers.state.printable_line import one_line
+from managers.state.proposer import PROPOSE_S, Proposer
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, ReportedCause
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import CanaryTask, TrainingTask, effective_task, is_child_task
-from managers.state.retrying_command_proposer import PROPOSE_S, Proposer
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from managers.machine.resource_monitor import SLURM_CORE_BYTES
 from ringrift_core.config.schema import Settings
-from ringrift_core.system.usable_cpu_memory import usable_cores, usable_memory
+from ringrift_core.system.resources import usable_cores, usable_memory
 
 GIB = 1 << 30
 BYTES_MIN = {"training": 8 * GIB}  # that a job may use on any machine

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from managers.jobs.gauntlet_compatibility import GauntletCompatibility
 from managers.jobs.memory_budget import job_memory_budget
-from managers.jobs.selfplay_net_updater import initial_net_symlink, repoint_symlink
+from managers.jobs.net_updater import initial_net_symlink, repoint_symlink
 from managers.jobs.spec_builder import build_job_spec, ddp_group_options, recorded_bytes_max, shard_writing_options
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings

@@ -10,17 +10,17 @@ from pydantic import BaseModel, ValidationError
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Complete
-from managers.state.field_plausibility_bounds import BOUNDS
+from managers.state.field_bounds import BOUNDS
 from managers.state.records import tasks
 from managers.state.records.jobs import Job
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
-from managers.state.records.training_run_history import LOSSES, RUN_SAMPLES_MAX, LossCurve, LossSample
+from managers.state.records.run_history import LOSSES, RUN_SAMPLES_MAX, LossCurve, LossSample
 from managers.state.schema import SCHEMA_NEWEST
 from ringrift_core.errors import InvariantError, StorageError
-from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS
+from ringrift_core.evaluation.gate.thresholds import ABLATIONS
 from ringrift_core.storage import move_atomic
-from ringrift_core.training.run_files.folder_layout_and_lock import CANDIDATE_FILE
-from ringrift_core.training.run_files.loss_curve_reader import read_loss_curve
+from ringrift_core.training.run_files.loss_curve import read_loss_curve
+from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 RATINGS_MAX = int(BOUNDS["ratings"])  # of the strongest agents
 Report = Mapping[str, object]

@@ -3,7 +3,7 @@
 It stands in for `python -m ringrift_core.jobs SPEC_FILE` on the node's own machine: it submits the job with these
 options of sbatch, passes on its output and its exit code, and cancels it on a stop signal or when the node stops. When
 the node's machine is lost, the job stops on its own. The folder of the spec must be on a filesystem that the machines
-of Slurm share (slurm_shared_file_channel.py). Slurm retries nothing: a job that was preempted, timed out or lost its
+of Slurm share (slurm_channel.py). Slurm retries nothing: a job that was preempted, timed out or lost its
 machine has failed, and the leader assigns it again. Only options that Slurm 20.11 has are used.
 """
 
@@ -18,10 +18,10 @@ from contextlib import suppress
 from pathlib import Path
 from time import monotonic, sleep
 
-from managers.jobs.slurm_shared_file_channel import SlurmSharedFiles
+from managers.jobs.slurm_channel import SlurmSharedFiles
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import RingriftError
-from ringrift_core.jobs.runtime.stop_signals_and_reports import OUT_OF_MEMORY_EVENT, exit_with_parent
+from ringrift_core.jobs.runtime.lifecycle import OUT_OF_MEMORY_EVENT, exit_with_parent
 
 NOT_INSTALLED = "Slurm is not installed here ({program} is not on the PATH); install it, or set execution_backend=local"
 CALL_S = 30.0  # a controller that is down keeps a call waiting for ten seconds

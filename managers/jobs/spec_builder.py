@@ -3,7 +3,7 @@
 from contextlib import suppress
 from typing import Literal
 
-from managers.deciders.choose_sync_strategy import needs_urgent_game_copies
+from managers.deciders.sync_strategy import needs_urgent_game_copies
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.state.ports import LaunchError
@@ -14,9 +14,9 @@ from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs import spec
-from ringrift_core.jobs.ddp.trusted_interface_binding import find_interface
-from ringrift_core.play.recorded_game_file import KINDS
-from ringrift_core.training.run_files.folder_layout_and_lock import CANDIDATE_FILE
+from ringrift_core.jobs.ddp.trusted_interface import find_interface
+from ringrift_core.play.recorded_game import KINDS
+from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 SPOT_SHARD_S = 1.0  # between two shards of a job on an own machine that may be gone at any time
 SPOOL_S = 15.0  # between two writes of a job to its machine's spool

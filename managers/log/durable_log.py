@@ -12,7 +12,7 @@ from functools import partial
 from itertools import pairwise
 
 from managers.log import log_format, log_recovery
-from managers.log.disk_io_layer import LogFileProtocol, LogFolderProtocol
+from managers.log.disk import LogFileProtocol, LogFolderProtocol
 from managers.log.log_recovery import LOG, SNAPSHOT, file_name, parse_file_numbers
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import ADVICE, TEMP_PREFIX

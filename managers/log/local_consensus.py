@@ -15,11 +15,11 @@ from functools import partial
 from types import TracebackType
 from typing import Generic, Self, TypeVar
 
-from managers.log.consensus_base_class import ConsensusBase, Listener, StateMachineProtocol
+from managers.log.base import ConsensusBase, Listener, StateMachineProtocol
 from managers.log.durable_log import DurableLog
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
-from managers.state.peek_schema_version import read_finalize_target
 from managers.state.ports import BusyError, Consensus
+from managers.state.schema_header import read_finalize_target
 from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 
 S = TypeVar("S")

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from hashlib import blake2b
 
-from managers.state.peek_schema_version import SCHEMA_NEWEST
+from managers.state.schema_header import SCHEMA_NEWEST
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 
 VERSION = 1  # of snapshots; that of a log file is the state schema that a reader of the log must support

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from managers.log import log_format
-from managers.log.disk_io_layer import LogFolderProtocol
+from managers.log.disk import LogFolderProtocol
 from managers.log.log_format import REPAIR_HINT
 from ringrift_core.errors import StorageError
 

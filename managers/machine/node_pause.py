@@ -8,10 +8,10 @@ import math
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 
-from managers.machine.local_sqlite_store import Json
+from managers.machine.node_store import Json
 from managers.machine.state_manager import StateManager
 from managers.runtime.condition import Condition
-from managers.runtime.node_unschedulable_reasons import PAUSED, PREEMPTED, unschedulable_condition
+from managers.runtime.unschedulable_reasons import PAUSED, PREEMPTED, unschedulable_condition
 
 FACT = "paused"  # key in the StateManager: when the pause ends in unix seconds, ENDLESS for one without an end
 ENDLESS = -1.0

@@ -6,16 +6,16 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from managers.machine.cpu_and_boot_id import CpuAndBootInfo, read_cpu_and_boot_id
 from managers.machine.gpu_probe import GpuProbe, GpuSnapshot
-from managers.machine.gpu_problem_detector import NO_USE, GpuInventory, GpuJobAllocation, GpuProblemDetector
-from managers.machine.hardware_slowdown_detection import ConditionStartTimes, find_hardware_slowdowns, wall_time
+from managers.machine.gpu_problems import NO_USE, GpuInventory, GpuJobAllocation, GpuProblemDetector
+from managers.machine.hardware import CpuAndBootInfo, read_cpu_and_boot_id
 from managers.machine.node_folder import NodeFolder
+from managers.machine.slowdowns import ConditionStartTimes, find_hardware_slowdowns, wall_time
 from managers.runtime.condition import Condition
-from managers.runtime.node_unschedulable_reasons import DISK_PRESSURE, MEMORY_PRESSURE, unschedulable_condition
+from managers.runtime.unschedulable_reasons import DISK_PRESSURE, MEMORY_PRESSURE, unschedulable_condition
 from ringrift_core.config.schema import Settings
 from ringrift_core.system.cpu_throttling import ThrottlingMeter
-from ringrift_core.system.usable_cpu_memory import CpuUtilizationMeter, usable_memory
+from ringrift_core.system.resources import CpuUtilizationMeter, usable_memory
 
 GB = 1e9
 SLURM_CORE_BYTES = 4 * GB  # of memory for the jobs of a node that runs them elsewhere: Slurm keeps to its own limits

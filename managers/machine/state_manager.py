@@ -22,7 +22,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-from managers.machine import local_sqlite_store
+from managers.machine import node_store
 from managers.runtime.circuit_breaker import StoredCircuit
 from managers.state.ports import BusyError
 from ringrift_core.errors import RingriftError, StorageError
@@ -44,8 +44,8 @@ class _StoreCall:
 
     loop: asyncio.AbstractEventLoop
     future: "asyncio.Future[Any]"
-    action: local_sqlite_store.StoreAction | None = None  # of a write
-    read: Callable[[local_sqlite_store.NodeStore], object] | None = None
+    action: node_store.StoreAction | None = None  # of a write
+    read: Callable[[node_store.NodeStore], object] | None = None
 
     def succeed(self, result: object) -> None:
         self._resolve_future(self.future.set_result, result)
@@ -72,7 +72,7 @@ class StateManager:
         self, path: Path, clock: Callable[[], float], *, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         """`clock` gives unix seconds."""
-        self._store = local_sqlite_store.NodeStore(path)
+        self._store = node_store.NodeStore(path)
         self._clock = clock
         self._monotonic = monotonic
         self._waiting: deque[_StoreCall] = deque()
@@ -82,49 +82,49 @@ class StateManager:
         self._ended = asyncio.Event()
         self.note = ""  # a warning for people from opening the file; "" for none
 
-    async def save_state(self, facts: Mapping[str, local_sqlite_store.Json]) -> None:
+    async def save_state(self, facts: Mapping[str, node_store.Json]) -> None:
         """Store entries; None deletes one. InvalidArgumentError: not JSON or too large; PreconditionError: too many."""
-        await self._write(local_sqlite_store.put_metadata_action(facts))
+        await self._write(node_store.put_metadata_action(facts))
 
-    async def load_state(self) -> dict[str, local_sqlite_store.Json]:
+    async def load_state(self) -> dict[str, node_store.Json]:
         """All stored entries."""
-        return await self._read(local_sqlite_store.NodeStore.read_metadata)
+        return await self._read(node_store.NodeStore.read_metadata)
 
     async def get_cluster_epoch(self) -> int:
         """The highest leadership epoch that this node has ever seen, across restarts; 0 before the first."""
-        return await self._read(local_sqlite_store.NodeStore.read_highest_epoch)
+        return await self._read(node_store.NodeStore.read_highest_epoch)
 
     async def see_epoch(self, epoch: int) -> None:
         """Store an epoch as the highest one seen; a lower one changes nothing."""
-        await self._write(local_sqlite_store.put_metadata_action({local_sqlite_store.EPOCH: epoch}))
+        await self._write(node_store.put_metadata_action({node_store.EPOCH: epoch}))
 
-    async def add_sample(self, sample: local_sqlite_store.ResourceSample) -> None:
+    async def add_sample(self, sample: node_store.ResourceSample) -> None:
         """Store a resource sample for 48 hours; only the last one of each minute is kept."""
-        await self._write(local_sqlite_store.put_sample_action(sample))
+        await self._write(node_store.put_sample_action(sample))
 
-    async def samples(self, since: float = 0.0) -> tuple[local_sqlite_store.ResourceSample, ...]:
+    async def samples(self, since: float = 0.0) -> tuple[node_store.ResourceSample, ...]:
         """Samples since a time (unix seconds), the oldest first."""
         return await self._read(lambda store: store.read_resource_samples(since))
 
     async def count_refusal(self, code: str, count: int = 1) -> None:
         """Count refusals, by code and hour; the counts are kept for 7 days."""
-        await self._write(local_sqlite_store.count_refusals_action(code, count, self._clock()))
+        await self._write(node_store.count_refusals_action(code, count, self._clock()))
 
-    async def refusals(self) -> tuple[local_sqlite_store.RefusedRequestCount, ...]:
+    async def refusals(self) -> tuple[node_store.RefusedRequestCount, ...]:
         """The refusals of the last 7 days, by hour and code."""
-        return await self._read(local_sqlite_store.NodeStore.read_refusals)
+        return await self._read(node_store.NodeStore.read_refusals)
 
     async def save_breakers(self, rows: Iterable[StoredCircuit]) -> None:
         """Store circuits, replacing all stored ones."""
-        await self._write(local_sqlite_store.put_breakers_action(rows))
+        await self._write(node_store.put_breakers_action(rows))
 
     async def breakers(self) -> tuple[StoredCircuit, ...]:
         """The stored circuits."""
-        return await self._read(local_sqlite_store.NodeStore.read_breakers)
+        return await self._read(node_store.NodeStore.read_breakers)
 
     async def save_records(self, kind: str, records: Mapping[str, str | None]) -> None:
         """Store records of one kind by name; None deletes one."""
-        await self._write(local_sqlite_store.put_records_action(kind, records))
+        await self._write(node_store.put_records_action(kind, records))
 
     async def load_records(self, kind: str) -> dict[str, str]:
         """The records of one kind by name, the oldest first."""
@@ -159,17 +159,17 @@ class StateManager:
 
     # ---- on the loop's thread ----
 
-    async def _write(self, action: local_sqlite_store.StoreAction) -> None:
+    async def _write(self, action: node_store.StoreAction) -> None:
         await self._submit_and_wait(action, None)
 
-    async def _read(self, read: Callable[[local_sqlite_store.NodeStore], T]) -> T:
+    async def _read(self, read: Callable[[node_store.NodeStore], T]) -> T:
         result: T = await self._submit_and_wait(None, read)
         return result
 
     async def _submit_and_wait(
         self,
-        action: local_sqlite_store.StoreAction | None,
-        read: Callable[[local_sqlite_store.NodeStore], object] | None,
+        action: node_store.StoreAction | None,
+        read: Callable[[node_store.NodeStore], object] | None,
     ) -> Any:  # noqa: ANN401
         """Queue a call for the file's thread and await the result; after a timeout a write may have happened or not."""
         loop = asyncio.get_running_loop()

@@ -13,8 +13,9 @@ from itertools import islice
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning.promotion_controller import PromotionController, build_promotion_context, passed_nets
 from managers.deciders.learning.rating_scheduler import RatingScheduler
-from managers.promotion.champion_file_installer import ModelInstaller
+from managers.promotion.installer import ModelInstaller
 from managers.promotion.net_importer import NetImporter
+from managers.promotion.request_log import RequestLog
 from managers.promotion.request_tickets import (
     PromotionRequest,
     PromotionTicket,
@@ -23,21 +24,20 @@ from managers.promotion.request_tickets import (
     find_ticket_net,
     ticket_number,
 )
-from managers.promotion.results_and_gauntlet_plans import PromotionResult, last_evaluation, manual_gauntlet_options
-from managers.promotion.stored_request_log import RequestLog
+from managers.promotion.results import PromotionResult, last_evaluation, manual_gauntlet_options
 from managers.runtime.service import Beat
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import AddNet, Promote, QueueGauntlet
 from managers.state.ports import BusyError, Consensus
+from managers.state.proposer import Proposer
 from managers.state.records.base import truncate
 from managers.state.records.learners import Learner, NetStatus, Reign
 from managers.state.records.tasks import GauntletTask, is_dry_run_gauntlet
 from managers.state.reducers.apply_command import derive_seed
-from managers.state.retrying_command_proposer import Proposer
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import PromotionPolicy
-from ringrift_core.registry.import_user_checkpoint import AdmittedNet
+from ringrift_core.registry.checkpoint_import import AdmittedNet
 
 REQUESTS_MAX = 8  # that are not done
 REFUSED_MAX = 100  # that are remembered

@@ -2,7 +2,7 @@
 
     result = await pipeline.rollback.rollback_model("square8_2p", to_version=3, reason="Manual override")
 
-A model id is a config key; net_version_resolver.py decides which net a version means.
+A model id is a config key; net_versions.py decides which net a version means.
 """
 
 import asyncio
@@ -12,17 +12,17 @@ from datetime import UTC, datetime
 from functools import partial
 
 from managers.deciders.learning.rollback_manager import RollbackManager
-from managers.promotion.champion_file_installer import ModelInstaller
-from managers.promotion.net_version_resolver import DIGEST_DIGITS, NetVersionResolver
+from managers.promotion.installer import ModelInstaller
+from managers.promotion.net_versions import DIGEST_DIGITS, NetVersionResolver
 from managers.runtime.cancellation import await_unless_impossible
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import RollBack, SetBaseline
 from managers.state.ports import LeaderAwareConsensus
+from managers.state.proposer import Proposer
 from managers.state.records.base import Count, Digest, Game, StateRecord, Text
 from managers.state.records.ladder_ratings import RatingTask
 from managers.state.records.learners import Learner, UserEloBaseline
-from managers.state.retrying_command_proposer import Proposer
 from managers.state.schema import FINALIZE_COMMAND
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.evaluation.ratings.estimates import ELO_MAX

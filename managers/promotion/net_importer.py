@@ -17,17 +17,17 @@ from pydantic import ValidationError
 
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_resolver import UnknownNetError, bundled_net_name, list_known_nets, resolve_net
-from managers.promotion.net_version_resolver import NetVersionResolver
+from managers.promotion.net_versions import NetVersionResolver
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import NO_INPUTS, JobInputs
 from managers.state.schema import NotFinalizedError
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.architecture_presets import ARCHS
-from ringrift_core.nn.formats.file_type_detection import needs_conversion, read_net_size, read_net_version
+from ringrift_core.nn.formats.file_types import needs_conversion, read_net_size, read_net_version
 from ringrift_core.players.names import EXPERTS, expert_net_path
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.registry.import_user_checkpoint import ADAPT, RECHECK, AdmittedNet, register_verified_net
+from ringrift_core.registry.checkpoint_import import ADAPT, RECHECK, AdmittedNet, register_verified_net
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.registry")

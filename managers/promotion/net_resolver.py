@@ -12,7 +12,7 @@ from itertools import chain, count
 from typing import Protocol, TypeVar
 
 from managers.state.records.learners import Learner
-from managers.state.records.net_names_and_notes import NAME_CHARS_MAX
+from managers.state.records.net_labels import NAME_CHARS_MAX
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERTS, LEVEL_PREFIX, expert_net_path

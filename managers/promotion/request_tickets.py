@@ -11,7 +11,7 @@ from typing import Annotated
 from pydantic import Field
 
 from managers.promotion.net_importer import model_path_for_digest
-from managers.promotion.results_and_gauntlet_plans import PromotionResult, build_result
+from managers.promotion.results import PromotionResult, build_result
 from managers.state.cluster_state import ClusterState
 from managers.state.records.base import Count, StateRecord, Text
 from managers.state.records.learners import Learner, NetRecord, NetStatus

@@ -1,7 +1,7 @@
 """AutoScaler: decides whether to rent more machines, and which. Pure.
 
 Machines that drain for lack of work are resumed first. New ones are rented up to the plan, or to the number that is
-useful (useful_machine_limit.py), while the cluster has work in two checks in a row (the first ones at once) and the
+useful (useful_machines.py), while the cluster has work in two checks in a row (the first ones at once) and the
 providers' lists are fresh. Every machine counts against the plan until lists have proven that it is gone.
 
 Offers are ranked by the games per dollar, traffic included, that their kind has delivered so far. Of a kind that is not
@@ -13,12 +13,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from managers.rental.cluster_view import ClusterView
+from managers.rental.ledger import HOUR_S, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import FORGIVEN_S, host_key, machine_type
-from managers.rental.over_budget_release import MINUTE_S, budget_runway_s, exceeds_limit, shutdown_reserve_s
+from managers.rental.limits import MINUTE_S, budget_runway_s, exceeds_limit, shutdown_reserve_s
 from managers.rental.provider import MachineOffer
-from managers.rental.rented_machine_ledger import HOUR_S, Ledger, Rental, RentalPhase
 from managers.rental.traffic_costs import TrafficCostMeter
-from managers.rental.useful_machine_limit import PROBES
+from managers.rental.useful_machines import PROBES
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 

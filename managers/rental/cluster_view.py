@@ -20,7 +20,7 @@ class RentedNodeActivity:
 
 @dataclass(frozen=True, slots=True)
 class ClusterView:
-    """The cluster at one moment; cluster_view_builder.py builds it."""
+    """The cluster at one moment; view_builder.py builds it."""
 
     nodes: Mapping[str, RentedNodeActivity] = field(default_factory=dict)  # by name
     work: str = ""  # what more machines would do; "": nothing

@@ -6,8 +6,8 @@ from typing import Annotated, Self
 from pydantic import Field, model_validator
 
 from managers.rental.auto_scaling import MatchedOffer
-from managers.rental.over_budget_release import budget_runway_s
-from managers.rental.rented_machine_ledger import HOUR_S, Dollars, Ledger, MachineTypeStats, RentalPhase
+from managers.rental.ledger import HOUR_S, Dollars, Ledger, MachineTypeStats, RentalPhase
+from managers.rental.limits import budget_runway_s
 from managers.state.records.base import Count, Elo, Name, StateRecord, Text
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, check_provider_limits
 

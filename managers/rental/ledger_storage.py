@@ -4,7 +4,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from managers.rental.rented_machine_ledger import Ledger
+from managers.rental.ledger import Ledger
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 

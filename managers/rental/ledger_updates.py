@@ -13,9 +13,9 @@ Machines with other names are not touched.
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
+from managers.rental.ledger import HOUR_S, AccountStatus, BadHost, Ledger, Rental, RentalPhase
 from managers.rental.plan_edits import apply_plan_at_start
 from managers.rental.provider import ListedMachine, MachineOffer
-from managers.rental.rented_machine_ledger import HOUR_S, AccountStatus, BadHost, Ledger, Rental, RentalPhase
 from managers.rental.traffic_costs import FREE, TrafficCostMeter
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 

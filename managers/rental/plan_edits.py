@@ -6,7 +6,7 @@ has been edited; one that differs from it in the plan in force has been set by a
 
 from collections.abc import Iterable
 
-from managers.rental.rented_machine_ledger import Ledger
+from managers.rental.ledger import Ledger
 from ringrift_core.config.rental_section import RentalPlan
 from ringrift_core.config.settings_catalog import format_yaml_value
 

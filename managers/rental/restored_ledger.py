@@ -1,9 +1,9 @@
 """The ledger with which a restored cluster starts (docs/formats/backup.md). Pure."""
 
-from managers.rental.due_machine_actions import EXPIRY_S
+from managers.rental.actions import EXPIRY_S
+from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.ledger_updates import accrue_running_costs, with_phase
-from managers.rental.over_budget_release import ALIVE, budget_runway_s
-from managers.rental.rented_machine_ledger import Ledger, RentalPhase
+from managers.rental.limits import ALIVE, budget_runway_s
 from managers.rental.spending_history import SpendingHistory
 
 NO_RENTER = "(restored)"  # matches no node, so the next renter waits for the providers' lists

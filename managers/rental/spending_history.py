@@ -10,7 +10,7 @@ from typing import Annotated, Literal
 from pydantic import Field, ValidationError
 
 from managers.machine.node_folder import NodeFolder
-from managers.rental.rented_machine_ledger import Dollars
+from managers.rental.ledger import Dollars
 from managers.state.records.base import StateRecord, Time
 from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 

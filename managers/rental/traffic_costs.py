@@ -9,7 +9,7 @@ from typing import Annotated, Self
 
 from pydantic import Field
 
-from managers.deciders.learning.rental_traffic_budgets import HELPER_BYTES_S, PLAYER_BYTES_S, RUN_COPY_BYTES_S
+from managers.deciders.learning.traffic_budgets import HELPER_BYTES_S, PLAYER_BYTES_S, RUN_COPY_BYTES_S
 from managers.state.records.base import Count, StateRecord, Time
 
 GB = 1e9

@@ -4,20 +4,20 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from managers.deciders.decision import describe_retry
-from managers.deciders.scheduling.distributed_training_planner import ENGINE_NAMES, describe_group
-from managers.deciders.scheduling.gauntlet_chunk_queries import count_chunks_by_node
+from managers.deciders.scheduling.free_capacity import ReportedCapacity
+from managers.deciders.scheduling.gauntlet_parts import count_chunks_by_node
 from managers.deciders.scheduling.job_dispatcher import Dispatcher, describe_unschedulable_job
-from managers.deciders.scheduling.node_free_capacity import ReportedCapacity
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_groups import ENGINE_NAMES, describe_group
 from managers.events.event_journal import EventRow, JournalEntry
 from managers.events.transition_text import describe_rating, describe_verdict
-from managers.report import node_status_builder
-from managers.report.learning.next_champion_eta import EtaEstimator
-from managers.report.node_status_builder import JobActivity, build_eta_estimator, build_job_row, job_net_digest
+from managers.report import node_status
+from managers.report.learning.champion_eta import EtaEstimator
+from managers.report.node_status import JobActivity, build_eta_estimator, build_job_row, job_net_digest
 from managers.report.status_records import JobStatusRow
 from managers.state.cluster_state import ClusterState
 from managers.state.printable_line import Line
-from managers.state.reason_code_messages import describe_job_end_reason
+from managers.state.reason_messages import describe_job_end_reason
 from managers.state.records import tasks
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
@@ -72,7 +72,7 @@ def list_job_rows(
 ) -> tuple[tuple[JobStatusRow, ...], int]:
     """The first `limit` jobs that match, and how many match: running ones, then queued ones, then the latest ended."""
     state = outlook.state
-    jobs = (*node_status_builder.sort_active_jobs(state), *reversed(state.jobs.finished.values()))
+    jobs = (*node_status.sort_active_jobs(state), *reversed(state.jobs.finished.values()))
     wanted = [job for job in jobs if _matches_filter(job, job_filter)]
     return tuple(build_job_row(job, work.get(job.id), outlook) for job in wanted[:limit]), len(wanted)
 

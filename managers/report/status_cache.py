@@ -12,18 +12,18 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Protocol
 
-from managers.cluster.games_per_hour import GamesPerHourMeter, NodeThroughputMeter
-from managers.cluster.leader_heartbeat_table import NodesSnapshot
-from managers.cluster.rented_gpu_waste_meter import GpuEfficiency, RentedGpuEfficiencyMeter
-from managers.cluster.warnings_in_heartbeats import LEADER_TYPES
+from managers.cluster.forwarded_conditions import LEADER_TYPES
+from managers.cluster.game_rates import GamesPerHourMeter, NodeThroughputMeter
+from managers.cluster.gpu_efficiency import GpuEfficiency, RentedGpuEfficiencyMeter
+from managers.cluster.heartbeat_table import NodesSnapshot
 from managers.events.transition_text import ActivityLine, describe_transitions
 from managers.pipeline import Pipeline
 from managers.report import status_records
-from managers.report.learning.live_progress_curves import CurveSample, CurveSampler
-from managers.report.node_status_builder import StatusInputs, build_status_and_conditions, collect_job_activity
+from managers.report.learning.live_curves import CurveSample, CurveSampler
+from managers.report.node_status import StatusInputs, build_status_and_conditions, collect_job_activity
+from managers.runtime.clock import SteadyClock
 from managers.runtime.condition import Condition, dedupe_conditions, pick_top_conditions
 from managers.runtime.health import Health, compute_health, degrades_health
-from managers.runtime.monotonic_wall_clock import SteadyClock
 from managers.runtime.service import ServiceStatus
 from managers.state.cluster_state import ClusterState, CommandResult, is_large_cluster
 
@@ -40,7 +40,7 @@ Monotonic = Callable[[], float]
 
 
 class VoterSource(Protocol):
-    """The voters as this node sees them (p2p/membership/voters/voter_status_monitor.py)."""
+    """The voters as this node sees them (p2p/membership/voters/monitor.py)."""
 
     @property
     def current_voters(self) -> tuple[str, ...]:

@@ -7,18 +7,18 @@ from typing import Literal
 
 from pydantic import Field
 
-from managers.cluster.champion_download_reports import NetDownloadReceipt, PendingNetDownload
-from managers.cluster.hardware_report_records import GpuReport, NodeResources, NodeVersions
-from managers.cluster.rented_gpu_waste_meter import GpuEfficiency
+from managers.cluster.download_reports import NetDownloadReceipt, PendingNetDownload
+from managers.cluster.gpu_efficiency import GpuEfficiency
+from managers.cluster.hardware_reports import GpuReport, NodeResources, NodeVersions
 from managers.events.event_journal import EventRow
 from managers.events.transition_text import ActivityLine
-from managers.files.local_shard_inventory import MissingShards
+from managers.files.shard_table import MissingShards
 from managers.promotion.request_tickets import PromotionTicket
-from managers.promotion.results_and_gauntlet_plans import PromotionResult
-from managers.report.conditions_as_status_lists import FindingRow, SlowdownCause, WaitReasonRow
+from managers.promotion.results import PromotionResult
+from managers.report.status_lists import FindingRow, SlowdownCause, WaitReasonRow
 from managers.runtime.condition import Condition
+from managers.runtime.duties import DutyStatus
 from managers.runtime.health import Health
-from managers.runtime.overdue_duty_monitor import DutyStatus
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
 from managers.state.records.members import Halt
@@ -132,9 +132,7 @@ class GameStatus(StateRecord):
     paused: bool = False
     bundled_elo: float | None = None  # of the bundled net; None on the old scale
     resumed_at: float | None = None  # when it was last added or resumed, as far as this node knows
-    tally: dict[
-        str, int
-    ]  # all trainings, verdicts, promotions and rollbacks (state/reducers/lifetime_event_counters.py)
+    tally: dict[str, int]  # all trainings, verdicts, promotions and rollbacks (state/reducers/counters.py)
 
 
 class JobStatusRow(StateRecord):
@@ -265,7 +263,7 @@ class NodeRow(StateRecord):
     games_per_h: float | None = None  # new ones that count; None: not measured yet, as the next
     speed: float | None = None  # at its jobs, relative to the fastest node at each: 1 is as fast
     gpu_devices: tuple[GpuReport, ...] = ()  # of this node and, while it leads, of the others by their heartbeats
-    # The next three only in `/nodes` (node_slowdown_causes.py); those of other nodes as the leader knows them
+    # The next three only in `/nodes` (slowdowns.py); those of other nodes as the leader knows them
     hardware: Line = ""  # processor, cores and GPUs in short; the same for comparable machines
     expected_per_h: float | None = None  # new games that it should make; None: no other machine shows it yet
     causes: tuple[SlowdownCause, ...] = ()  # why it makes fewer

@@ -1,1 +1,1 @@
-"""Runs and calls the child processes that compute moves and play with people. Open first: move_worker_pool.py."""
+"""Runs and calls the child processes that compute moves and play with people. Open first: move_workers.py."""

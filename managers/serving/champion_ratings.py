@@ -5,7 +5,7 @@ from itertools import dropwhile
 
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.records.learners import Learner
-from ringrift_core.play.http_api_models import PlayerRating
+from ringrift_core.play.schemas import PlayerRating
 
 RECENT_REIGNS = 8  # per game: a canonical file holds a former champion until the new net has arrived
 

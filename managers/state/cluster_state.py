@@ -5,15 +5,15 @@ from typing import Literal
 
 from pydantic import Field
 
-from managers.state.command_refusal_codes import CommandRefusal
 from managers.state.records.base import ClusterId, Count, Name, StateRecord, Text, Time
-from managers.state.records.cluster_settings_revisions import ClusterSettings
 from managers.state.records.experiments import Experiment
-from managers.state.records.invitations_and_access_tokens import AdminTokenRecord, GuestInvitation, ViewToken
 from managers.state.records.jobs import JobTable
 from managers.state.records.learners import Learner
 from managers.state.records.members import LEADER, Halt, Member, NodeTrustOrigin, RoleLease
+from managers.state.records.settings import ClusterSettings
+from managers.state.records.tokens import AdminTokenRecord, GuestInvitation, ViewToken
 from managers.state.records.withdrawals import WithdrawalRecord
+from managers.state.refusals import CommandRefusal
 from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
 
 SMALL_CLUSTER_MAX = 12  # nodes that all read each other's lists of files

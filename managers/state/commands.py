@@ -22,15 +22,15 @@ from managers.state.records.base import (
     Text,
     Time,
 )
-from managers.state.records.cluster_settings_revisions import KEYS_MAX, SettingKey, SettingsChangeSource, SettingValues
 from managers.state.records.experiments import ExperimentPlan, ExperimentStatus
-from managers.state.records.invitations_and_access_tokens import Expiry, GuestName, GuestOrigin, TokenDigest
 from managers.state.records.jobs import ReportedCause, SoloTrainingTime
 from managers.state.records.learners import SelfplayCount, UserEloBaseline
 from managers.state.records.members import MEMBERS_MAX, NodeTrustOrigin
-from managers.state.records.net_names_and_notes import NetName, NetNote
+from managers.state.records.net_labels import NetName, NetNote
+from managers.state.records.run_history import LossCurve
+from managers.state.records.settings import KEYS_MAX, SettingKey, SettingsChangeSource, SettingValues
 from managers.state.records.tasks import GauntletOptions, JobOutcome, Task
-from managers.state.records.training_run_history import LossCurve
+from managers.state.records.tokens import Expiry, GuestName, GuestOrigin, TokenDigest
 from managers.state.records.withdrawals import WithdrawalRecord
 from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
 from ringrift_core.config.field_types import NetSize

@@ -13,10 +13,10 @@ from typing import Any
 
 from pydantic import BaseModel, Field
 
-from managers.state import peek_schema_version
+from managers.state import schema_header
 from ringrift_core.errors import RingriftError
 
-SCHEMA_NEWEST = peek_schema_version.SCHEMA_NEWEST
+SCHEMA_NEWEST = schema_header.SCHEMA_NEWEST
 SINCE_KEY = "x-since-schema"
 FINALIZE_COMMAND = "ringrift-p2p upgrade finalize"
 FINALIZE_HINT = (

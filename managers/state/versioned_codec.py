@@ -6,14 +6,13 @@ from pydantic import ValidationError
 
 from managers.state.cluster_state import STATE_FORMATS, ClusterState, CommandResult
 from managers.state.commands import CommandEnvelope, FinalizeUpgrade, decode, encode
-from managers.state.peek_schema_version import SchemaTooNewError, read_snapshot_schema
-from managers.state.reason_code_messages import with_refusal_text
-from managers.state.records.invitations_and_access_tokens import GuestOrigin
+from managers.state.reason_messages import with_refusal_text
+from managers.state.records.tokens import GuestOrigin
 from managers.state.reducers.apply_command import apply
 from managers.state.schema import SCHEMA_NEWEST, require_schema, required_schema
-from managers.state.schema1 import guest_and_token_migration as guests
-from managers.state.schema1 import rival_size_migration
-from managers.state.schema1 import upgrade_and_downgrade as schema1
+from managers.state.schema1 import conversion as schema1
+from managers.state.schema1 import guests, rivals
+from managers.state.schema_header import SchemaTooNewError, read_snapshot_schema
 from ringrift_core.errors import StorageError
 
 
@@ -27,7 +26,7 @@ def encode_command(command: CommandEnvelope, state: ClusterState) -> bytes:
         return encode(command.model_copy(update={"version": command.body.schema_version}))
     version = state.schema_version
     # Programs may pass JobManager.run_training a task of schema 1.
-    payload = rival_size_migration.upgrade_command(command.body)
+    payload = rivals.upgrade_command(command.body)
     payload = schema1.downgrade_command(payload, state) if version == 1 else payload
     content = encode(command.model_copy(update={"version": version, "body": payload}))
     if version < SCHEMA_NEWEST:

@@ -17,19 +17,19 @@ from aiohttp.typedefs import Middleware
 
 from p2p.api.route_spec import Route
 from p2p.api.routes import allowed_methods, find_route, strip_param_names
+from p2p.auth.access_tokens import ClusterTokenVerifier
 from p2p.auth.browser_sessions import BrowserSessions, cookie_name
-from p2p.auth.control_and_file_lanes import classify_request_lane
-from p2p.auth.outdated_node_fence import OutdatedNodeFence, check_schema_support, parse_schema_header
+from p2p.auth.lanes import classify_request_lane
 from p2p.auth.principals import EVERYBODY, OUTSIDERS, Principal, always_valid
 from p2p.auth.refusal import Refusal
 from p2p.auth.request_signatures import ENVELOPE_HEADER, RequestVerifier, SignedRequestParts
+from p2p.auth.schema_fence import OutdatedNodeFence, check_schema_support, parse_schema_header
 from p2p.auth.token_credentials import ADMIN_VARIABLE, AccessGrant, Credentials, parse_bearer_token
-from p2p.auth.view_and_admin_tokens import ClusterTokenVerifier
 from p2p.transport.client.errors import NO_PATH
 from p2p.transport.client.signed_calls import WRONG_NODE_CODES
 from p2p.transport.request_source import ConnectionEndpoints, ConnectionLocality, classify_connection, is_ip_address
 from p2p.transport.server.connection_acceptor import record_connection_auth
-from p2p.transport.server.cross_site_detection import (
+from p2p.transport.server.cross_site import (
     LOOPBACK_NAMES,
     SOCKET_NAMES,
     HostHeader,
@@ -39,7 +39,7 @@ from p2p.transport.server.cross_site_detection import (
 )
 from p2p.transport.server.error_responses import Handler, RequestError
 from p2p.transport.server.json_io import read_body, require_valid_json
-from p2p.transport.server.local_proxy_detector import LocalProxyDetector
+from p2p.transport.server.local_proxy import LocalProxyDetector
 from p2p.transport.server.refusal_log import RefusalLog
 
 PRINCIPAL = web.RequestKey("principal", Principal)  # whose permissions the request has

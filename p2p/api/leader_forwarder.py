@@ -32,9 +32,9 @@ from managers.state.printable_line import one_line
 from managers.state.records.members import Member
 from p2p.api.auth_middleware import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS
 from p2p.api.routes import ROUTES
+from p2p.auth.access_tokens import ClusterTokenVerifier
 from p2p.auth.token_credentials import Credentials, parse_bearer_token
-from p2p.auth.view_and_admin_tokens import ClusterTokenVerifier
-from p2p.membership.voters.voter_status_monitor import VoterMonitor
+from p2p.membership.voters.monitor import VoterMonitor
 from p2p.transport.client.http_client import HttpClient, HttpResponse
 from p2p.transport.request_source import ConnectionLocality
 from p2p.transport.server.error_responses import Handler, RequestError

@@ -6,20 +6,20 @@ A handler that serves a single part, such as gossip or the relay, gets that part
 import asyncio
 from collections.abc import Mapping
 
-from managers.cluster.champion_download_reports import ChampionInstallReports
-from managers.deciders.scheduling.node_free_capacity import usable_gpus
+from managers.cluster.download_reports import ChampionInstallReports
+from managers.deciders.scheduling.free_capacity import usable_gpus
 from managers.pipeline import Pipeline
-from managers.report.node_status_builder import JobActivity, collect_job_activity
+from managers.report.node_status import JobActivity, collect_job_activity
 from managers.report.status_cache import StatusCache
 from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
-from managers.state.records.cluster_settings_revisions import ClusterSettings
-from ringrift_core.config.cluster_settings_patch import cluster_values, explicitly_set_values
+from managers.state.records.settings import ClusterSettings
 from ringrift_core.config.loading import DEFAULT
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.setting_scopes import MACHINE_OVERRIDES
 from ringrift_core.config.settings_catalog import format_yaml_value
+from ringrift_core.config.settings_patch import cluster_values, explicitly_set_values
 
 SETTLE_S = 0.05  # after a service was started, before its state is reported
 SERVICE_S = 30.0  # for a service, and those that need it, to stop

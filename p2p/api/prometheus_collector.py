@@ -12,16 +12,16 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
-from managers.cluster.rented_gpu_waste_meter import WasteCause
-from managers.report.conditions_as_status_lists import CANONICAL
-from managers.report.diagnostics.problems_from_status import has_majority, unschedulable_nodes
-from managers.report.diagnostics.ranked_advice_builder import MEMBER_ROW, build_advice_rows
-from managers.report.learning.model_and_elo_listings import rated_digests
+from managers.cluster.gpu_efficiency import WasteCause
+from managers.report.diagnostics.advice import MEMBER_ROW, build_advice_rows
+from managers.report.diagnostics.problems import has_majority, unschedulable_nodes
+from managers.report.learning.listings import rated_digests
+from managers.report.status_lists import CANONICAL
 from managers.report.status_records import GameStatus, NodeStatus
 from managers.runtime.health import HEALTHY_STATES
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import JobStatus
-from p2p.api.condition_duty_metrics import build_condition_gauge, collect_duty_metrics
+from p2p.api.health_metrics import build_condition_gauge, collect_duty_metrics
 from p2p.api.request_metrics import NO_REQUESTS, RequestCounts
 from ringrift_core.config.schema import BOARD_TYPES
 
@@ -31,7 +31,7 @@ ROLLBACK_TRIGGERS = ("manual", "auto_elo", "auto_error")
 DIGEST_CHARS = 16  # of a net, in labels
 JOB_KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial", "rating")
 JOB_STAGES = {JobStatus.QUEUED: "waiting", JobStatus.LEASED: "assigned", JobStatus.RUNNING: "running"}
-PROBLEM_KINDS = (  # how the ids of managers/report/diagnostics/ranked_advice_builder.py begin
+PROBLEM_KINDS = (  # how the ids of managers/report/diagnostics/advice.py begin
     *("halted", "majority", "failing", "machines", "services", "danger", "gpus"),
     *("stuck", "regression", "no games", "waits", "missing", "canonical", "held", "doubted", "lost", "waste"),
     MEMBER_ROW,

@@ -18,13 +18,13 @@ from aiohttp import web
 
 from managers.runtime.condition import Condition, ConditionType, Severity
 from p2p.api.auth_middleware import AuthDependencies, auth_middleware
-from p2p.api.old_client_field_filter import strip_new_fields_middleware
+from p2p.api.old_clients import strip_new_fields_middleware
 from p2p.api.openapi import openapi_json
+from p2p.api.port_security import ListenerSecurity
 from p2p.api.request_metrics import RequestMetrics, request_count_middleware
 from p2p.api.route_spec import Route
 from p2p.api.routes import ROUTES
 from p2p.api.sse_streams import EventStreams
-from p2p.api.tls_and_token_setup import ListenerSecurity
 from p2p.transport.relay_client import RelayClient
 from p2p.transport.server.connection_acceptor import (
     ConnectionAcceptor,
@@ -35,7 +35,7 @@ from p2p.transport.server.connection_acceptor import (
 from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.error_responses import error_middleware
 from p2p.transport.server.json_io import Handlers, raw_json_response
-from p2p.transport.unix_socket_location import make_socket_path, remove_socket_record, write_socket_record
+from p2p.transport.socket_path import make_socket_path, remove_socket_record, write_socket_record
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import InvariantError, StorageError
 

@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
-from managers.state.records.invitations_and_access_tokens import GuestInvitation, ViewToken
 from managers.state.records.members import NodeTrustOrigin
+from managers.state.records.tokens import GuestInvitation, ViewToken
 
 DAY_S = 86_400
 NOTICE_S = 14 * DAY_S

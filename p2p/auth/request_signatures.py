@@ -16,7 +16,7 @@ from typing import NamedTuple, Protocol
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from p2p.auth.control_and_file_lanes import Lane, classify_request_lane
+from p2p.auth.lanes import Lane, classify_request_lane
 from p2p.auth.node_key import SIGNATURE_BYTES, NodeKey, decode_base64url, encode_base64url, verify_signature
 from p2p.auth.principals import Principal
 from p2p.auth.refusal import Refusal

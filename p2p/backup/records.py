@@ -11,22 +11,22 @@ from typing import Literal
 
 from pydantic import BaseModel, Field, JsonValue, ValidationError
 
-from managers.files.guest_shard_accounting import GuestShardLog
+from managers.files.guest_shards import GuestShardLog
 from managers.machine.node_folder import NodeFolder
+from managers.rental.ledger import Ledger
 from managers.rental.ledger_storage import read_ledger
-from managers.rental.rented_machine_ledger import Ledger
 from managers.state.cluster_state import ClusterState
 from managers.state.records.base import Game
-from p2p.backup.backed_up_files import DataFile
+from p2p.backup.contents import DataFile
 from p2p.exchange.audits.withdrawal_file import (
     merge_withdrawals,
     read_withdrawals,
     replicated_withdrawals,
     write_withdrawals,
 )
-from p2p.exchange.file_manifest_messages import Withdrawals
+from p2p.exchange.manifests import Withdrawals
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.matches.match_file_format import read_rating_exclusions, write_rating_exclusions
+from ringrift_core.evaluation.matches.match_file import read_rating_exclusions, write_rating_exclusions
 from ringrift_core.storage import UnreadableError, exists, fsync_folder, read_bounded, write_atomic
 
 RECORDS = "records.json"

@@ -11,20 +11,20 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from managers.essentials import is_ledger_complete
-from managers.log.disk_io_layer import DiskFolder
+from managers.log.disk import DiskFolder
 from managers.log.durable_log import DurableLog
 from managers.machine.node_folder import NodeFolder
+from managers.rental.ledger import Ledger
 from managers.rental.ledger_storage import write_ledger
-from managers.rental.rented_machine_ledger import Ledger
 from managers.rental.restored_ledger import build_restored_ledger
 from managers.rental.spending_history import copy_spending_if_newer, read_spending
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandEnvelope, RemoveMember
-from managers.state.peek_schema_version import read_snapshot_schema
 from managers.state.records.learners import Learner
 from managers.state.reducers.apply_command import apply
-from managers.state.replicated_state_machine import StateMachine
-from p2p.backup.backed_up_files import DataFile, list_backup_subfolders
+from managers.state.schema_header import read_snapshot_schema
+from managers.state.state_machine import StateMachine
+from p2p.backup.contents import DataFile, list_backup_subfolders
 from p2p.backup.header import read_backup_header
 from p2p.backup.records import restore_guest_records
 from p2p.backup.verify import PREVIOUS, BackupContents, read_verified_contents

@@ -10,8 +10,8 @@ from pydantic import BaseModel, ValidationError
 from managers.essentials import describe_missing
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from managers.state.replicated_state_machine import StateMachine
-from p2p.backup.backed_up_files import DataFile, list_files
+from managers.state.state_machine import StateMachine
+from p2p.backup.contents import DataFile, list_files
 from p2p.backup.header import HEADER, STATE, BackupHeader, read_backup_header
 from p2p.backup.records import RECORDS, BackupRecords, read_records
 from p2p.exchange.audits.withdrawal_file import (

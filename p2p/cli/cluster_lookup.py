@@ -10,16 +10,16 @@ import typer
 
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_resolver import UnknownNetError, bundled_net_name, resolve_net, split_player
-from managers.report.learning.model_and_elo_listings import ModelRow, list_model_rows
+from managers.report.learning.listings import ModelRow, list_model_rows
 from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.api.schemas.responses import ModelsResponse
-from p2p.cli.choose_and_call_node import NodeTarget, call_node, parse_response
 from p2p.cli.shared_options import resolve_game
+from p2p.cli.target_node import NodeTarget, call_node, parse_response
 from p2p.client.nets import NetClient
 from p2p.membership.repair.stored_state import read_stopped_node_state
-from p2p.transport.client.unix_socket_client import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageError
 from ringrift_core.game.config_key import ConfigKey

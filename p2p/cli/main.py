@@ -6,20 +6,20 @@ from typing import Annotated, NoReturn
 
 import typer
 
-from p2p.cli.commands.backup_and_restore import backup, restore
+from p2p.cli.command_groups import SectionedHelpGroup
+from p2p.cli.commands.backup import backup, restore
 from p2p.cli.commands.bench import bench
 from p2p.cli.commands.daemons import daemons
-from p2p.cli.commands.local_training_loop import loop
-from p2p.cli.commands.old_name_lookup import old_names
-from p2p.cli.commands.promote_or_rollback import promote
+from p2p.cli.commands.loop import loop
+from p2p.cli.commands.old_names import old_names
+from p2p.cli.commands.promote import promote
 from p2p.cli.commands.serve_moves import serve
-from p2p.cli.commands.sync_from_peers import sync
+from p2p.cli.commands.sync import sync
 from p2p.cli.commands.tournament import tournament
-from p2p.cli.commands.train_curve_shards import curve, shards, train
-from p2p.cli.custom_typer_groups import SectionedHelpGroup
-from p2p.cli.errors_to_exit_codes import run_and_exit
+from p2p.cli.commands.training import curve, shards, train
+from p2p.cli.exit_codes import run_and_exit
 from p2p.cli.experiment.commands import experiment
-from p2p.cli.report.html_report_command import report
+from p2p.cli.report.command import report
 from p2p.cli.shared_options import (
     SEED_MAX,
     BoardOption,
@@ -132,7 +132,7 @@ def show(
 @app.command("verify-traces")
 def verify_traces(paths: PathsArgument) -> None:
     """Check the rules against recorded games of the reference engine, move by move."""
-    from ringrift_core.commands.verify.replay_game_traces import verify_traces as verify
+    from ringrift_core.commands.verify.traces import verify_traces as verify
 
     compile_kernels()
     raise typer.Exit(verify(paths, typer.echo))
@@ -141,7 +141,7 @@ def verify_traces(paths: PathsArgument) -> None:
 @app.command("verify-vectors")
 def verify_vectors(paths: PathsArgument) -> None:
     """Check the rules against the reference engine's test cases: a position, a move and its expected result."""
-    from ringrift_core.commands.verify.rules_test_vectors import verify_vectors as verify
+    from ringrift_core.commands.verify.vectors import verify_vectors as verify
 
     compile_kernels()
     raise typer.Exit(verify(paths, typer.echo))
@@ -340,7 +340,7 @@ def gate(
     output_json: Annotated[Path | None, typer.Option(help="Write the report to this file.")] = None,
 ) -> None:
     """Strength regression gate: matches of fixed length, the same for the same seed."""
-    from ringrift_core.commands.ci_strength_gate import run_gate_command as run
+    from ringrift_core.commands.gate import run_gate_command as run
 
     has_game = any(value is not None for value in (game, board_type, num_players))
     key = resolve_game(game, board_type, num_players) if has_game or model else None
@@ -351,7 +351,7 @@ def gate(
 @results.command("check")
 def results_check(paths: PathsArgument, as_json: JsonOption = False) -> None:
     """Check stored matches and gauntlets: names, openings, every game replayed, every count and verdict."""
-    from ringrift_core.commands.verify.replay_match_results import check_results
+    from ringrift_core.commands.verify.results import check_results
 
     compile_kernels()
     raise typer.Exit(check_results(paths, typer.echo, as_json=as_json))
@@ -382,7 +382,7 @@ def net_new(
     ] = None,
 ) -> None:
     """Create a net with random weights, or one that starts from the weights of another net."""
-    from ringrift_core.commands.create_show_export_net import create_net_file
+    from ringrift_core.commands.net import create_net_file
 
     key = resolve_game(game, board_type, num_players)
     typer.echo(create_net_file(path, key, size, seed, start, version=net_version))
@@ -393,7 +393,7 @@ def net_show(
     path: Annotated[Path, typer.Argument(metavar="FILE", help="A checkpoint.")], as_json: JsonOption = False
 ) -> None:
     """Show what a checkpoint contains, or why it is refused."""
-    from ringrift_core.commands.create_show_export_net import describe_checkpoint
+    from ringrift_core.commands.net import describe_checkpoint
 
     typer.echo(describe_checkpoint(path, as_json=as_json))
 
@@ -410,7 +410,7 @@ def net_export(
     game: GameOption = None,
 ) -> None:
     """Write a net for programs that run it without RingRift."""
-    from ringrift_core.commands.create_show_export_net import export_net_file
+    from ringrift_core.commands.net import export_net_file
 
     typer.echo(export_net_file(path, source, game))
 

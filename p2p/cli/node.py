@@ -8,23 +8,23 @@ from typing import TYPE_CHECKING, Annotated, NoReturn
 
 import typer
 
-from p2p.cli.custom_typer_groups import SectionedHelpGroup
-from p2p.cli.errors_to_exit_codes import run_and_exit
+from p2p.cli.command_groups import SectionedHelpGroup
+from p2p.cli.exit_codes import run_and_exit
 from p2p.cli.node_commands.config import config as config_commands
 from p2p.cli.node_commands.doctor import doctor
 from p2p.cli.node_commands.events import events, incidents
+from p2p.cli.node_commands.guard import PASS_THROUGH_ARGS, guard
 from p2p.cli.node_commands.jobs import jobs
-from p2p.cli.node_commands.join_and_view_tokens import tokens
-from p2p.cli.node_commands.keep_node_running import PASS_THROUGH_ARGS, guard
 from p2p.cli.node_commands.learning_curves import curves
-from p2p.cli.node_commands.list_and_manage_nodes import nodes
 from p2p.cli.node_commands.models import models
+from p2p.cli.node_commands.nodes import nodes
+from p2p.cli.node_commands.notify import notify
 from p2p.cli.node_commands.rent import rent
-from p2p.cli.node_commands.run_local_cluster import up
 from p2p.cli.node_commands.schema_upgrade import upgrade
-from p2p.cli.node_commands.send_test_notification import notify
-from p2p.cli.node_commands.status_and_probe import probe, status
-from p2p.cli.node_commands.voters_and_recovery import voters
+from p2p.cli.node_commands.status import probe, status
+from p2p.cli.node_commands.tokens import tokens
+from p2p.cli.node_commands.up import up
+from p2p.cli.node_commands.voters import voters
 from p2p.cli.shared_options import GameListOption, NodeConfOption, ProfileOption, SetOption, VersionOption
 
 if TYPE_CHECKING:
@@ -94,7 +94,7 @@ def ringrift_p2p(
         _reject_options_before_command(context)
         return
     with pause_gc_for_imports():
-        from p2p.cli.commands.local_training_loop import load_cli_settings, parse_game_options, run_foreground_node
+        from p2p.cli.commands.loop import load_cli_settings, parse_game_options, run_foreground_node
         from p2p.node.running import NodeRunOptions
 
     flags = {

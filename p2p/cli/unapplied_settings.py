@@ -8,7 +8,7 @@ import typer
 from pydantic import SecretStr
 
 from p2p.api.schemas.responses import ConfigResponse
-from p2p.cli.choose_and_call_node import NodeTarget, call_node, parse_response
+from p2p.cli.target_node import NodeTarget, call_node, parse_response
 from ringrift_core.config.loading import LoadedSettings, load_settings
 from ringrift_core.config.setting_scopes import cluster_keys, flatten_sections
 from ringrift_core.errors import RingriftError

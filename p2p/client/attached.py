@@ -1,6 +1,6 @@
 """Keeps track of the node that runs in this process, so that the accessors of `p2p.client` can find it.
 
-It is global, as the documented accessors take no arguments. p2p/node/node_http_server.py calls `attach` and `detach`.
+It is global, as the documented accessors take no arguments. p2p/node/http_server.py calls `attach` and `detach`.
 """
 
 import threading
@@ -38,7 +38,7 @@ class InProcessNode:
                 "this call blocks, and would stall the node that runs on this thread; call it with asyncio.to_thread"
             )
         # Only a process with a node needs these
-        from p2p.transport.client.unix_socket_client import NodeNotRunningError, fetch_blocking  # noqa: PLC0415
+        from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking  # noqa: PLC0415
         from p2p.transport.server.error_responses import RequestError  # noqa: PLC0415
 
         try:

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
-from managers.cluster.champion_download_reports import PendingNetDownload
+from managers.cluster.download_reports import PendingNetDownload
 from managers.report.status_records import NodeStatus
 from p2p.client.node_http import node_http
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError

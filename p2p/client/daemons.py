@@ -84,7 +84,7 @@ class DaemonManager:
     def get_all_daemon_status(self) -> Mapping[str, DaemonRow]:
         """The status of every daemon, by name."""
         if (pipeline := node_on_this_thread()) is not None:
-            from managers.report.node_status_builder import build_daemon_row  # noqa: PLC0415 - only a process with a node needs it
+            from managers.report.node_status import build_daemon_row  # noqa: PLC0415 - only a process with a node needs it
 
             return {name: build_daemon_row(service) for name, service in pipeline.node.service_statuses.items()}
         return node_http().get(STATUS, NodeStatus).daemons

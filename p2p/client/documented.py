@@ -80,7 +80,7 @@ IMPORTS = (
     _exported_row(
         "app.distributed.data_events.DataEventType",
         "any new name is an event type of your own; names of [events](../reference/events.md)",
-        "managers.events.event_base_classes",
+        "managers.events.base",
     ),
     _exported_row(
         "app.training.promotion_controller.PromotionController",

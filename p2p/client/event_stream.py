@@ -16,8 +16,8 @@ from typing import TypeVar
 
 from pydantic import Field, ValidationError
 
-from managers.events.builtin_event_classes import make_event_by_name
-from managers.events.event_base_classes import Event
+from managers.events.base import Event
+from managers.events.catalog import make_event_by_name
 from managers.events.event_router import EventRouter
 from p2p.client.node_http import LenientResponseBase, NodeHttp
 from ringrift_core.backoff import backoff_s

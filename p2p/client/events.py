@@ -18,7 +18,8 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any
 
-from managers.events.event_base_classes import DataEventType, Event
+from managers.events.base import DataEventType, Event
+from managers.events.delivery import DeadLetter, Handler, SubscriberStatus
 from managers.events.event_router import (
     AwaitablePublish,
     BaseRouter,
@@ -27,7 +28,6 @@ from managers.events.event_router import (
     EventRouter,
     Subscription,
 )
-from managers.events.isolated_handler_delivery import DeadLetter, Handler, SubscriberStatus
 from managers.state.ports import BusyError
 from p2p.client.attached import get_in_process_node
 from p2p.client.event_stream import NAME, STREAM, EventFollower, EventPage, fetch_event_pages, parse_known_events

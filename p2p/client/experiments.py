@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from managers.experiments.request_and_report_models import ExperimentList, ExperimentReport, ExperimentRequest
+from managers.experiments.schemas import ExperimentList, ExperimentReport, ExperimentRequest
 from managers.state.records.experiments import ExperimentStatus
 from p2p.api.schemas.cluster_settings import ConfigChangeResult
 from p2p.transport.client.errors import NodeUnreachable

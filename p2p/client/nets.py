@@ -11,16 +11,16 @@ from pydantic import BaseModel, ValidationError
 
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_resolver import DIGEST_PREFIX, normalize_name, resolve_net
-from managers.promotion.results_and_gauntlet_plans import PromotionResult, dry_run_result
-from managers.report.learning.model_and_elo_listings import ModelRow
-from managers.state.records.net_names_and_notes import NOTE_CHARS_MAX
+from managers.promotion.results import PromotionResult, dry_run_result
+from managers.report.learning.listings import ModelRow
+from managers.state.records.net_labels import NOTE_CHARS_MAX
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
-from p2p.api.schemas.net_upload_and_label import CHUNK_BYTES_MAX, NetTransferStatus, UploadStatus
+from p2p.api.schemas.nets import CHUNK_BYTES_MAX, NetTransferStatus, UploadStatus
 from p2p.api.schemas.responses import GauntletPlanResponse, JobResponse, ModelsResponse, QueuedJobResponse
 from p2p.client.node_http import NodeHttp
 from p2p.transport.client.blocking_http import RequestBody
 from p2p.transport.client.errors import NO_PATH, NodeRefusal, NodeUnreachable
-from p2p.transport.client.unix_socket_client import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import InvalidArgumentError, RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey

@@ -16,10 +16,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayJobTargets
-from managers.events.builtin_event_classes import TrainingCompleted
+from managers.events.catalog import TrainingCompleted
 from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.request_tickets import PromotionTicket, ticket_number
-from managers.promotion.results_and_gauntlet_plans import PromotionResult
+from managers.promotion.results import PromotionResult
 from managers.report.status_records import NodeStatus
 from p2p.api.schemas.pipeline_triggers import CleanupResponse, NodeRankingResponse, NodeScoreAndPlan
 from p2p.api.schemas.responses import JobResponse, QueuedJobResponse
@@ -27,7 +27,7 @@ from p2p.client.node_http import node_http, quote_path_segment
 from p2p.client.promotion import PromotionController
 from p2p.client.promotion_client import PROMOTE_PATH
 from p2p.client.sync_facade import SyncPlanner
-from p2p.membership.drain_pause_remove import MemberActionProgress
+from p2p.membership.member_admin import MemberActionProgress
 from p2p.transport.client.errors import NodeRefusal
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 from ringrift_core.game.config_key import ConfigKey

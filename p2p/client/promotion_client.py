@@ -19,13 +19,13 @@ from pydantic import BaseModel, ValidationError
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.request_tickets import NUMBER_MIN, PromotionRequest, PromotionTicket, TicketStatus
-from managers.promotion.results_and_gauntlet_plans import DryRunGauntletPlan, PromotionResult
+from managers.promotion.results import DryRunGauntletPlan, PromotionResult
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.api.schemas.responses import ChampionInstallsResponse
 from p2p.client.cluster_status import describe_nodes_missing_net
 from p2p.client.node_http import NodeHttp
 from p2p.transport.client.errors import NodeRefusal, NodeUnreachable
-from p2p.transport.client.unix_socket_client import NodeNotRunningError, request_json
+from p2p.transport.client.unix_socket import NodeNotRunningError, request_json
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey

@@ -12,7 +12,7 @@ import signal
 import socket
 import sys
 
-from p2p.consensus.process.raft_process_loop import run_raft_process
+from p2p.consensus.process.main_loop import run_raft_process
 
 
 def main() -> int:

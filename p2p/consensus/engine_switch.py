@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Generic, Protocol, Self, TypeVar
 
-from managers.log.consensus_base_class import LISTENERS_MAX, Listener, RecordListener, SnapshotListener
+from managers.log.base import LISTENERS_MAX, Listener, RecordListener, SnapshotListener
 from managers.runtime.cancellation import exit_task_group
 from managers.state.ports import LeaderAwareConsensus
 from ringrift_core.errors import PreconditionError, StorageError

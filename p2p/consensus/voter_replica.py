@@ -15,12 +15,12 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar, assert_never
 
-from managers.log.consensus_base_class import ConsensusBase, Listener, StateMachineProtocol
+from managers.log.base import ConsensusBase, Listener, StateMachineProtocol
 from managers.runtime.cancellation import exit_task_group
 from managers.state.ports import Consensus
 from p2p.consensus.process import pipe_messages
+from p2p.consensus.process.handle import RaftChildProcess
 from p2p.consensus.process.pending_requests import TAG_PREFIX_BYTES, PendingRequests
-from p2p.consensus.process.raft_child_handle import RaftChildProcess
 from p2p.consensus.raft import effects
 from p2p.consensus.raft.log_codec import TAG_BYTES
 from p2p.consensus.raft.snapshot import STATE_BYTES_MAX
@@ -40,7 +40,7 @@ STARTUP_S = 15.0
 STATUS_LISTENERS_MAX = 16
 
 logger = logging.getLogger(__name__)
-raft_log = logging.getLogger("p2p.consensus.process.raft_process_loop")  # log lines of the raft process
+raft_log = logging.getLogger("p2p.consensus.process.main_loop")  # log lines of the raft process
 
 StatusListener = Callable[[effects.VoterStatus | None], None]
 

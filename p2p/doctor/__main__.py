@@ -35,7 +35,7 @@ def probe_torch() -> dict[str, object]:
     try:
         import torch  # noqa: PLC0415 - what is tried here
 
-        from p2p.doctor.torch_gpu_support_probe import probe_torch_gpu_support  # noqa: PLC0415
+        from p2p.doctor.torch_probe import probe_torch_gpu_support  # noqa: PLC0415
 
         return {"torch": str(torch.__version__), **probe_torch_gpu_support()}
     except TORCH_FAILURES as error:
@@ -48,7 +48,7 @@ def probe_numba_kernels() -> dict[str, object]:
         import numba  # noqa: PLC0415 - what is tried here
 
         from ringrift_core import kernel_cache  # noqa: PLC0415
-        from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST  # noqa: PLC0415
+        from ringrift_core.game.rules_digest import RULES_DIGEST  # noqa: PLC0415
     except TORCH_FAILURES as error:
         return {"numba_trouble": f"{type(error).__name__}: {error}"}
     return {

@@ -12,15 +12,15 @@ from managers.machine.node_folder import NodeFolder
 from managers.machine.resource_monitor import explain_low_memory
 from managers.runtime.condition import Condition
 from p2p.auth.token_credentials import load_cluster_tokens
-from p2p.doctor import local_node_probes, machine_checks, machine_probe, node_checks
+from p2p.doctor import machine_checks, machine_probe, node_checks, node_probes
 from p2p.doctor.facts import ClockFacts, CpuCoreFacts, DoctorFacts, ListenHostAndTlsFacts, SettingsFacts
 from p2p.doctor.peer_probe import probe_peers
 from p2p.transport.tls.contexts import create_client_context
-from ringrift_core.config.cluster_settings_patch import explicitly_set_values
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_patch import explicitly_set_values
 from ringrift_core.errors import RingriftError
-from ringrift_core.system.usable_cpu_memory import usable_cores
+from ringrift_core.system.resources import usable_cores
 
 
 def collect_facts(
@@ -38,16 +38,16 @@ def collect_facts(
     folder = settings.node.data_dir.absolute()
     paths = NodeFolder(folder)
     locks = paths.lock_folder, paths.log  # only a single node locks the log
-    held = any(map(local_node_probes.is_folder_locked, locks))
-    running, apart_s = local_node_probes.probe_running_node(folder) if held else (None, None)
+    held = any(map(node_probes.is_folder_locked, locks))
+    running, apart_s = node_probes.probe_running_node(folder) if held else (None, None)
     works = running is not None and running.pid is not None and not running.trouble
     if running is not None and running.pid is not None and works:
         try:
-            settings = local_node_probes.adopt_running_node_settings(settings, folder, running.pid)
+            settings = node_probes.adopt_running_node_settings(settings, folder, running.pid)
         except RingriftError as error:
             if not running.waits:  # a node that is still joining does not serve its settings
                 sources = sources.model_copy(update={"running_error": str(error)})
-    listening = local_node_probes.probe_host_and_tls(settings).model_copy(update={"now": works})
+    listening = node_probes.probe_host_and_tls(settings).model_copy(update={"now": works})
     folder_facts = machine_probe.probe_folder(folder, held=held)
     return DoctorFacts(
         settings=sources,
@@ -60,8 +60,8 @@ def collect_facts(
         gpus=machine_probe.probe_gpus(folder),
         slurm=slurm_unavailable_reason() if settings.uses_slurm else None,
         listening=listening,
-        ports=local_node_probes.probe_ports(settings, None if running is None else running.pid),
-        tokens=local_node_probes.probe_tokens(settings, environment),
+        ports=node_probes.probe_ports(settings, None if running is None else running.pid),
+        tokens=node_probes.probe_tokens(settings, environment),
         running=running,
         folder=folder_facts,
         peers=probe_peers(

@@ -5,7 +5,7 @@ from typing import Literal
 from pydantic import BaseModel, ConfigDict
 
 from managers.runtime.condition import Condition
-from p2p.transport.mtu_black_holes import MtuBlackHole
+from p2p.transport.path_mtu import MtuBlackHole
 
 PortState = Literal["free", "ours", "taken", "forbidden", "elsewhere"]
 

@@ -16,7 +16,7 @@ from typing import TypeVar
 from pydantic import ValidationError
 
 from managers.machine.gpu_probe import GpuProbe, create_gpu_probe
-from managers.machine.gpu_problem_detector import describe_missing_gpus, read_gpu_inventory, update_known_gpus
+from managers.machine.gpu_problems import describe_missing_gpus, read_gpu_inventory, update_known_gpus
 from managers.machine.node_folder import NodeFolder
 from p2p.auth.private_files import explain_no_private_files
 from p2p.doctor.facts import (
@@ -30,7 +30,7 @@ from p2p.doctor.facts import (
 )
 from ringrift_core.storage import ADVICE, TEMP_PREFIX, fsync_file
 from ringrift_core.system.cgroups import FS_ROOT
-from ringrift_core.system.usable_cpu_memory import usable_memory
+from ringrift_core.system.resources import usable_memory
 
 GB = 1e9
 CHILD_S = 120.0  # to load libraries and to read every net

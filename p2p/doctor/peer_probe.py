@@ -11,12 +11,12 @@ from pydantic import ValidationError
 
 from managers.state.printable_line import one_line
 from p2p.doctor.facts import PeerFacts
-from p2p.membership.join.found_or_join_decision import NodeInfo
+from p2p.membership.join.bootstrap import NodeInfo
 from p2p.node.settings_conflicts import parse_config_response
 from p2p.transport.client.errors import describe_connect_error, parse_error_body
 from p2p.transport.client.http_client import HttpClient
-from p2p.transport.mtu_black_holes import PathMtuProbe
-from ringrift_core.config.cluster_settings_patch import Values, describe_differences, find_overridden_values
+from p2p.transport.path_mtu import PathMtuProbe
+from ringrift_core.config.settings_patch import Values, describe_differences, find_overridden_values
 
 CONCURRENT_MAX = 16  # peers that are probed at once
 PEERS_MAX = 256

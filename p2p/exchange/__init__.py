@@ -5,5 +5,5 @@ serves files, `replication/` chooses which to fetch, `retention/` merges and del
 shards of guests. The replicated state decides about nets, jobs and champions, not this package. `p2p/file_services`
 puts the parts together; docs/design/exchange.md gives the reasons.
 
-Open first: `file_exchange_context.py`, which has what all parts share.
+Open first: `context.py`, which has what all parts share.
 """

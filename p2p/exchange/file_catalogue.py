@@ -16,11 +16,11 @@ from pathlib import Path
 
 from managers.files.corrupt_shards import verify_or_set_aside
 from managers.files.file_ref import SIZE_MAX, FileKind, FileRef
-from managers.files.incremental_folder_scanner import SCAN_S, FileStamp, ScannedFolder, file_stamp
-from managers.files.local_shard_inventory import ShardTable
+from managers.files.scanned_folder import SCAN_S, FileStamp, ScannedFolder, file_stamp
+from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import Condition, ConditionType, Severity
-from p2p.exchange.file_manifest_messages import NET_CHUNK_BYTES, ChunkDigestList, ManifestChangeLog, compute_root_digest
+from p2p.exchange.manifests import NET_CHUNK_BYTES, ChunkDigestList, ManifestChangeLog, compute_root_digest
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS

@@ -18,9 +18,9 @@ from dataclasses import dataclass, field, replace
 
 from pydantic import ValidationError
 
-from managers.cluster.champion_download_reports import PendingNetDownload, Receipts
+from managers.cluster.download_reports import PendingNetDownload, Receipts
 from managers.files.file_ref import FileKind, FileRef
-from p2p.exchange.file_manifest_messages import PAGE_MAX, GuestWithdrawal, ManifestPage, compute_root_digest
+from p2p.exchange.manifests import PAGE_MAX, GuestWithdrawal, ManifestPage, compute_root_digest
 from p2p.transport.client.signed_calls import CallError, SignedClient
 
 REQUEST_S = 10.0  # for a page

@@ -3,36 +3,36 @@
 import time
 from collections.abc import Callable, Iterator, Mapping, Set
 
-from managers.cluster.champion_download_reports import PendingNetDownload, Receipts
-from managers.deciders.learning.rental_traffic_budgets import should_install_champions
-from managers.jobs.game_count_reporter import GameCountReporter
+from managers.cluster.download_reports import PendingNetDownload, Receipts
+from managers.deciders.learning.traffic_budgets import should_install_champions
+from managers.jobs.game_counts import GameCountReporter
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition
 from p2p.exchange.audits.audit_dispatcher import AuditDispatcher
 from p2p.exchange.audits.auditor import Auditor
 from p2p.exchange.audits.guest_replicator import GuestReplicator
-from p2p.exchange.audits.guest_result_handover import GuestResultHandover
-from p2p.exchange.audits.guest_shard_fetching import GuestShardSource
+from p2p.exchange.audits.result_handover import GuestResultHandover
+from p2p.exchange.audits.shard_source import GuestShardSource
 from p2p.exchange.audits.verifying_fetcher import VerifyingShardFetcher
-from p2p.exchange.file_exchange_context import FileExchangeContext, champion_digests
-from p2p.exchange.replication.champion_and_result_fetcher import ChampionInstallMonitor, ModelReplicator
+from p2p.exchange.context import FileExchangeContext, champion_digests
 from p2p.exchange.replication.drain_handover import DrainHandover
-from p2p.exchange.replication.gauntlet_part_fetcher import GauntletPartFetcher
+from p2p.exchange.replication.model_sync import ChampionInstallMonitor, ModelReplicator
+from p2p.exchange.replication.part_sync import GauntletPartFetcher
+from p2p.exchange.replication.shard_pusher import SpotNodeShardPusher
 from p2p.exchange.replication.shard_replicator import ShardReplicator
-from p2p.exchange.replication.spot_node_shard_pusher import SpotNodeShardPusher
 from p2p.exchange.retention.net_retention import NetRetention
 from p2p.exchange.retention.shard_merger import ShardMerger
 from p2p.exchange.retention.shard_retention import ShardRetention
-from p2p.exchange.shard_reader_process import ShardReaderProcess
+from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.exchange.transfer.blob_server import blob_handlers
 from p2p.exchange.transfer.download_installer import AdmitNet
+from p2p.file_services.game_handover import UnfinishedGameTransfer
 from p2p.file_services.job_inputs import JobInputFetcher
-from p2p.file_services.unfinished_game_handover import UnfinishedGameTransfer
 from p2p.training.checkpoint_replicator import RunReplicator
-from p2p.training.diloco_helper_relay import DilocoHelperRelay
-from p2p.training.multi_node_run_coordinator import MultiNodeRunCoordinator
-from p2p.training.peer_checkpoint_restorer import RunRestorer
-from p2p.training.trusted_address_reporter import TrustedAddressReporter
+from p2p.training.diloco_relay import DilocoHelperRelay
+from p2p.training.run_restorer import RunRestorer
+from p2p.training.shared_runs import MultiNodeRunCoordinator
+from p2p.training.trusted_network import TrustedAddressReporter
 from p2p.transport.client.signed_calls import SignedClient
 from p2p.transport.server.json_io import Handlers
 

@@ -1,9 +1,9 @@
 """JobInputFetcher: fetches the nets and shards that a job needs and this node lacks, before the job starts.
 
 A job cannot start without its nets. A training that started elsewhere continues from its last copied state
-(peer_checkpoint_restorer.py) and gets the shards of its window; if one of them is lost it starts over. A new training
+(run_restorer.py) and gets the shards of its window; if one of them is lost it starts over. A new training
 gets the shards that it will choose (`ShardSelector`); one that no node can send is skipped with a line in the log, and
-the training takes another. With too few games it does not start (`managers/jobs/lost_games_detection.py`).
+the training takes another. With too few games it does not start (`managers/jobs/lost_games.py`).
 """
 
 import asyncio
@@ -15,26 +15,26 @@ from pathlib import Path
 
 from managers.files.corrupt_shards import verify_or_set_aside
 from managers.files.file_ref import FileRef
-from managers.files.local_shard_inventory import shard_path
-from managers.jobs.lost_games_detection import GamesLostError, min_samples_to_start
+from managers.files.shard_table import shard_path
+from managers.jobs.distillation import JOB_PREFIX as DISTILLATION
+from managers.jobs.lost_games import GamesLostError, min_samples_to_start
 from managers.jobs.node_context import LOCAL_JOB_PREFIX
-from managers.jobs.small_net_distillation import JOB_PREFIX as DISTILLATION
 from managers.state.cluster_state import is_large_cluster
 from managers.state.ports import LaunchError
 from managers.state.records.jobs import Job
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import TrainingHelperTask, TrainingTask, effective_task, required_nets
-from p2p.exchange.audits.guest_shard_fetching import GuestShardSource
-from p2p.exchange.file_exchange_context import FileExchangeContext
-from p2p.exchange.replication.shard_replica_placement import Holders, holder_names
+from p2p.exchange.audits.shard_source import GuestShardSource
+from p2p.exchange.context import FileExchangeContext
+from p2p.exchange.replication.placement import Holders, holder_names
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.training.ddp_invitation import fetch_invitation
-from p2p.training.peer_checkpoint_restorer import RunRestorer
+from p2p.training.run_restorer import RunRestorer
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.shard_manifest import STEM_DIGITS
 from ringrift_core.storage import UnreadableError
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
-from ringrift_core.training.run_files.folder_layout_and_lock import WINDOW_FILE, read_window_shard_digests
+from ringrift_core.training.run_files.run_folder import WINDOW_FILE, read_window_shard_digests
 
 READY_S = 1800.0  # for all inputs of a job
 REFRESH_S = 5.0  # for the manifests of the other nodes

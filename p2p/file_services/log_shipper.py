@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
 
-from managers.jobs.log_tail_store import LINES_MAX, UPLOAD_BYTES_MAX, LogTail, LogTailStore, LogTailUpload
-from managers.jobs.rotating_job_log import read_log_tail
+from managers.jobs.job_log import read_log_tail
+from managers.jobs.log_tails import LINES_MAX, UPLOAD_BYTES_MAX, LogTail, LogTailStore, LogTailUpload
 from managers.local_node import LocalNode
 from managers.runtime.every import periodic_service
 from managers.runtime.redaction import redact_lines, redact_text

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from p2p.gossip.signed_member_record import MemberStatus, NodeMetadata, SignedRecord
+from p2p.gossip.member_record import MemberStatus, NodeMetadata, SignedRecord
 
 
 @dataclass(frozen=True, slots=True)

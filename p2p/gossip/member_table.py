@@ -8,9 +8,9 @@ from hashlib import blake2b
 from itertools import groupby
 from typing import NamedTuple
 
+from p2p.gossip.member_record import MemberStatus, RecordVersion, SignedRecord
 from p2p.gossip.messages import BUCKET_BYTES, BUCKETS, MemberUpdate, MemberVersion
 from p2p.gossip.neighbour_rings import POSITION_MAX, HashRings, first_ring_position
-from p2p.gossip.signed_member_record import MemberStatus, RecordVersion, SignedRecord
 from p2p.gossip.suspicion_timer import SuspicionTimer
 
 MEMBERS_MAX = 10_000

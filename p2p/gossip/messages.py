@@ -8,8 +8,7 @@ from typing import NamedTuple, TypeAlias
 
 import msgpack
 
-from p2p.gossip.neighbour_rings import POSITION_MAX, first_ring_position
-from p2p.gossip.signed_member_record import (
+from p2p.gossip.member_record import (
     NODE_BYTES_MAX,
     RECORD_BYTES_MAX,
     FrameError,
@@ -22,6 +21,7 @@ from p2p.gossip.signed_member_record import (
     expect_uint,
     unpack_array,
 )
+from p2p.gossip.neighbour_rings import POSITION_MAX, first_ring_position
 
 FRAME_BYTES_MAX = 1200
 HEADER_BYTES = 32  # of a frame with a list: its number, its other fields and the headers

@@ -10,9 +10,9 @@ from math import inf
 from random import Random  # noqa: TID251 - as a type; the driver gives a seeded one
 
 from p2p.gossip.events import DialPeer, DisconnectPeer, GossipEffect, SendFrame
+from p2p.gossip.member_record import Dialability
 from p2p.gossip.member_table import MemberTable
 from p2p.gossip.messages import encode_updates
-from p2p.gossip.signed_member_record import Dialability
 from p2p.gossip.timer_queue import TimerQueue
 from p2p.gossip.timing_profile import GossipProfile, choose_profile
 from ringrift_core.backoff import backoff_s

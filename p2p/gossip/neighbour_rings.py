@@ -9,7 +9,7 @@ from bisect import bisect_left, bisect_right, insort
 from functools import lru_cache
 from hashlib import blake2b
 
-from p2p.gossip.signed_member_record import Dialability
+from p2p.gossip.member_record import Dialability
 
 RINGS = 3
 ANCHORS = 3

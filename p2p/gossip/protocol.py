@@ -11,13 +11,13 @@ from random import Random  # noqa: TID251 - as a type; the driver gives a seeded
 from types import MappingProxyType
 
 from p2p.gossip import events, messages
-from p2p.gossip import signed_member_record as records
+from p2p.gossip import member_record as records
 from p2p.gossip.anti_entropy import AntiEntropy
 from p2p.gossip.failure_detector import IsolationDetector, Prober
+from p2p.gossip.member_record import FrameError, MemberStatus, NodeMetadata, RecordVersion, SignedRecord
 from p2p.gossip.member_table import MEMBERS_MAX, RETENTION_S, MemberState, MemberTable
 from p2p.gossip.neighbour_links import GossipLink, GossipLinks
 from p2p.gossip.neighbour_rings import first_ring_position
-from p2p.gossip.signed_member_record import FrameError, MemberStatus, NodeMetadata, RecordVersion, SignedRecord
 from p2p.gossip.suspicion_timer import SuspicionTimer
 from p2p.gossip.timer_queue import TimerQueue
 from p2p.gossip.timing_profile import LAN, GossipProfile

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from p2p.auth.private_files import create_private_file
-from p2p.local_cluster.node_launch_plan import NODES_MAX
+from p2p.local_cluster.launch_plan import NODES_MAX
 from ringrift_core.storage import write_atomic
 
 DAYS = 3650

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import psutil
 
-from managers.jobs.rotating_job_log import RotatingJobLog
+from managers.jobs.job_log import RotatingJobLog
 from managers.state.printable_line import one_line
 from ringrift_core.config.environment import LOCAL_CLUSTER_NODE, SECRETS
 from ringrift_core.errors import RingriftError

@@ -23,7 +23,7 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus
 from managers.runtime.supervisor import Supervisor
 from p2p.local_cluster.child_process import LoggedChildProcess, ProcessExitedError, describe_exit_code
-from p2p.local_cluster.node_launch_plan import NodeLaunchPlan
+from p2p.local_cluster.launch_plan import NodeLaunchPlan
 from p2p.local_cluster.status_poller import POLL_S, TIMEOUT_S, StatusPoller
 from p2p.local_cluster.status_snapshot import (
     ActivityLineDeduplicator,

@@ -6,7 +6,7 @@ import aiohttp
 from pydantic import ValidationError
 
 from managers.report.status_records import NodeStatus
-from p2p.local_cluster.node_launch_plan import NodeLaunchPlan
+from p2p.local_cluster.launch_plan import NodeLaunchPlan
 from p2p.transport.client.failure_reasons import describe_client_error
 from p2p.transport.client.http_client import BodyTooLargeError, HttpClient
 

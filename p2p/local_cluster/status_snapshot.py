@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from managers.events.transition_text import ActivityLine, short_digest
-from managers.report.diagnostics.problems_from_status import unpaused_games
+from managers.report.diagnostics.problems import unpaused_games
 from managers.report.status_records import JobStatusRow, NodeStatus
-from p2p.local_cluster.node_launch_plan import NodeLaunchPlan
+from p2p.local_cluster.launch_plan import NodeLaunchPlan
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
 STARTUP_S = 60.0  # for all nodes to start and elect a leader, on a busy machine

@@ -16,10 +16,10 @@ from managers.local_node import LocalNode
 from managers.state.commands import FinalizeUpgrade
 from managers.state.records.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.auth.outdated_node_fence import SCHEMA_TOO_OLD
+from p2p.auth.schema_fence import SCHEMA_TOO_OLD
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
-from p2p.membership import schema_upgrade_status as upgrade
-from p2p.membership.schema_upgrade_status import FinalizeResponse, UpgradeStatus, describe_blockers
+from p2p.membership import upgrade_status as upgrade
+from p2p.membership.upgrade_status import FinalizeResponse, UpgradeStatus, describe_blockers
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError

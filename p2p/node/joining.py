@@ -14,33 +14,33 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 
-from managers.cluster.hardware_report_records import OWN_VERSIONS
-from managers.cluster.join_and_heartbeat_builders import OwnMemberFields, build_join_command
+from managers.cluster.hardware_reports import OWN_VERSIONS
+from managers.cluster.self_description import OwnMemberFields, build_join_command
 from managers.machine.gpu_probe import create_gpu_probe
 from managers.machine.resource_monitor import ResourceMonitor
 from managers.machine.state_manager import StateManager
 from managers.state.commands import Join
 from managers.state.records.members import NodeTrustOrigin
 from p2p.api.admin.schema_upgrade import schema_version_handlers
-from p2p.api.liveness_and_readiness import livez_readyz_handlers
-from p2p.api.peer.join_and_reachability import reachability_handlers
+from p2p.api.peer.joining import reachability_handlers
+from p2p.api.port_security import ListenerSecurity
+from p2p.api.probes import livez_readyz_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, serve_on_listeners
-from p2p.api.tls_and_token_setup import ListenerSecurity
 from p2p.auth.node_key import NodeKey
 from p2p.auth.request_signatures import NONCE_BYTES
 from p2p.consensus.nonvoter.polling_replica import NoVoterReachedError
 from p2p.membership.addresses import advertised
-from p2p.membership.addresses.dial_back_proofs import DialBackRequest, DialBackService, merge_dial_back_results
-from p2p.membership.addresses.own_address_monitor import unreachable_condition
-from p2p.membership.join import found_or_join_decision as decision
+from p2p.membership.addresses.dial_back import DialBackRequest, DialBackService, merge_dial_back_results
+from p2p.membership.addresses.monitor import unreachable_condition
+from p2p.membership.join import bootstrap as decision
 from p2p.membership.join import stored_membership
 from p2p.membership.join.bootstrap_runner import JoinDependencies, JoinService
-from p2p.membership.join.pre_join_client import KeyProofClient, PreJoinClient
-from p2p.membership.liveness.own_removal_detector import UNKNOWN, describe_removed_guest
-from p2p.membership.repair.stopped_node_folder import NON_VOTER_FACT
-from p2p.node.consensus_and_peer_calls import ClusterEngine, ClusterLink
-from p2p.node.data_folder_startup import ConsensusMode, NodeStartupContext, has_single_node_log
+from p2p.membership.join.client import KeyProofClient, PreJoinClient
+from p2p.membership.liveness.removal_detector import UNKNOWN, describe_removed_guest
+from p2p.membership.repair.stopped_node import NON_VOTER_FACT
+from p2p.node.cluster_link import ClusterEngine, ClusterLink
+from p2p.node.data_folder import ConsensusMode, NodeStartupContext, has_single_node_log
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 

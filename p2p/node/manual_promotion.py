@@ -24,7 +24,7 @@ from managers.pipeline import EVALUATION, REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.request_tickets import PromotionRequest
-from managers.promotion.results_and_gauntlet_plans import (
+from managers.promotion.results import (
     DryRunGauntletPlan,
     PromotionResult,
     dry_run_result,
@@ -38,17 +38,17 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.node_http import NodeHttp
 from p2p.client.promotion_client import PromotionClient, ShowMessage, make_promotion_client
-from p2p.node.data_folder_startup import open_stopped_node_state
+from p2p.node.data_folder import open_stopped_node_state
+from p2p.node.http_server import log_outcome
 from p2p.node.monitoring.coordination_log import log_to_folder
-from p2p.node.node_http_server import log_outcome
 from p2p.node.orchestrator import run_node_without_http
 from p2p.transport.client.errors import NodeRefusal
-from p2p.transport.client.unix_socket_client import NodeNotRunningError
+from p2p.transport.client.unix_socket import NodeNotRunningError
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import EXPERTS, expert_net_path, normalize_player_name, require_net_file
-from ringrift_core.registry.import_user_checkpoint import admit_net, register_verified_net
+from ringrift_core.registry.checkpoint_import import admit_net, register_verified_net
 from ringrift_core.storage import make_folder
 
 CONFLICT = "conflict"  # error code for a request to distribute a net that is not champion

@@ -1,10 +1,10 @@
 """Puts a node together. Read it top down: each part is built from those above it.
 
-1. NodeStartupContext (data_folder_startup.py): the locked data folder, with the node's key and stored facts.
-2. ClusterLink (consensus_and_peer_calls.py): the replicated state, and peer calls. A node without a state joins first.
+1. NodeStartupContext (data_folder.py): the locked data folder, with the node's key and stored facts.
+2. ClusterLink (cluster_link.py): the replicated state, and peer calls. A node without a state joins first.
 3. Node: all parts that work in the cluster, and their services.
 
-node_http_server.py serves a Node over HTTP and keeps its status; running.py runs both until a signal or a limit.
+http_server.py serves a Node over HTTP and keeps its status; running.py runs both until a signal or a limit.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 
-from managers.deciders.audit.job_trust_and_quarantine import is_trusted_net
+from managers.deciders.audit.trust import is_trusted_net
 from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import LocalLauncher, WatchdogAndLogSettings, job_command
 from managers.local_node import LocalNode, NodeSession
@@ -24,57 +24,57 @@ from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.promotion.net_importer import NetImporter
+from managers.runtime.clock import SteadyClock
 from managers.runtime.condition import Condition
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.monotonic_wall_clock import SteadyClock
 from managers.runtime.service import Beat, Service
 from managers.state.ports import Launcher
+from managers.state.proposer import Clock, Proposer
 from managers.state.records.members import EXTERNAL_SYNC_LEADER, next_session
-from managers.state.replicated_state_machine import StateMachine
-from managers.state.retrying_command_proposer import Clock, Proposer
 from managers.state.schema import SCHEMA_NEWEST
+from managers.state.state_machine import StateMachine
 from p2p.auth.node_key import load_or_create_key
-from p2p.backup.external_drive_scheduler import BackupScheduler
+from p2p.backup.external_sync import BackupScheduler
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.membership.addresses.advertised import exclude_own_addresses, own_address_aliases
-from p2p.membership.addresses.cloned_node_check import last_run_addresses, require_no_running_clone
-from p2p.membership.addresses.own_address_monitor import POLL_S, POLL_TIMEOUT_S, OwnAddressMonitor
-from p2p.membership.drain_pause_remove import MemberAdmin
+from p2p.membership.addresses.clone_check import last_run_addresses, require_no_running_clone
+from p2p.membership.addresses.monitor import POLL_S, POLL_TIMEOUT_S, OwnAddressMonitor
 from p2p.membership.join import stored_membership
 from p2p.membership.join.admission import JoinAdmission
-from p2p.membership.join.found_or_join_decision import NodeContact, list_voter_contacts
+from p2p.membership.join.bootstrap import NodeContact, list_voter_contacts
+from p2p.membership.join.client import KeyProofClient
+from p2p.membership.join.foreign_peers import ForeignPeerMonitor
 from p2p.membership.join.guest_tokens import collect_contact_keys
-from p2p.membership.join.other_cluster_warning import ForeignPeerMonitor
-from p2p.membership.join.pre_join_client import KeyProofClient
+from p2p.membership.liveness.event_broadcast import EventBroadcaster
 from p2p.membership.liveness.event_signing import EventSigner
 from p2p.membership.liveness.heartbeat_sender import Clocks, HeartbeatSender
-from p2p.membership.liveness.own_removal_detector import require_not_removed
-from p2p.membership.liveness.user_event_broadcast import EventBroadcaster
-from p2p.membership.repair.stopped_node_folder import GUEST_FACT, NAME_FACT, SCHEMA_FACT
+from p2p.membership.liveness.removal_detector import require_not_removed
+from p2p.membership.member_admin import MemberAdmin
+from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT, SCHEMA_FACT
 from p2p.membership.schema_upgrade import SchemaUpgrade
-from p2p.membership.voters.own_demotion_detector import DemotionDetector
-from p2p.membership.voters.state_divergence_check import DivergenceChecker
-from p2p.membership.voters.state_risk_warnings import find_state_risks
-from p2p.membership.voters.voter_status_monitor import VoterMonitor
-from p2p.node import data_folder_startup as startup
-from p2p.node.consensus_and_peer_calls import ClusterLink, wall_clock
+from p2p.membership.voters.demotion_detector import DemotionDetector
+from p2p.membership.voters.divergence import DivergenceChecker
+from p2p.membership.voters.monitor import VoterMonitor
+from p2p.membership.voters.state_risks import find_state_risks
+from p2p.node import data_folder as startup
+from p2p.node.cluster_link import ClusterLink, wall_clock
 from p2p.node.joining import ID_BYTES, JoinCluster, build_own_member_record, connect_to_cluster
-from p2p.node.monitoring.heartbeat_and_gossip_payload import SelfReporter
+from p2p.node.member_lifecycle import MemberLifecycle
 from p2p.node.monitoring.path_mtu import PathMtuMonitor
-from p2p.node.pause_drain_and_leave import MemberLifecycle
-from p2p.node.push_settings_to_cluster import SettingsSync
+from p2p.node.monitoring.self_reporter import SelfReporter
 from p2p.node.settings_conflicts import SettingsConflictMonitor
-from p2p.node.voter_health_and_stepdown import VoterHealthMonitor
+from p2p.node.settings_sync import SettingsSync
+from p2p.node.voter_health import VoterHealthMonitor
 from p2p.node.voter_reconciler import VoterReconciler
 from p2p.rental.orphan_shutdown import orphan_watchdog_services
 from p2p.rental.providers.api_keys import read_api_keys
-from p2p.rental.renter_role_services import RentalService
+from p2p.rental.service import RentalService
 from p2p.transport.tls.key_pins import KeyPin
 from p2p.transport.tls.pin_file import load_pins, save_pins
-from ringrift_core.config.cluster_settings_patch import explicitly_set_values
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_patch import explicitly_set_values
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import make_writable_folder
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import typer
 
 from managers.promotion.request_tickets import PromotionRequest
-from managers.promotion.results_and_gauntlet_plans import PromotionResult
+from managers.promotion.results import PromotionResult
 from managers.state.records.tasks import AblationResult, OpponentResult
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.nets import NetClient
@@ -26,7 +26,7 @@ from p2p.node.manual_promotion import (
 )
 from ringrift_core.commands.progress_line import progress_display
 from ringrift_core.config.loading import load_settings
-from ringrift_core.config.readers.node_env_file import NODE_CONF
+from ringrift_core.config.readers.env_file import NODE_CONF
 from ringrift_core.config.readers.strict_yaml import Plain
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError

@@ -20,19 +20,19 @@ from managers.report.learning.champion_strength import RatingWait, describe_cham
 from managers.report.status_cache import StatusCache
 from managers.state.commands import Join
 from managers.state.ports import JobProcess
-from managers.state.reducers.lifetime_event_counters import count_promotions
-from p2p.api.tls_and_token_setup import load_listener_security
+from managers.state.reducers.counters import count_promotions
+from p2p.api.port_security import load_listener_security
 from p2p.auth.node_key import NodeKey
 from p2p.membership.addresses.advertised import exclude_own_addresses, own_address_aliases
-from p2p.membership.join.found_or_join_decision import BootstrapResult
+from p2p.membership.join.bootstrap import BootstrapResult
 from p2p.membership.join.stored_membership import NodeFactStore, load_contacts
-from p2p.node.consensus_and_peer_calls import wall_clock
-from p2p.node.data_folder_startup import raise_when_folder_lost
+from p2p.node.cluster_link import wall_clock
+from p2p.node.data_folder import raise_when_folder_lost
 from p2p.node.display import NodeDisplay, NullDisplay
+from p2p.node.http_server import NodeHttpServer
 from p2p.node.joining import JoinContext, join_or_found_cluster
 from p2p.node.monitoring.coordination_log import add_log_secrets
 from p2p.node.monitoring.path_mtu import PathMtuMonitor
-from p2p.node.node_http_server import NodeHttpServer
 from p2p.node.orchestrator import Node, run_node_without_http
 from p2p.node.shutdown_signals import ShutdownState, handle_stop_signals, preemption_signals
 from p2p.node.systemd import report_to_systemd

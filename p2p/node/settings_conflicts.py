@@ -18,16 +18,16 @@ from managers.report.text_format import join_names
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
-from managers.state.records.cluster_settings_revisions import SettingValues
 from managers.state.records.members import LEADER
+from managers.state.records.settings import SettingValues
 from managers.state.schema import FINALIZE_COMMAND
 from p2p.api.schemas.cluster_settings import ClusterConfig
 from p2p.api.schemas.responses import ConfigResponse
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
-from p2p.node.push_settings_to_cluster import SettingsSync
+from p2p.node.settings_sync import SettingsSync
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.backoff import backoff_s
-from ringrift_core.config import cluster_settings_patch
+from ringrift_core.config import settings_patch
 from ringrift_core.config.loading import DEFAULT
 
 POLL_S = 5.0
@@ -51,8 +51,8 @@ _VALUES = TypeAdapter(SettingValues)
 class NodeSettingValues:
     """The cluster-wide settings as one node has them locally."""
 
-    explicit: cluster_settings_patch.Values
-    with_defaults: cluster_settings_patch.Values
+    explicit: settings_patch.Values
+    with_defaults: settings_patch.Values
 
 
 @dataclass(slots=True)
@@ -117,7 +117,7 @@ class SettingsConflictMonitor:
 
     def _find_conflicts(self, others: dict[str, NodeSettingValues], *, is_seeded: bool) -> Iterator[Condition]:
         """One condition for all nodes with the same differences."""
-        local, in_force = self._local, cluster_settings_patch.cluster_values(self._local.settings)
+        local, in_force = self._local, settings_patch.cluster_values(self._local.settings)
         if is_seeded:
             ignored = self._sync.ignored or {}
             compared = {local.name: NodeSettingValues(ignored, ignored), **others}
@@ -131,9 +131,9 @@ class SettingsConflictMonitor:
         for node, values in compared.items():
             relevant = values.with_defaults
             if node not in local.state.voters:
-                relevant = cluster_settings_patch.find_overridden_values(values.explicit, in_force)
-            if differences := cluster_settings_patch.find_differences(relevant, in_force):
-                groups[cluster_settings_patch.describe_differences(differences, in_force, owner)].append(node)
+                relevant = settings_patch.find_overridden_values(values.explicit, in_force)
+            if differences := settings_patch.find_differences(relevant, in_force):
+                groups[settings_patch.describe_differences(differences, in_force, owner)].append(node)
         for details, nodes in groups.items():
             text = f"the settings of {join_names(nodes)} differ from the {owner}'s: {details}"
             yield Condition(type=ConditionType.SETTINGS_CONFLICT, message=text, remedy=remedy, node=nodes[0])
@@ -142,7 +142,7 @@ class SettingsConflictMonitor:
 def parse_config_response(content: bytes) -> NodeSettingValues:
     """The cluster-wide values in a response of `/config`, of any release; ValidationError if it is none."""
     response = ConfigResponse.model_validate_json(content, extra="ignore")
-    values = _VALUES.validate_python(cluster_settings_patch.flatten_cluster_values(response.settings))
+    values = _VALUES.validate_python(settings_patch.flatten_cluster_values(response.settings))
     explicit = {key: value for key, value in values.items() if response.provenance.get(key, DEFAULT) != DEFAULT}
     return NodeSettingValues(explicit, values)
 

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 
 from managers.events.transition_text import ActivityLine
-from managers.report.diagnostics.ranked_advice_builder import build_advice
+from managers.report.diagnostics.advice import build_advice
 from managers.report.status_records import NodeStatus
 from managers.state.printable_line import one_line
 from p2p.node.display import NodeDisplay

@@ -10,7 +10,7 @@ import logging
 import shutil
 from collections.abc import Mapping
 
-from managers.deciders.raft_voter_selection import next_single_voter_change
+from managers.deciders.voter_policy import next_single_voter_change
 from managers.local_node import LocalNode
 from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
@@ -21,9 +21,9 @@ from p2p.consensus.process.pipe_messages import RaftPeer
 from p2p.consensus.raft.effects import VoterStatus
 from p2p.consensus.voter_replica import RaftConsensus
 from p2p.membership.addresses.advertised import member_raft_addresses
-from p2p.membership.repair.stopped_node_folder import NON_VOTER_FACT
-from p2p.membership.voters.own_demotion_detector import DemotionDetector
-from p2p.node.consensus_and_peer_calls import ClusterLink
+from p2p.membership.repair.stopped_node import NON_VOTER_FACT
+from p2p.membership.voters.demotion_detector import DemotionDetector
+from p2p.node.cluster_link import ClusterLink
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.storage import fsync_folder
 

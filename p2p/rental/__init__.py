@@ -1,4 +1,4 @@
 """Renting machines: adapters for the providers, and the service that does what managers/rental decides.
 
-Open first: rent_and_destroy_machines.py, providers/vast.py.
+Open first: renter.py, providers/vast.py.
 """

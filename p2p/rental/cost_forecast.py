@@ -8,19 +8,19 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from managers.audit.verification_time_budget import DUTY
-from managers.deciders.audit.guest_audit_schedule import OWN_DUTY
-from managers.deciders.learning.rental_traffic_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
+from managers.audit.time_budget import DUTY
+from managers.deciders.audit.schedule import OWN_DUTY
+from managers.deciders.learning.traffic_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
 from managers.rental.auto_scaling import AutoScaler, MatchedOffer
 from managers.rental.cost_report import CostReport
-from managers.rental.over_budget_release import MINUTE_S, shutdown_reserve_s
+from managers.rental.ledger import HOUR_S, AccountStatus, Ledger, RentalPhase
+from managers.rental.limits import MINUTE_S, shutdown_reserve_s
 from managers.rental.provider import MachineOffer, ProviderError
-from managers.rental.rented_machine_ledger import HOUR_S, AccountStatus, Ledger, RentalPhase
 from managers.rental.traffic_costs import FREE, GB, TrafficPrice
-from managers.runtime.monotonic_wall_clock import SteadyClock
+from managers.runtime.clock import SteadyClock
 from managers.state.records.base import StateRecord
 from p2p.auth.token_credentials import SecretToken
-from p2p.exchange.audits.guest_shard_fetching import ARCHIVE_BYTES_S
+from p2p.exchange.audits.shard_source import ARCHIVE_BYTES_S
 from p2p.rental.offers import explain_no_offers, fetch_offers
 from p2p.rental.providers import runpod, vast
 from p2p.rental.providers.provider_factory import open_provider_client
@@ -33,7 +33,7 @@ ASSUMED_TRAFFIC = {vast.NAME: TrafficPrice(download=0.01, upload=0.01), runpod.N
 # Heartbeats and the state, as measured by tests/soak/measurements/many_guests.py and rounded up
 BASE_CORES, MACHINE_CORES = 0.1, 0.0004
 BASE_BYTES_S, MACHINE_BYTES_S = 100_000, 500  # each way
-NET_READING_CORES = 0.15  # three CPU seconds every rental_traffic_budgets.LEADER_NET_S
+NET_READING_CORES = 0.15  # three CPU seconds every traffic_budgets.LEADER_NET_S
 AUDITORS_MIN = 3  # with fewer machines, the owner audits too
 MBIT_BYTES = 125_000
 

@@ -4,8 +4,8 @@ import asyncio
 import logging
 from pathlib import Path
 
+from managers.rental.ledger import Ledger
 from managers.rental.ledger_storage import read_ledger, write_ledger
-from managers.rental.rented_machine_ledger import Ledger
 
 logger = logging.getLogger(__name__)
 

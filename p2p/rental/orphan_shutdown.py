@@ -1,6 +1,6 @@
 """LOST_CLUSTER: shuts down a rented machine that has lost contact with its owner's machines, since it costs money.
 
-The timeout comes with the order for a machine (container_launch_spec.py), so the owner's own machines are not affected.
+The timeout comes with the order for a machine (launch_spec.py), so the owner's own machines are not affected.
 Contact with other rented machines does not count, or they would keep each other running forever. While a node has not
 joined yet, or does not stay up, deploy/bootstrap/node.sh shuts down its machine.
 """
@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from managers.local_node import LocalNode
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from p2p.rental.container_launch_spec import LOST_MINUTES
+from p2p.rental.launch_spec import LOST_MINUTES
 from p2p.rental.own_machine import detect_provider, self_destruct
 
 POLL_S = 30.0

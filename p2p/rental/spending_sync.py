@@ -11,8 +11,8 @@ from managers.local_node import LocalNode
 from managers.rental.spending_history import BYTES_MAX, SpendingHistory, read_spending, write_spending
 from managers.runtime.every import periodic_service
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
-from p2p.exchange.file_exchange_context import current_leader
-from p2p.rental.renter_role_services import COPY_S, RentalService
+from p2p.exchange.context import current_leader
+from p2p.rental.service import COPY_S, RentalService
 from p2p.transport.client.signed_calls import CallError
 from p2p.transport.server.json_io import Handlers, json_response
 

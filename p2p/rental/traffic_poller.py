@@ -6,10 +6,10 @@ from collections.abc import Callable
 import psutil
 from pydantic import ValidationError
 
-from managers.rental.rented_machine_ledger import Ledger, RentalPhase
+from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.traffic_costs import FREE, READING_S, TrafficCounters, TrafficReading
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
-from p2p.rental.bounded_concurrent_calls import run_concurrently
+from p2p.rental.concurrency import run_concurrently
 from p2p.transport.client.signed_calls import CallError
 
 PATH = "/cluster/traffic"

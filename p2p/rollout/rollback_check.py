@@ -11,12 +11,12 @@ from contextlib import closing, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from managers.log.disk_io_layer import DiskFolder
+from managers.log.disk import DiskFolder
 from managers.log.log_recovery import read_log_folder
-from managers.machine.local_sqlite_store import NodeStore
 from managers.machine.node_folder import NodeFolder
-from p2p.membership.repair.stopped_node_folder import SCHEMA_FACT
-from p2p.transport.client.unix_socket_client import fetch_blocking
+from managers.machine.node_store import NodeStore
+from p2p.membership.repair.stopped_node import SCHEMA_FACT
+from p2p.transport.client.unix_socket import fetch_blocking
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import exists
 

@@ -5,7 +5,7 @@ import shlex
 import asyncssh
 
 from ringrift_core.config.environment import copy_environment
-from ringrift_core.config.readers.ssh_hosts_file import SshHost
+from ringrift_core.config.readers.hosts_file import SshHost
 from ringrift_core.errors import RingriftError
 
 CONNECT_S = 15

@@ -16,12 +16,12 @@ from pydantic import BaseModel, ValidationError
 
 from managers.runtime.condition import Condition, ConditionType
 from managers.serving.champion_ratings import champion_strength_conditions
-from managers.serving.move_worker_pool import ChampionCheckpoint, MoveWorkerPool
-from p2p.api.public.ai_move_and_analysis import LoadedChampion, unwrap_worker_response
+from managers.serving.move_workers import ChampionCheckpoint, MoveWorkerPool
+from p2p.api.public.moves import LoadedChampion, unwrap_worker_response
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.play.http_api_models import PlayerRating
+from ringrift_core.play.schemas import PlayerRating
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles
 from ringrift_core.serving.ratings_file import RATINGS_FILE, encode_ratings, read_ratings
 from ringrift_core.serving.schemas import ServedPlayer

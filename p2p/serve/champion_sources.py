@@ -15,17 +15,17 @@ from pydantic import ValidationError
 from yarl import URL
 
 from managers.machine.node_folder import NodeFolder
-from managers.serving.move_worker_pool import ChampionCheckpoint
+from managers.serving.move_workers import ChampionCheckpoint
 from p2p.auth.token_credentials import CLUSTER_VARIABLE, Credentials
-from p2p.node.push_settings_to_cluster import load_last_start_settings
+from p2p.node.settings_sync import load_last_start_settings
 from p2p.serve.champion_cache import read_champion_file
 from p2p.transport.client.failure_reasons import describe_request_error
 from p2p.transport.client.http_client import HttpClient
 from p2p.transport.tls.contexts import create_client_context
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
-from ringrift_core.play.http_api_models import PlayerRating
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.play.schemas import PlayerRating
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles
 from ringrift_core.serving.ratings_file import read_ratings
 from ringrift_core.serving.schemas import ServedPlayer, ServedPlayersResponse

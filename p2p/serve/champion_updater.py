@@ -9,7 +9,7 @@ import time
 from collections.abc import Sequence
 
 from managers.runtime.condition import ConditionType
-from managers.runtime.overdue_duty_monitor import DutyRegistry, DutySpec
+from managers.runtime.duties import DutyRegistry, DutySpec
 from managers.state.ports import BusyError
 from p2p.serve.champion_cache import ChampionCache
 from p2p.serve.champion_sources import ChampionListing, ChampionUpdateError, ChampionUpstream

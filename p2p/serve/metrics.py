@@ -7,10 +7,10 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from managers.runtime.condition import ConditionRegistry
-from managers.runtime.overdue_duty_monitor import DutyRegistry
-from managers.serving.move_worker_pool import MoveWorkerPool
-from p2p.api.condition_duty_metrics import build_condition_gauge, collect_duty_metrics
-from p2p.api.public.ai_move_and_analysis import ChampionProvider
+from managers.runtime.duties import DutyRegistry
+from managers.serving.move_workers import MoveWorkerPool
+from p2p.api.health_metrics import build_condition_gauge, collect_duty_metrics
+from p2p.api.public.moves import ChampionProvider
 from ringrift_core.game.config_key import CONFIG_KEYS
 
 BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)

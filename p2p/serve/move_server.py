@@ -20,14 +20,14 @@ from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
 from managers.runtime.condition import Condition, ConditionChange, ConditionRegistry, Severity
+from managers.runtime.duties import DutyRegistry, DutyStatus
 from managers.runtime.every import every
-from managers.runtime.overdue_duty_monitor import DutyRegistry, DutyStatus
 from managers.runtime.service import Beat, Service
 from managers.runtime.supervisor import Supervisor
-from managers.serving.move_worker_pool import PENDING_MAX, MoveWorkerPool
-from p2p.api.liveness_and_readiness import livez_readyz_handlers
+from managers.serving.move_workers import PENDING_MAX, MoveWorkerPool
 from p2p.api.openapi import openapi_json
-from p2p.api.public.ai_move_and_analysis import ai_move_handlers
+from p2p.api.probes import livez_readyz_handlers
+from p2p.api.public.moves import ai_move_handlers
 from p2p.api.public.routes import MOVE_ROUTES, PROBE_ROUTES
 from p2p.api.request_metrics import METRICS_TYPE
 from p2p.api.route_spec import GAME_BYTES_MAX, get
@@ -37,14 +37,14 @@ from p2p.auth.principals import EVERYBODY
 from p2p.node.shutdown_signals import handle_sighup
 from p2p.node.systemd import SystemdNotifier
 from p2p.notify.notifier import StandaloneSenderPolicy, build_notify_service
-from p2p.serve.auth_and_rate_limits import ServeRequestGuard
+from p2p.serve.admission import ServeRequestGuard
 from p2p.serve.champion_cache import ChampionCache
 from p2p.serve.champion_sources import DOWNLOAD_S, ChampionUpstream, FolderChampionSource, NodeChampionSource
 from p2p.serve.champion_updater import FOLLOWING, ChampionUpdater
+from p2p.serve.credentials import ServeCredentials
 from p2p.serve.metrics import ServeMetrics
 from p2p.serve.options import ServeOptions
-from p2p.serve.tls_and_token_reloading import ServeCredentials
-from p2p.serve.web_game_api import WebGameApi
+from p2p.serve.web_game import WebGameApi
 from p2p.transport.server.connection_acceptor import ConnectionAcceptor, create_limited_runner
 from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.error_responses import error_middleware

@@ -1,1 +1,1 @@
-"""Training across nodes: DiLoCo rounds, DDP groups and copies of runs. Open first: multi_node_run_coordinator.py."""
+"""Training across nodes: DiLoCo rounds, DDP groups and copies of runs. Open first: shared_runs.py."""

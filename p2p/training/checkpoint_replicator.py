@@ -1,23 +1,23 @@
 """RUN_COPIES: has another node keep a copy of each training that runs here, so that a lost machine costs few steps.
 
 After a saved state, the second node that rendezvous hashing chooses for the job downloads the run as one file. Each run
-is copied within a traffic budget (learning/rental_traffic_budgets.py), that of an audited guest to its successor on
-their ring. Before a training starts, its node requests such a copy from the others (peer_checkpoint_restorer.py).
+is copied within a traffic budget (learning/traffic_budgets.py), that of an audited guest to its successor on
+their ring. Before a training starts, its node requests such a copy from the others (run_restorer.py).
 """
 
 import asyncio
 import logging
 from dataclasses import replace
 
-from managers.deciders.learning.rental_traffic_budgets import run_backup_interval_s
+from managers.deciders.learning.traffic_budgets import run_backup_interval_s
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
-from p2p.exchange.file_exchange_context import FileExchangeContext
-from p2p.exchange.file_manifest_messages import RunCopyRef
-from p2p.exchange.replication.shard_replica_placement import LiveNodes, choose_replica_nodes
-from p2p.training.run_copy_store import RunCopyStore
+from p2p.exchange.context import FileExchangeContext
+from p2p.exchange.manifests import RunCopyRef
+from p2p.exchange.replication.placement import LiveNodes, choose_replica_nodes
+from p2p.training.run_copies import RunCopyStore
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import remove_temporary_files
 from ringrift_core.training.run_files.migration_archive import estimate_archive_bytes_max, read_archive_header

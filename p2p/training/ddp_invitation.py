@@ -11,14 +11,14 @@ from managers.files.file_ref import BasePeerMessage
 from managers.state.ports import LaunchError
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import TrainingHelperTask
-from p2p.exchange.file_exchange_context import RESPONSE_BYTES_MAX, FileExchangeContext
-from p2p.training.weight_exchange_protocol import WeightsRef, fetch_weights, publish_weights_blob
+from p2p.exchange.context import RESPONSE_BYTES_MAX, FileExchangeContext
+from p2p.training.protocol import WeightsRef, fetch_weights, publish_weights_blob
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.address_parsing import is_in_network
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.group_messages import ENDPOINT_FILE, GroupEndpoint
 from ringrift_core.storage import make_folder, write_atomic
-from ringrift_core.training.run_files.folder_layout_and_lock import WINDOW_FILE
+from ringrift_core.training.run_files.run_folder import WINDOW_FILE
 
 CALL_S = 20.0
 

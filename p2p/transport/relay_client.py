@@ -15,7 +15,7 @@ from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.every import wait_for_tick
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import BusyError, StateSource
-from p2p.auth.control_and_file_lanes import Lane
+from p2p.auth.lanes import Lane
 from p2p.transport import relay_server
 from p2p.transport.client import signed_calls
 from p2p.transport.server.connection_acceptor import peek_first_byte

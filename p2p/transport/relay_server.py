@@ -15,9 +15,9 @@ from dataclasses import dataclass, field
 
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import BusyError
-from p2p.auth.control_and_file_lanes import Lane
+from p2p.auth.lanes import Lane
 from p2p.transport.server.error_responses import RequestError
-from p2p.transport.tcp_options_and_timing import TcpOption, set_tcp_option
+from p2p.transport.tcp import TcpOption, set_tcp_option
 
 NOT_PARKED = "not_parked"  # error code
 READY = b"\n"  # a node sends it after the 101 response, when it reads the connection itself

@@ -1,4 +1,4 @@
 """Audits untrusted machines: recomputes the decisions in their gauntlets and shards, and tests the differences.
 
-Open first: repeat_selfplay_searches.py.
+Open first: repeated_searches.py.
 """

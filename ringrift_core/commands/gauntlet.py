@@ -10,8 +10,8 @@ from ringrift_core.commands.worker_processes import SIGNAL_EXIT_BASE
 from ringrift_core.config.environment import gauntlet_games_min, win_rate_overrides
 from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletSettings, MatchupProgress, gauntlet_opponents
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
-from ringrift_core.evaluation.gate.required_win_rates import GateThresholds
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent

@@ -10,13 +10,13 @@ from rich.text import Text
 
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
-from ringrift_core.game.illegal_ply_reasons import PLY_MEANINGS, legal_ply_prefixes
+from ringrift_core.game.illegal_plies import PLY_MEANINGS, legal_ply_prefixes
 from ringrift_core.game.ply_descriptions import describe_ply, turn_prompt
 from ringrift_core.game.svg_board import SEAT_COLOURS
 from ringrift_core.game.text_board import CELL_WIDTH, LEGEND, fit_cell_width, render_text_board
-from ringrift_core.game.typed_ply_normalization import match_abbreviation, normalise_ply
+from ringrift_core.game.typed_plies import match_abbreviation, normalise_ply
+from ringrift_core.play.engine import PlayEngine, compute_hint
 from ringrift_core.play.lessons import LESSONS, Lesson, lessons_for_plies
-from ringrift_core.play.move_search_engine import PlayEngine, compute_hint
 from ringrift_core.players.names import EXPERT
 from ringrift_core.text_normalization import normalize_keyword
 

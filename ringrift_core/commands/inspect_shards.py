@@ -10,10 +10,10 @@ import numpy as np
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
-from ringrift_core.incompatible_data_detection import reject_original_data
+from ringrift_core.incompatible_data import reject_original_data
 from ringrift_core.selfplay import shard_check
-from ringrift_core.selfplay.list_shard_files import list_abandoned_files, list_shard_paths
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
+from ringrift_core.selfplay.shard_files import list_abandoned_files, list_shard_paths
 from ringrift_core.selfplay.shard_io import Shard, read_manifest, read_shard
 from ringrift_core.selfplay.shard_manifest import ShardManifest
 

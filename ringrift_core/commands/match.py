@@ -7,8 +7,8 @@ import numpy as np
 
 from ringrift_core.commands.play import parse_agent_names
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.matches.batched_match_runner import MatchResult, play_match
-from ringrift_core.evaluation.matches.variant_elo_significance import compare_players
+from ringrift_core.evaluation.matches.runner import MatchResult, play_match
+from ringrift_core.evaluation.matches.significance import compare_players
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import build_player

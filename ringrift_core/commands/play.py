@@ -15,9 +15,9 @@ from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.ply_descriptions import PASSES, describe_victory
 from ringrift_core.play.annotated_replay import game_rule_thresholds, narrate_ply
+from ringrift_core.players.baselines import Player
 from ringrift_core.players.factory import build_player
 from ringrift_core.players.names import normalize_player_name
-from ringrift_core.players.protocol_and_baselines import Player
 
 
 class MoveChooser(Protocol):

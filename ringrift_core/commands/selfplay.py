@@ -19,7 +19,7 @@ from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, format_validatio
 from ringrift_core.players.factory import load_evaluator
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.storage import make_writable_folder
-from ringrift_core.system.usable_cpu_memory import usable_cores
+from ringrift_core.system.resources import usable_cores
 
 SEED_BITS = 48
 SUMMED_FIELDS = (

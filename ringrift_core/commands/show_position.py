@@ -3,11 +3,11 @@
 from pathlib import Path
 
 from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
-from ringrift_core.evaluation.matches.match_file_format import read_match
+from ringrift_core.evaluation.matches.match_file import read_match
 from ringrift_core.game import Game
 from ringrift_core.game.record_reader import GameRecord, read_records
 from ringrift_core.play.annotated_replay import GameReplay
-from ringrift_core.play.recorded_game_file import GAME_FORMAT, read_game
+from ringrift_core.play.recorded_game import GAME_FORMAT, read_game
 
 MATCH_FORMAT = "ringrift.match/1"
 

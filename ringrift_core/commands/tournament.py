@@ -9,11 +9,11 @@ from pathlib import Path
 
 from ringrift_core.commands.play import parse_agent_names
 from ringrift_core.errors import PreconditionError
-from ringrift_core.evaluation.digest_named_json import replace_unprintable
-from ringrift_core.evaluation.matches.match_file_format import fits_v1_format
+from ringrift_core.evaluation.matches.match_file import fits_v1_format
 from ringrift_core.evaluation.matches.tournament import TournamentSpec, play_tournament
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH
 from ringrift_core.evaluation.ratings import leaderboard
+from ringrift_core.evaluation.result_files import replace_unprintable
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.registry import ModelRegistry

@@ -14,8 +14,8 @@ from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.config.loading import parse_override
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.jobs.spec import TrainingSpec, format_validation_error
-from ringrift_core.system.usable_cpu_memory import usable_cores
-from ringrift_core.training.run_files.folder_layout_and_lock import RUN_FILE, read_run_settings
+from ringrift_core.system.resources import usable_cores
+from ringrift_core.training.run_files.run_folder import RUN_FILE, read_run_settings
 
 SEED_BITS = 48
 THREADS_MAX = 256  # of a spec

@@ -1,6 +1,6 @@
 """Defines and reads all environment variables of RingRift; no other module reads the environment.
 
-A node also accepts these variables from a file (readers/node_env_file.py). An empty variable counts as not set. A
+A node also accepts these variables from a file (readers/env_file.py). An empty variable counts as not set. A
 variable that overrides a setting has the default of that setting (schema.py). Imports only the standard library,
 because the kernel cache needs its folder before anything else is loaded.
 """

@@ -21,7 +21,7 @@ from ringrift_core.config.compat.migration_report import MigrationReport
 from ringrift_core.config.compat.yaml_translation import translate_settings
 from ringrift_core.config.environment import ConfigError, format_for_message
 from ringrift_core.config.input_coercion import coerce_fields
-from ringrift_core.config.readers.node_env_file import EMPTY_CONF, parse_node_conf
+from ringrift_core.config.readers.env_file import EMPTY_CONF, parse_node_conf
 from ringrift_core.config.readers.strict_yaml import ConfigEntry, Plain, parse_yaml, read_yaml
 from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, GameConfigEntry, Settings
 from ringrift_core.config.section_base import parse_list
@@ -69,7 +69,7 @@ def load_settings(
     """Load the settings of a node; ConfigError when a source cannot be read or has an invalid value.
 
     `overrides` and `profile` come from the command line; `overrides` has dotted paths. `environment` replaces that of
-    this process. `node_conf` is the file with this machine's variables, such as NODE_CONF (readers/node_env_file.py).
+    this process. `node_conf` is the file with this machine's variables, such as NODE_CONF (readers/env_file.py).
     """
     variables = env.copy_environment() if environment is None else environment
     errors: list[str] = []

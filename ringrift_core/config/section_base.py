@@ -3,7 +3,7 @@
 from pydantic import BaseModel, ConfigDict
 
 from ringrift_core.config.address_parsing import split_list
-from ringrift_core.config.auto_setting_value import serialize_auto
+from ringrift_core.config.auto_value import serialize_auto
 
 DAY_S = 86_400
 

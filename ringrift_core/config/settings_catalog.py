@@ -10,7 +10,7 @@ from typing import Any
 
 from pydantic_core import PydanticUndefined
 
-from ringrift_core.config.auto_setting_value import serialize_auto
+from ringrift_core.config.auto_value import serialize_auto
 from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
 from ringrift_core.config.environment import ConfigError, format_for_message
 from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, Settings

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_validator
 
 from ringrift_core.config.address_parsing import parse_private_network
-from ringrift_core.config.auto_setting_value import AutoNumberAnnotation
+from ringrift_core.config.auto_value import AutoNumberAnnotation
 from ringrift_core.config.field_types import Folder, NetSize, NetVersion
 from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.config.net_sizes import NET_VERSION

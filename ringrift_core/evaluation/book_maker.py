@@ -19,10 +19,10 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.players.baselines import to_evaluator_input
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
-from ringrift_core.players.protocol_and_baselines import to_evaluator_input
-from ringrift_core.search.immediate_win_finder import can_win_this_turn
 from ringrift_core.search.kernels.bitboard import CELLS
+from ringrift_core.search.win_finder import can_win_this_turn
 from ringrift_core.storage import make_folder, write_atomic
 
 OPENINGS = 1024  # per configuration; more than the blocks of the longest match of a gate

@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.errors import InvalidArgumentError, StorageError
-from ringrift_core.evaluation.matches.match_file_format import OpeningBookRef
+from ringrift_core.evaluation.matches.match_file import OpeningBookRef
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey

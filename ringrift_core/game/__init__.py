@@ -2,7 +2,7 @@
 
 Public API: `Board` (geometry and action table of a board type), `Game` (one game), `GameBatch` (many games at once) and
 `RulesError`. The rules are compiled kernels in rules/, one subject per file; the modules here add text, JSON, pictures
-and input checks. Open first: game.py, then rules/list_and_apply_actions.py.
+and input checks. Open first: game.py, then rules/decisions.py.
 
 `Board`, `Game` and `GameBatch` are imported on first use, because they load the numba compiler. Processes that only
 need names of games, such as a cluster node's, start without it.

@@ -16,9 +16,9 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.game import Game
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.rules import batch_ops, jit, net_input_features, playout
+from ringrift_core.game.rules import batch_ops, jit, observation, playout
 from ringrift_core.game.state_vector import END_REASONS, GameVariant, scratch_length, state_length
-from ringrift_core.system.usable_cpu_memory import usable_cores
+from ringrift_core.system.resources import usable_cores
 
 IntArray = npt.NDArray[np.int64]
 Uint16Array = npt.NDArray[np.uint16]
@@ -100,8 +100,8 @@ class GameBatch:
     are out of range or differ in length raise RulesError and change nothing.
     """
 
-    CELL_FIELDS = net_input_features.CELL_FIELDS
-    GLOBAL_FIELDS = net_input_features.GLOBAL_FIELDS
+    CELL_FIELDS = observation.CELL_FIELDS
+    GLOBAL_FIELDS = observation.GLOBAL_FIELDS
 
     def __init__(self, board: Board, variant: GameVariant, states: Int16Array) -> None:
         """Wrap state vectors [batch, words], usually without copying: the caller must not use them afterwards."""

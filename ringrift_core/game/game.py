@@ -7,17 +7,17 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import state_vector
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.illegal_ply_reasons import explain_illegal_ply
-from ringrift_core.game.legal_ply_notation import Ids, Position, format_ply, iter_legal_plies, parse_simple_action_id
-from ringrift_core.game.outcome_and_view_records import GameOutcome, GameView
+from ringrift_core.game.illegal_plies import explain_illegal_ply
+from ringrift_core.game.notation import Ids, Position, format_ply, iter_legal_plies, parse_simple_action_id
 from ringrift_core.game.record_reader import RECORD_VERSION, GameRecord, coerce_int, extract_plies, parse_header
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.rules import jit, single_game_kernels
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.game.rules import jit, single_game
+from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state_vector import GameVariant, StateVector, seat_values
 from ringrift_core.game.svg_board import render_svg
 from ringrift_core.game.text_board import render_text_board
-from ringrift_core.game.typed_ply_normalization import normalise_ply
+from ringrift_core.game.typed_plies import normalise_ply
+from ringrift_core.game.views import GameOutcome, GameView
 
 SHORT_PLY_CHARS = 32  # placements, moves and captures are shorter
 
@@ -153,7 +153,7 @@ class Game:
                     "invalid game state: a game can only begin at the start of a turn ('f' must be rp, without "
                     "'mm', 'cc', 'le' or 'rt')"
                 )
-        single_game_kernels.begin_game(jit.as_kernel_arg(board.flat), jit.as_kernel_arg(vector))
+        single_game.begin_game(jit.as_kernel_arg(board.flat), jit.as_kernel_arg(vector))
         return cls(board, variant, vector, state)
 
     # ---- state ----
@@ -214,7 +214,7 @@ class Game:
 
     def hash(self) -> int:
         """62-bit hash of the state, stable across versions and machines."""
-        return int(single_game_kernels.hash_state(self._position.g, self._position.s))
+        return int(single_game.hash_state(self._position.g, self._position.s))
 
     @property
     def outcome(self) -> GameOutcome | None:
@@ -222,7 +222,7 @@ class Game:
         if not self.over:
             return None
         state = self._position.state
-        single_game_kernels.ranking(self._position.s, self._position.w)
+        single_game.ranking(self._position.s, self._position.w)
         ranks = list(self._position.w[: self.variant.players])
         is_stalemate = state[at.REASON] >= at.STALEMATE_TERRITORY
         hands = seat_values(state, at.HAND) if is_stalemate else [0] * self.variant.players
@@ -259,7 +259,7 @@ class Game:
     # ---- play ----
 
     def play(self, ply: str) -> None:
-        """Play a ply in text notation; case, spacing and similar details do not matter (typed_ply_normalization.py).
+        """Play a ply in text notation; case, spacing and similar details do not matter (typed_plies.py).
 
         RulesError names the broken rule and similar legal plies.
         """

@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection
 
 from ringrift_core.game.board import Board
 from ringrift_core.game.game import Game
-from ringrift_core.game.illegal_ply_reasons import CELL
+from ringrift_core.game.illegal_plies import CELL
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import StateVector, rings_at
 

@@ -5,9 +5,9 @@ from math import cos, pi, sin, sqrt
 
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
-from ringrift_core.game.outcome_and_view_records import GameView
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import cell_codes, rings_at, seat_values
+from ringrift_core.game.views import GameView
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 
-from ringrift_core.game.outcome_and_view_records import GameView
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import rings_at, seat_values
+from ringrift_core.game.views import GameView
 
 CELL_WIDTH = 6
 CELL_WIDTH_MIN = 4

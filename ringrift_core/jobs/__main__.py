@@ -13,12 +13,12 @@ from pathlib import Path
 
 import numba
 
-from ringrift_core.compute_fallback_reports import reporting_fallbacks
 from ringrift_core.config.environment import disable_openmp_spinning, is_background_training
 from ringrift_core.errors import RingriftError
+from ringrift_core.fallback_reports import reporting_fallbacks
 from ringrift_core.jobs import spec as specs
-from ringrift_core.jobs.runtime.stop_signals_and_reports import OUT_OF_MEMORY_EVENT, JobControl, exit_with_parent
-from ringrift_core.jobs.runtime.training_gpu_priority import GpuYieldThrottle
+from ringrift_core.jobs.runtime.gpu_priority import GpuYieldThrottle
+from ringrift_core.jobs.runtime.lifecycle import OUT_OF_MEMORY_EVENT, JobControl, exit_with_parent
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.torchrun import choose_process_count, is_torchrun_worker, run_local_ranks
 from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
@@ -76,10 +76,10 @@ def supervise_ddp_ranks(
 ) -> int:
     """Supervise this machine's ranks of a run that may span machines; returns the exit code."""
     if group.helper is not None:
-        from ringrift_core.jobs.ddp.helper_rank_supervisor import DdpHelperSupervisor  # noqa: PLC0415 - imports torch
+        from ringrift_core.jobs.ddp.helper import DdpHelperSupervisor  # noqa: PLC0415 - imports torch
 
         return DdpHelperSupervisor(path, spec, group, processes, control).run()
-    from ringrift_core.jobs.ddp.host_group_supervisor import DdpHostSupervisor  # noqa: PLC0415
+    from ringrift_core.jobs.ddp.host import DdpHostSupervisor  # noqa: PLC0415
 
     return DdpHostSupervisor(path, spec, group, processes, control).run()
 
@@ -94,15 +94,15 @@ def run_job(spec: specs.AnySpec, control: JobControl) -> None:
 
         run_gauntlet(spec, control.emit, GpuYieldThrottle(control))
     elif isinstance(spec, specs.GauntletPartSpec):
-        from ringrift_core.jobs.gauntlet_helper_chunks import run_gauntlet_part  # noqa: PLC0415
+        from ringrift_core.jobs.gauntlet_part import run_gauntlet_part  # noqa: PLC0415
 
         run_gauntlet_part(spec, control.emit, GpuYieldThrottle(control))
     elif isinstance(spec, specs.GauntletVerificationSpec):
-        from ringrift_core.jobs.guest_gauntlet_verification import verify_guest_gauntlet  # noqa: PLC0415
+        from ringrift_core.jobs.verification import verify_guest_gauntlet  # noqa: PLC0415
 
         verify_guest_gauntlet(spec, control.emit, control)
     elif isinstance(spec, specs.CanarySpec):
-        from ringrift_core.jobs.production_canary_matches import run_canary_matches  # noqa: PLC0415
+        from ringrift_core.jobs.canary import run_canary_matches  # noqa: PLC0415
 
         run_canary_matches(spec, control.emit, GpuYieldThrottle(control))
     elif isinstance(spec, specs.RatingSpec):
@@ -114,15 +114,15 @@ def run_job(spec: specs.AnySpec, control: JobControl) -> None:
 
         run_trial(spec, control.emit, control)
     elif spec.group is not None and spec.group.helper is not None:
-        from ringrift_core.jobs.remote_training_worker import run_ddp_helper_rank  # noqa: PLC0415
+        from ringrift_core.jobs.training_helper import run_ddp_helper_rank  # noqa: PLC0415
 
         run_ddp_helper_rank(spec, control.emit, control)
     elif spec.helps is not None:
-        from ringrift_core.jobs.remote_training_worker import run_diloco_helper  # noqa: PLC0415
+        from ringrift_core.jobs.training_helper import run_diloco_helper  # noqa: PLC0415
 
         run_diloco_helper(spec, spec.helps, control.emit, control)
     elif spec.rival is not None:
-        from ringrift_core.jobs.larger_net_training_contest import run_net_size_contest  # noqa: PLC0415
+        from ringrift_core.jobs.contest import run_net_size_contest  # noqa: PLC0415
 
         run_net_size_contest(spec, spec.rival, control.emit, control)
     else:

@@ -16,8 +16,8 @@ import torch
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.process_group import broadcast_tensor
 from ringrift_core.storage import make_folder, read_bounded
-from ringrift_core.training import diloco_round_files as round_files
-from ringrift_core.training.diloco_delta_merging import (
+from ringrift_core.training import diloco_files as round_files
+from ringrift_core.training.diloco_deltas import (
     DeltaMerger,
     DeltaValidator,
     WeightDelta,

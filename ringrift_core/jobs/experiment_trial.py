@@ -10,17 +10,17 @@ from functools import partial
 import numpy as np
 
 from ringrift_core.errors import DivergedError, TrainingError
-from ringrift_core.evaluation.matches.batched_match_runner import play_match
+from ringrift_core.evaluation.matches.runner import play_match
 from ringrift_core.evaluation.openings import Opening, OpeningBook, random_openings
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.production_canary_matches import draw_fresh_openings
-from ringrift_core.jobs.runtime.actual_device_reporter import DeviceReporter
-from ringrift_core.jobs.runtime.stop_signals_and_reports import EmitReport, JobStopped, make_raise_if_stopped
-from ringrift_core.jobs.runtime.training_gpu_priority import GpuPriorityLease
+from ringrift_core.jobs.canary import draw_fresh_openings
+from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
+from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease
+from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobStopped, make_raise_if_stopped
 from ringrift_core.jobs.spec import ExperimentTrialSpec
 from ringrift_core.players.factory import build_player_and_evaluator
 from ringrift_core.training.replay_window.window_builder import read_window
-from ringrift_core.training.run_files.folder_layout_and_lock import WINDOW_FILE
+from ringrift_core.training.run_files.run_folder import WINDOW_FILE
 
 CHUNK_BLOCKS = 256  # between two progress reports; enough to fill the batches of a GPU
 

@@ -10,7 +10,6 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from ringrift_core.evaluation.digest_named_json import record_stem
 from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
 from ringrift_core.evaluation.gate.distributed_matchup import NO_HELPERS, ChunkStarted, FileChunkSource, HelperHooks
 from ringrift_core.evaluation.gate.gauntlet import (
@@ -23,17 +22,18 @@ from ringrift_core.evaluation.gate.gauntlet import (
     validate_opponents,
 )
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, MatchupResult, oldest_format, write_gauntlet
-from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS
-from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries, SeriesHooks
-from ringrift_core.evaluation.matches.crash_recovery_journal import ChunkJournal
-from ringrift_core.evaluation.matches.match_file_format import write_match
+from ringrift_core.evaluation.gate.thresholds import ABLATIONS
+from ringrift_core.evaluation.matches.journal import ChunkJournal
+from ringrift_core.evaluation.matches.match_file import write_match
+from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
+from ringrift_core.evaluation.result_files import record_stem
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.rate_recent_matches import rate_recent_matches
-from ringrift_core.jobs.runtime.actual_device_reporter import DeviceReporter
-from ringrift_core.jobs.runtime.optional_game_recorder import open_game_recorder
-from ringrift_core.jobs.runtime.stop_signals_and_reports import EmitReport, JobStopped, make_raise_if_stopped
+from ringrift_core.jobs.match_ratings import rate_recent_matches
+from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
+from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobStopped, make_raise_if_stopped
+from ringrift_core.jobs.runtime.recording import open_game_recorder
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.storage import make_writable_folder

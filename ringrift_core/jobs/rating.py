@@ -11,18 +11,18 @@ from datetime import UTC, datetime
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GameGauntlet, GauntletSettings, ablation_opponents
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
-from ringrift_core.evaluation.matches.batched_match_runner import MatchGameRecord
-from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries, SeriesHooks
-from ringrift_core.evaluation.matches.crash_recovery_journal import ChunkJournal
-from ringrift_core.evaluation.matches.match_file_format import write_match
+from ringrift_core.evaluation.matches.journal import ChunkJournal
+from ringrift_core.evaluation.matches.match_file import write_match
+from ringrift_core.evaluation.matches.runner import MatchGameRecord
+from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEstimate
 from ringrift_core.evaluation.ratings.performance import NEAREST, rate_against_nearest
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gauntlet import CHUNKS_FILE
-from ringrift_core.jobs.runtime.actual_device_reporter import DeviceReporter
-from ringrift_core.jobs.runtime.stop_signals_and_reports import EmitReport, JobStopped, make_raise_if_stopped
+from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
+from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobStopped, make_raise_if_stopped
 from ringrift_core.jobs.spec import RatingSpec
 from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.players.ladder import LADDER_SEARCH, ladder_rungs

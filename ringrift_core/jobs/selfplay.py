@@ -4,8 +4,8 @@ In an empty folder the first shard comes after a second. A stopped job leaves it
 killed job loses them and those of the last 30 seconds, never part of a shard. With `deterministic` only the number of
 games decides when a shard is written, so the same spec gives the same shards on the same kind of CPU.
 
-A node's job continues its games with the next net of the configuration (runtime/selfplay_net_reloader.py). With a
-`spool` the shards of all jobs of a machine are packed into larger ones (selfplay/pack_spooled_shards.py).
+A node's job continues its games with the next net of the configuration (runtime/net_reloader.py). With a
+`spool` the shards of all jobs of a machine are packed into larger ones (selfplay/spool.py).
 """
 
 import itertools
@@ -20,24 +20,24 @@ from time import monotonic
 
 from ringrift_core.errors import InvariantError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.runtime.actual_device_reporter import DeviceReporter
-from ringrift_core.jobs.runtime.optional_game_recorder import open_game_recorder
-from ringrift_core.jobs.runtime.selfplay_net_reloader import NetReloader
-from ringrift_core.jobs.runtime.stop_signals_and_reports import EmitReport
-from ringrift_core.jobs.runtime.training_gpu_priority import SelfplayPauser
+from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
+from ringrift_core.jobs.runtime.gpu_priority import SelfplayPauser
+from ringrift_core.jobs.runtime.lifecycle import EmitReport
+from ringrift_core.jobs.runtime.net_reloader import NetReloader
+from ringrift_core.jobs.runtime.recording import open_game_recorder
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.play.http_api_models import SeatInfo
+from ringrift_core.play.schemas import SeatInfo
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.search.gumbel import GumbelSettings
 from ringrift_core.search.settings import selfplay_search_settings
-from ringrift_core.selfplay.adaptive_game_concurrency import ConcurrentGameLimit, positions_per_game
+from ringrift_core.selfplay.concurrency import ConcurrentGameLimit, positions_per_game
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
-from ringrift_core.selfplay.pack_spooled_shards import PACK_S, lock_spool, pack_spool
 from ringrift_core.selfplay.played_game import PlayedGame
-from ringrift_core.selfplay.save_and_resume_games import claim_unfinished, write_unfinished
 from ringrift_core.selfplay.shard_io import read_manifest, write_shard
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
+from ringrift_core.selfplay.spool import PACK_S, lock_spool, pack_spool
+from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
 
 GAMES_PER_SHARD = 256
 FIRST_SHARD_AGE_S = 1.0  # in an empty folder, so that a new user soon sees games being counted

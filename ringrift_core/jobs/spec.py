@@ -24,10 +24,10 @@ from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.config.input_coercion import coerce_fields
 from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.digest_named_json import SearchVersion
-from ringrift_core.evaluation.gate.required_win_rates import DEFAULT_THRESHOLDS, GateThresholds
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS, GateThresholds
 from ringrift_core.evaluation.ratings.estimates import EloEstimate
+from ringrift_core.evaluation.result_files import SearchVersion
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
 from ringrift_core.storage import read_bounded
@@ -151,9 +151,9 @@ class TrainingSpec(Hyperparameters, BaseSpec):
     parent: Path | None = None  # the checkpoint to start from; None: random weights
     size: Annotated[str | None, CaseInsensitive] = None  # of the net, at least the parent's; None: the parent's
     net_version: NetVersion | None = None  # at least; None: that of the unfinished run in `out`, else the newest
-    rival: LargerRivalNetSpec | None = None  # a larger net that competes with this one (larger_net_training_contest.py)
+    rival: LargerRivalNetSpec | None = None  # a larger net that competes with this one (contest.py)
     rounds: Path | None = None  # folder through which other machines may make some of the steps (diloco_coordinator.py)
-    helps: Path | None = None  # folder through which this job makes steps for another run (remote_training_worker.py)
+    helps: Path | None = None  # folder through which this job makes steps for another run (training_helper.py)
     group: DdpGroupSpec | None = None  # None: no DDP across machines
     seed: Seed
     steps: Annotated[int, Field(ge=0)] = 0  # 0: two passes over the window, if the samples allow that many

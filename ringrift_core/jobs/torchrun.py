@@ -25,8 +25,8 @@ import psutil
 
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.ddp import trusted_interface_binding as binding
-from ringrift_core.jobs.runtime.stop_signals_and_reports import EmitReport, JobControl, exit_with_parent
+from ringrift_core.jobs.ddp import trusted_interface as binding
+from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobControl, exit_with_parent
 from ringrift_core.jobs.spec import AnySpec, TrainingSpec
 
 PYTHON_M = (sys.executable, "-P", "-m")

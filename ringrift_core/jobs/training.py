@@ -24,31 +24,31 @@ from ringrift_core.errors import DivergedError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.ddp.process_group import CollectiveStopVote, broadcast_file, join_process_group, rank_device
-from ringrift_core.jobs.ddp.step_rate_reporter import StepRateReporter
+from ringrift_core.jobs.ddp.step_rate import StepRateReporter
 from ringrift_core.jobs.diloco_coordinator import DilocoCoordinator
-from ringrift_core.jobs.runtime.stop_signals_and_reports import EmitReport
-from ringrift_core.jobs.runtime.training_gpu_priority import GpuPriorityLease, pause_other_gpu_jobs
+from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease, pause_other_gpu_jobs
+from ringrift_core.jobs.runtime.lifecycle import EmitReport
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
-from ringrift_core.nn.finite_output_check import require_finite_outputs
 from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, round_to_bfloat16, save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.parameter_and_flop_counts import ROUNDED_WEIGHTS_MIN, count_parameters
+from ringrift_core.nn.net_cost import ROUNDED_WEIGHTS_MIN, count_parameters
+from ringrift_core.nn.overflow_check import require_finite_outputs
 from ringrift_core.nn.weight_transfer import grow_net, upgrade_net_version
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, remove_temporary_files, write_atomic
-from ringrift_core.training.loading.device_tensor_builder import Batch, BatchTensorBuilder
-from ringrift_core.training.loading.multiprocess_batch_feed import choose_loader_count, open_batch_feed
-from ringrift_core.training.loading.resumable_batch_stream import SampleStream
-from ringrift_core.training.losses import Losses
-from ringrift_core.training.precision_thread_autotune import (
+from ringrift_core.training.autotune import (
     ThreadTuner,
     TrainingStepBenchmark,
     TuningOptions,
     make_benchmark_source,
     tune_training_settings,
 )
+from ringrift_core.training.loading.batch_feed import choose_loader_count, open_batch_feed
+from ringrift_core.training.loading.batch_stream import SampleStream
+from ringrift_core.training.loading.tensors import Batch, BatchTensorBuilder
+from ringrift_core.training.losses import Losses
 from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
 from ringrift_core.training.replay_window.window_builder import (
@@ -58,10 +58,10 @@ from ringrift_core.training.replay_window.window_builder import (
     build_replay_window,
     read_window,
 )
-from ringrift_core.training.run_files import folder_layout_and_lock as layout
+from ringrift_core.training.run_files import run_folder as layout
 from ringrift_core.training.run_files.metrics_writer import MetricsWriter
 from ringrift_core.training.run_files.train_state import TrainState, read_train_state, write_train_state
-from ringrift_core.training.sample_reuse_step_limit import plan_training_steps, spent_sample_budget
+from ringrift_core.training.sample_reuse import plan_training_steps, spent_sample_budget
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
 LOG_EVERY = 50  # steps

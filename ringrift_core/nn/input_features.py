@@ -15,9 +15,9 @@ from dataclasses import dataclass
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.game.rules import net_input_features
-from ringrift_core.game.rules.net_input_features import CELL_FIELDS, GLOBAL_FIELDS
-from ringrift_core.nn.tactics.kernels.cell_flag_constants import TACTICAL_FIELDS
+from ringrift_core.game.rules import observation
+from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
+from ringrift_core.nn.tactics.kernels.cell_flags import TACTICAL_FIELDS
 
 SEATS = 4
 FIELD_MAX = {
@@ -106,9 +106,7 @@ def _build_global_one_hots() -> tuple[tuple[str, ...], tuple[tuple[int, int], ..
 
 
 GLOBAL_NAMES, GLOBAL_PAIRS = _build_global_one_hots()
-COUNT_FIELDS = tuple(
-    f"{name}_{seat}" for name in net_input_features.PER_SEAT if name != "lps_action" for seat in range(SEATS)
-)
+COUNT_FIELDS = tuple(f"{name}_{seat}" for name in observation.PER_SEAT if name != "lps_action" for seat in range(SEATS))
 COUNT_INDEX = tuple(GLOBAL_FIELDS.index(field) for field in COUNT_FIELDS)
 GLOBALS = len(GLOBAL_PAIRS) + len(COUNT_FIELDS)
 

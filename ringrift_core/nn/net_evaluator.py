@@ -2,7 +2,7 @@
 
 It encodes the search's states as raw fields (int8 per cell), legal ids and the cells of lines and regions. It
 gets back one logit per legal id and one win probability per seat, from one of three backends: our own kernels
-(backends/cpu_kernel_inference.py), PyTorch on a CPU, or a GPU (backends/gpu_net.py).
+(backends/cpu_net.py), PyTorch on a CPU, or a GPU (backends/gpu_net.py).
 """
 
 import gc
@@ -15,16 +15,16 @@ import numpy as np
 import numpy.typing as npt
 import torch
 
-from ringrift_core.compute_fallback_reports import ComputeFallback
 from ringrift_core.errors import InvalidArgumentError
+from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.autotune.speed_measurement import PRECISION_NAMES
 from ringrift_core.nn.backends import cuda_devices, gpu_net
-from ringrift_core.nn.backends.cpu_kernel_inference import CpuNet
-from ringrift_core.nn.backends.packed_gpu_transfer import CPU, tensor_device_name
+from ringrift_core.nn.backends.cpu_net import CpuNet
+from ringrift_core.nn.backends.gpu_transfer import CPU, tensor_device_name
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Evaluation, Positions
@@ -58,7 +58,7 @@ class NetEvaluator:
     dtype: torch.dtype = torch.float32
     batch: int = 256
     compiled: bool = False  # by torch.compile; on a GPU only
-    may_compile: bool = False  # a job may find out whether that is faster (autotune/compile_if_faster.py)
+    may_compile: bool = False  # a job may find out whether that is faster (autotune/compilation.py)
     traffic: EvaluationCounters = field(default_factory=EvaluationCounters)
     tuned_dtype: torch.dtype | None = None  # the fastest type, if measured; `dtype` differs if the net needs that
     computed_on: str = field(init=False, default="")  # device of the first evaluation: "cpu" or the UUID of a GPU

@@ -9,11 +9,11 @@ from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
-from ringrift_core.game.rules.net_input_features import CELL_FIELDS, GLOBAL_FIELDS
+from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
 from ringrift_core.game.state_vector import scratch_length
 from ringrift_core.nn.input_features import CELL_INPUTS
-from ringrift_core.nn.kernels import encode_net_inputs as encode
-from ringrift_core.nn.tactics.kernels.compute_all_features import SCRATCH_ROWS, observe_tactics
+from ringrift_core.nn.kernels import encoding as encode
+from ringrift_core.nn.tactics.kernels.features import SCRATCH_ROWS, observe_tactics
 from ringrift_core.search.evaluator import Positions
 
 MEMBERS_CAPACITY = 4096  # initial capacity for the cells of lines and regions; it grows when needed

@@ -23,15 +23,15 @@ from pydantic import BaseModel
 from ringrift_core.config.environment import disable_openmp_spinning
 from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
-from ringrift_core.play import http_api_models as api
-from ringrift_core.play.game_list_filter import GamesQuery
+from ringrift_core.play import schemas as api
+from ringrift_core.play.analysis_queue import AnalysisQueue, MissingAnalysisError
+from ringrift_core.play.deciding_positions import find_decisive_positions, find_gauntlet_match
+from ringrift_core.play.engine import PlayEngine
+from ringrift_core.play.game_archive import GameArchive, GameFolders, MissingGameError
+from ringrift_core.play.game_filter import GamesQuery
 from ringrift_core.play.lesson_attempt import replay_lesson_attempt
 from ringrift_core.play.lessons import find_lesson
-from ringrift_core.play.match_deciding_positions import find_decisive_positions, find_gauntlet_match
-from ringrift_core.play.move_search_engine import PlayEngine
 from ringrift_core.play.play_sessions import GameStateError, MissingSessionError, PlaySessions, SessionPlayer
-from ringrift_core.play.review_and_puzzle_queue import AnalysisQueue, MissingAnalysisError
-from ringrift_core.play.stored_game_browser import GameArchive, GameFolders, MissingGameError
 
 NICE = 10  # as jobs
 HTTP_STATUS_BY_ERROR: Mapping[type[RingriftError], int] = {

@@ -10,12 +10,12 @@ import numpy as np
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.legal_ply_notation import Position, format_ply, iter_legal_plies
+from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
 from ringrift_core.game.ply_descriptions import PASSES, describe_gains, describe_ply, describe_victory
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import StateVector, rings_at, seat_values
-from ringrift_core.play import http_api_models as api
-from ringrift_core.play.recorded_game_file import SearchSummary
+from ringrift_core.play import schemas as api
+from ringrift_core.play.recorded_game import SearchSummary
 
 PHASES: Mapping[str, api.Phase] = {
     "ring_placement": "place",
@@ -128,7 +128,7 @@ class GameReplay:
 
 
 def encode_cell(board: Board, state: StateVector, cell: int) -> str:
-    """The state of a cell as http_api_models.py describes it."""
+    """The state of a cell as schemas.py describes it."""
     code = int(state[at.CODE + cell])
     if code == at.EMPTY:
         return ""

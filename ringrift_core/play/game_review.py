@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from ringrift_core.game import Game
 from ringrift_core.play.annotated_replay import GameReplay, describe_planned_turn, narrate_plies
-from ringrift_core.play.http_api_models import Mistake, PlyDetails, ReviewResponse
-from ringrift_core.play.move_search_engine import PlayEngine, PositionAnalysis, PositionSnapshot
+from ringrift_core.play.engine import PlayEngine, PositionAnalysis, PositionSnapshot
+from ringrift_core.play.schemas import Mistake, PlyDetails, ReviewResponse
 
 SMALL_CELLS = 100
 SIMS = 192  # for each position of a small board

@@ -9,9 +9,9 @@ from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.state_vector import initial_state
 from ringrift_core.play import annotated_replay
-from ringrift_core.play.http_api_models import LessonState, LessonVerdict
 from ringrift_core.play.lessons import GAME, Lesson
 from ringrift_core.play.play_sessions import build_legal_ply
+from ringrift_core.play.schemas import LessonState, LessonVerdict
 
 
 class LessonAttempt:

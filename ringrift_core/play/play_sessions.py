@@ -14,13 +14,13 @@ from typing import NamedTuple
 from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageError
 from ringrift_core.game import Board
 from ringrift_core.game.ply_descriptions import describe_ply, turn_prompt
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state_vector import StateVector
 from ringrift_core.play import annotated_replay
-from ringrift_core.play import http_api_models as api
-from ringrift_core.play import recorded_game_file as game_file
+from ringrift_core.play import recorded_game as game_file
+from ringrift_core.play import schemas as api
 from ringrift_core.play.annotated_replay import GameReplay, seat_scores
-from ringrift_core.play.move_search_engine import PlayEngine, PositionSnapshot, compute_hint
+from ringrift_core.play.engine import PlayEngine, PositionSnapshot, compute_hint
 
 SESSIONS_MAX = 32
 IDLE_TIMEOUT_S = 1800.0  # without a request after which a game may be ended for a new one

@@ -11,9 +11,9 @@ from ringrift_core.game import Game
 from ringrift_core.game.ply_descriptions import turn_prompt
 from ringrift_core.play import game_review as review
 from ringrift_core.play.annotated_replay import GameReplay, describe_planned_turn, narrate_plies
-from ringrift_core.play.http_api_models import Difficulty, Puzzle, PuzzleOption, PuzzlesResponse
-from ringrift_core.play.move_search_engine import PlayEngine, PositionAnalysis, PositionSnapshot
+from ringrift_core.play.engine import PlayEngine, PositionAnalysis, PositionSnapshot
 from ringrift_core.play.play_sessions import build_legal_ply
+from ringrift_core.play.schemas import Difficulty, Puzzle, PuzzleOption, PuzzlesResponse
 
 LEGAL_PLY_COUNTS = range(4, 25)  # legal ones in a puzzle: fewer can be guessed, more take too long to check
 POSITIONS_MAX = 24  # the last of a game that have this many plies: games are decided late

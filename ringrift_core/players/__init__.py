@@ -1,4 +1,4 @@
 """Players: random, greedy, heuristic-v1, and a net or heuristic with search; all choose for many games at once.
 
-A player gets states and legal decisions, nothing else. Open first: protocol_and_baselines.py.
+A player gets states and legal decisions, nothing else. Open first: baselines.py.
 """

@@ -1,6 +1,6 @@
 """The levels of each game: opponents of known strength for people (docs/design/players.md). Loads no kernels.
 
-A level is `expert-v1` with a temperature (policy_sampling_player.py) or a short search. Levels never change, since
+A level is `expert-v1` with a temperature (policy_player.py) or a short search. Levels never change, since
 the ladder's table has their Elo.
 """
 

@@ -15,8 +15,8 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state_vector import scratch_length
-from ringrift_core.players.kernels import heuristic_position_score as features
-from ringrift_core.players.kernels import one_ply_lookahead
+from ringrift_core.players.kernels import lookahead
+from ringrift_core.players.kernels import position_score as features
 from ringrift_core.search.evaluator import Evaluation, Positions
 
 
@@ -100,7 +100,7 @@ def score_positions(weights: FeatureWeights, positions: Positions) -> HeuristicS
     board = positions.board
     states = np.require(positions.states, np.int16, ("C", "W"))
     table = weights.to_array(positions.players)
-    one_ply_lookahead.score_decisions(
+    lookahead.score_decisions(
         jit.as_kernel_arg(board.flat),
         jit.as_kernel_arg(states),
         jit.as_kernel_arg(positions.rows),
@@ -140,7 +140,7 @@ def values_after_best_move(
     """Values [k, players] of the positions, with the mover's value changed by what its best decision gains.
 
     The score of a decision is twice the mover's value minus the best and the mean value of its opponents
-    (kernels/one_ply_lookahead.py), so half of the gain in score is added to the mover's value.
+    (kernels/lookahead.py), so half of the gain in score is added to the mover's value.
     """
     seat_values = values.astype(np.float64)
     rows = np.arange(len(seat_values))

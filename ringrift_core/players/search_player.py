@@ -7,8 +7,8 @@ import numpy as np
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.players.protocol_and_baselines import is_in_first_turns
-from ringrift_core.search.batched_search_base import BatchedSearch, RootSummary, summarize_root
+from ringrift_core.players.baselines import is_in_first_turns
+from ringrift_core.search.batched_search import BatchedSearch, RootSummary, summarize_root
 from ringrift_core.search.evaluator import Evaluator, runs_on_gpu
 from ringrift_core.search.factory import create_search
 from ringrift_core.search.search_limit import SearchLimit

@@ -6,9 +6,9 @@ Open first: model_registry.py.
 """
 
 from ringrift_core.registry.model_registry import ModelRegistry
-from ringrift_core.registry.prometheus_rollback_alerts import create_rollback_alert_rules
 from ringrift_core.registry.promotion_policy import PresentState, PromotionDecision, PromotionPolicy
 from ringrift_core.registry.record_types import Fault, Finding, Lineage, Measured, ModelVersion, Stage, Transition
+from ringrift_core.registry.rollback_alerts import create_rollback_alert_rules
 from ringrift_core.registry.rollback_history import RollbackEvent, read_history, write_history
 from ringrift_core.registry.rollback_policy import (
     Action,

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.import_user_checkpoint import (
+from ringrift_core.registry.checkpoint_import import (
     ADAPT,
     RECHECK,
     adapt_and_register,

@@ -9,7 +9,7 @@ import numpy as np
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.elo_conversion import win_rate_after_drop
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.anytime_valid_mean_bounds import FloatArray, mean_lower_bound
+from ringrift_core.registry.betting_bounds import FloatArray, mean_lower_bound
 
 HOUR_S = 3600.0
 

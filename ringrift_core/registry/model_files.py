@@ -14,7 +14,7 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.incompatible_data_detection import identify_original_data
+from ringrift_core.incompatible_data import identify_original_data
 from ringrift_core.storage import (
     ADVICE,
     TEMP_PREFIX,

@@ -16,9 +16,9 @@ from pathlib import Path
 
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointDescription, parse_description, parse_zip_comment
-from ringrift_core.nn.formats.file_type_detection import needs_conversion
+from ringrift_core.nn.formats.file_types import needs_conversion
 from ringrift_core.registry.integrity_check import find_faults
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles, file_content_equals, file_sha256
 from ringrift_core.registry.record_types import (
@@ -410,8 +410,8 @@ class ModelRegistry:
 
 def _load_and_verify(path: Path, sha256: str, key: ConfigKey | None) -> CheckpointDescription:
     """Read a checkpoint with its weights; StorageError when its digest is not `sha256`, or the net is unusable."""
-    from ringrift_core.nn.finite_output_check import require_finite_outputs  # noqa: PLC0415
     from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
+    from ringrift_core.nn.overflow_check import require_finite_outputs  # noqa: PLC0415
 
     checkpoint = load_checkpoint(path, key)
     if checkpoint.sha256 != sha256:
@@ -426,8 +426,8 @@ def _load_and_verify(path: Path, sha256: str, key: ConfigKey | None) -> Checkpoi
 
 def _convert_checkpoint(path: Path, content: bytes, key: ConfigKey | None) -> tuple[CheckpointDescription, bytes]:
     """A net as the standard checkpoint that nodes exchange; the same content always gives the same bytes."""
-    from ringrift_core.nn.finite_output_check import require_finite_outputs  # noqa: PLC0415
     from ringrift_core.nn.formats.checkpoint import encode_checkpoint, parse_checkpoint  # noqa: PLC0415
+    from ringrift_core.nn.overflow_check import require_finite_outputs  # noqa: PLC0415
 
     checkpoint = parse_checkpoint(path, content, key)
     net, header = checkpoint.net, checkpoint.head

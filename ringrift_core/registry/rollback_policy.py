@@ -1,6 +1,6 @@
 """Decides when the production net is rolled back, by a sequential test that can run any number of times.
 
-H0: the net has lost no more strength than the thresholds allow. With anytime_valid_mean_bounds.py, a sound net is
+H0: the net has lost no more strength than the thresholds allow. With betting_bounds.py, a sound net is
 rolled back with a probability of at most 1 % in 30 days over all checks together, even when its loss is exactly at a
 threshold. Two tests share this probability. One covers the whole time since the install, and rejects only if the last
 window is bad too. The other covers windows of `elo_drop_window_hours`, a new one every half window, each with only its
@@ -17,7 +17,7 @@ import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.elo_conversion import win_rate_after_drop
-from ringrift_core.registry.anytime_valid_mean_bounds import (
+from ringrift_core.registry.betting_bounds import (
     BISECTION_STEPS,
     FloatArray,
     log_betting_capital,

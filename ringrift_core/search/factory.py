@@ -1,7 +1,7 @@
 """Creates the search of the version that some settings belong to."""
 
 from ringrift_core.game.board import Board
-from ringrift_core.search.batched_search_base import BatchedSearch
+from ringrift_core.search.batched_search import BatchedSearch
 from ringrift_core.search.gumbel import GumbelSearch
 from ringrift_core.search.puct import PuctSearch
 from ringrift_core.search.settings import AnySettings, PuctSettings

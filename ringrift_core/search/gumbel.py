@@ -16,7 +16,7 @@ from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds, Uint16Arra
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state_vector import state_length
-from ringrift_core.search.batched_search_base import (
+from ringrift_core.search.batched_search import (
     NUMBER_MAX,
     BatchedSearch,
     RootResults,
@@ -26,7 +26,7 @@ from ringrift_core.search.batched_search_base import (
 from ringrift_core.search.evaluator import Float32Array
 from ringrift_core.search.kernels import tree_arrays as tree
 from ringrift_core.search.kernels import tree_simulations
-from ringrift_core.search.kernels.tree_top_k_actions import KEPT_SHARE
+from ringrift_core.search.kernels.tree_candidates import KEPT_SHARE
 from ringrift_core.search.principal_variation import RootBranch, extract_branches
 from ringrift_core.search.settings import GumbelSettings
 
@@ -37,7 +37,7 @@ CACHE_LOGITS_PER_ENTRY = 128
 
 
 class GumbelSearch(BatchedSearch):
-    """Gumbel search with sequential halving at the root; batched_search_base.py shows the calls."""
+    """Gumbel search with sequential halving at the root; batched_search.py shows the calls."""
 
     def __init__(
         self, board: Board, players: int, slots: int, settings: GumbelSettings, *, parallel_leaves: bool = False

@@ -14,16 +14,16 @@ from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
-from ringrift_core.search.batched_search_base import BatchedSearch, RootResults, allocate_cache
+from ringrift_core.search.batched_search import BatchedSearch, RootResults, allocate_cache
 from ringrift_core.search.evaluator import Float32Array
-from ringrift_core.search.immediate_win_finder import allocate_solver
-from ringrift_core.search.kernels import graph_nodes_and_edges as gr
+from ringrift_core.search.kernels import graph_arrays as gr
 from ringrift_core.search.kernels import tree_arrays
-from ringrift_core.search.kernels.graph_leaf_batching import PREFETCH_MAX, collect_leaves, feed_leaves
+from ringrift_core.search.kernels.graph_leaves import PREFETCH_MAX, collect_leaves, feed_leaves
+from ringrift_core.search.kernels.graph_proofs import EFFORT_MAX, MID_TURN_FACTOR, CrossSlotArrays
 from ringrift_core.search.kernels.graph_results import read_results
-from ringrift_core.search.kernels.graph_win_proving import EFFORT_MAX, MID_TURN_FACTOR, CrossSlotArrays
 from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.search.settings import PuctSettings
+from ringrift_core.search.win_finder import allocate_solver
 
 DESCENTS_PER_SIMULATION = 8  # at most: those that end at a proven result need no evaluation
 CHOICES_PER_CELL = 3  # of a node, on average at most: a cell has up to three placements

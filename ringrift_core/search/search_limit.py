@@ -7,7 +7,7 @@ from time import perf_counter
 import numpy as np
 
 from ringrift_core.game.batch import Int16Array, IntArray
-from ringrift_core.search.batched_search_base import BatchedSearch, RootResults
+from ringrift_core.search.batched_search import BatchedSearch, RootResults
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.puct import PuctSearch
 

@@ -14,14 +14,14 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.play.job_game_recorder import GameRecorder
-from ringrift_core.search.batched_search_base import RootResults, summarize_root
+from ringrift_core.play.recorder import GameRecorder
+from ringrift_core.search.batched_search import RootResults, summarize_root
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.factory import create_search
-from ringrift_core.search.immediate_win_finder import override_with_wins
 from ringrift_core.search.settings import AnySettings, GumbelSettings
+from ringrift_core.search.win_finder import override_with_wins
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, GameEnding, PlayedGame
-from ringrift_core.selfplay.save_and_resume_games import placeholder_ending, replay_unfinished
+from ringrift_core.selfplay.unfinished_games import placeholder_ending, replay_unfinished
 
 LEARNER = 0  # index in the table of players of the one that the games are for; only its searches give policy targets
 

@@ -12,17 +12,17 @@ from time import monotonic
 import numba
 import numpy as np
 
-from ringrift_core.audit.cheat_detection_tests import LAST_SAMPLES, AuditCounts, CheatingTest
-from ringrift_core.audit.repeat_selfplay_searches import audit_by_repeat_search, count_auditable_samples
+from ringrift_core.audit.cheat_detection import LAST_SAMPLES, AuditCounts, CheatingTest
+from ringrift_core.audit.repeated_searches import audit_by_repeat_search, count_auditable_samples
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
+from ringrift_core.selfplay.reader_messages import ShardCheckRequest, ShardCheckResponse
+from ringrift_core.selfplay.shard_arrays import IntArray
 from ringrift_core.selfplay.shard_check import check_shard
 from ringrift_core.selfplay.shard_io import read_shard
 from ringrift_core.selfplay.shard_merge import find_contained_shards
-from ringrift_core.selfplay.shard_npz_arrays import IntArray
-from ringrift_core.selfplay.shard_reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.storage import is_read_error
 
 NICE = 10  # as jobs: what is read later counts later

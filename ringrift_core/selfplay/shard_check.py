@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
-from ringrift_core.selfplay.list_shard_files import list_abandoned_files, list_shard_paths
+from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay.shard_errors import ShardError, ShardFault
+from ringrift_core.selfplay.shard_files import list_abandoned_files, list_shard_paths
 from ringrift_core.selfplay.shard_io import Shard, read_manifest, read_shard
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, QUARANTINE, ShardManifest
 from ringrift_core.storage import fsync_folder, is_read_error, make_folder, write_atomic

@@ -15,13 +15,13 @@ import numpy as np
 
 from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import InvariantError, StorageError
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay import shard_manifest
-from ringrift_core.selfplay.build_training_samples import Samples, build_samples
 from ringrift_core.selfplay.played_game import PlayedGame, check_record_consistency
-from ringrift_core.selfplay.replay_and_verify_shard import ShardReplayer
+from ringrift_core.selfplay.samples import Samples, build_samples
+from ringrift_core.selfplay.shard_arrays import ShardColumns
 from ringrift_core.selfplay.shard_errors import ShardError, ShardFault
-from ringrift_core.selfplay.shard_npz_arrays import ShardColumns
+from ringrift_core.selfplay.shard_replay import ShardReplayer
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 

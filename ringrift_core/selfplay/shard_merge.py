@@ -14,13 +14,13 @@ from pathlib import Path
 
 import numpy as np
 
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
-from ringrift_core.selfplay.list_shard_files import list_shard_paths
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.selfplay.merge_policy import PARTS_MIN, is_merge_due, merged_samples_max
+from ringrift_core.selfplay.shard_arrays import ShardColumns
 from ringrift_core.selfplay.shard_errors import ShardError
+from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import Shard, read_manifest, read_shard, write_shard_columns
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX, PLAYERS_MAX, MergedSourceShard, ShardManifest, ShardPlayer
-from ringrift_core.selfplay.shard_merge_policy import PARTS_MIN, is_merge_due, merged_samples_max
-from ringrift_core.selfplay.shard_npz_arrays import ShardColumns
 from ringrift_core.storage import is_read_error
 
 BYTES_MAX = 16 << 20  # of the parts of a merged shard

@@ -25,10 +25,10 @@ from ringrift_core.config.environment import disable_openmp_spinning
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
-from ringrift_core.serving.compute_move_response import compute_move, describe_position
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
+from ringrift_core.serving.move_request import CANCEL, ResolvedMoveRequest, resolve_move_spec
+from ringrift_core.serving.move_response import compute_move, describe_position
 from ringrift_core.serving.position_cache import PositionCache
-from ringrift_core.serving.resolve_move_request import CANCEL, ResolvedMoveRequest, resolve_move_spec
 from ringrift_core.serving.schemas import MoveRequest, PositionRequest, UnservableRequestError
 from ringrift_core.serving.search_scheduler import IDLE_S, SearchQuery, SearchResult, SearchScheduler
 from ringrift_core.serving.web_game.worker_tasks import run_web_task

@@ -15,7 +15,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, all_finite
 from ringrift_core.players.difficulty_levels import CHAMPION
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
-from ringrift_core.serving.resolve_move_request import ResolvedMoveRequest
+from ringrift_core.serving.move_request import ResolvedMoveRequest
 from ringrift_core.serving.schemas import ServedPlayer
 
 TRIAL_POSITIONS = 16

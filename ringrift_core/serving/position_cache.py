@@ -12,7 +12,7 @@ from contextlib import suppress
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import Game
 from ringrift_core.game.record_reader import GameRecord, extract_plies
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state_vector import StateVector
 from ringrift_core.serving.schemas import PLIES_MAX, PositionRequest, UnservableRequestError
 

@@ -10,7 +10,7 @@ from typing import Literal
 from pydantic import BaseModel, ValidationError
 
 from ringrift_core.errors import StorageError
-from ringrift_core.play.http_api_models import PlayerRating
+from ringrift_core.play.schemas import PlayerRating
 from ringrift_core.storage import exists, read_bounded
 
 RATINGS_FILE = "champion_ratings.json"

@@ -10,7 +10,7 @@ from pydantic import BaseModel, ConfigDict, Field, model_validator
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.record_reader import GameRecord, parse_header
-from ringrift_core.play.http_api_models import BoardShape, LegalPly, Phase, PlayApiModel, PlayerRating
+from ringrift_core.play.schemas import BoardShape, LegalPly, Phase, PlayApiModel, PlayerRating
 from ringrift_core.players.difficulty_levels import LevelName
 from ringrift_core.search.settings import NEWEST_SEARCH
 

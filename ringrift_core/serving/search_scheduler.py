@@ -14,7 +14,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.batch import IntArray
 from ringrift_core.players.difficulty_levels import LEVEL_SEARCH
 from ringrift_core.players.factory import NamedEvaluator
-from ringrift_core.search.batched_search_base import RootResults
+from ringrift_core.search.batched_search import RootResults
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.factory import create_search
 from ringrift_core.search.principal_variation import RootBranch

@@ -1,1 +1,1 @@
-"""OS limits on this process: cores, memory, cgroups, throttling and priority. Open first: usable_cpu_memory.py."""
+"""OS limits on this process: cores, memory, cgroups, throttling and priority. Open first: resources.py."""

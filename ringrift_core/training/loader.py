@@ -1,6 +1,6 @@
 """`python -m ringrift_core.training.loader FILE RING_IN RING_OUT`: prepares batches for the training process.
 
-The arguments are descriptors inherited from that process (loading/multiprocess_batch_feed.py). FILE holds the
+The arguments are descriptors inherited from that process (loading/batch_feed.py). FILE holds the
 LoaderSpec at first, and batches from then on. Several loaders take blocks in turn. The symmetries of a batch depend on
 the number of its step, and so on the number of batches in all blocks before it. Each loader therefore passes the first
 step after its block to the next loader through the ring of pipes, once the block's samples are drawn.
@@ -19,10 +19,10 @@ from pydantic import BaseModel, ConfigDict
 
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.runtime.stop_signals_and_reports import exit_with_parent
-from ringrift_core.training.loading.augmented_batch_encoder import AugmentedBatchEncoder, sample_offsets
-from ringrift_core.training.loading.resumable_batch_stream import SampleStream, StreamCursor
-from ringrift_core.training.loading.shared_memory_batches import SharedBatchBuffer
+from ringrift_core.jobs.runtime.lifecycle import exit_with_parent
+from ringrift_core.training.loading.batch_encoder import AugmentedBatchEncoder, sample_offsets
+from ringrift_core.training.loading.batch_stream import SampleStream, StreamCursor
+from ringrift_core.training.loading.shared_batches import SharedBatchBuffer
 from ringrift_core.training.replay_window.window_builder import ReplayWindow, ShardReader
 
 PREFETCH_BYTES = 32 << 20  # of batches that wait; replaying takes most of the time, so more would hardly help

@@ -7,7 +7,7 @@ import torch.nn.functional as F  # noqa: N812 - its usual name
 from torch import Tensor
 
 from ringrift_core.nn.net import NetInputs, NetOutputs
-from ringrift_core.training.loading.device_tensor_builder import TrainingTargets
+from ringrift_core.training.loading.tensors import TrainingTargets
 
 FINISH_WEIGHT = 2.0
 

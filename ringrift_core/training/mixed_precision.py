@@ -12,7 +12,7 @@ from typing import Any, cast
 import torch
 from torch import Tensor, nn
 
-from ringrift_core.compute_fallback_reports import ComputeFallback
+from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.training.muon_optimiser import Muon
 
 SCALE_MIN = 1.0  # if unscaled gradients overflow too, the net itself is beyond the range of fp16

@@ -21,15 +21,15 @@ import torch.distributed as dist
 from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
-from ringrift_core.compute_fallback_reports import ComputeFallback
 from ringrift_core.config.hyperparameters import Hyperparameters
+from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit
-from ringrift_core.nn.backends.cpu_kernel_training import CpuTrainingNet
-from ringrift_core.nn.backends.packed_gpu_transfer import tensor_device_name
+from ringrift_core.nn.backends.cpu_training import CpuTrainingNet
+from ringrift_core.nn.backends.gpu_transfer import tensor_device_name
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
-from ringrift_core.training.loading.augmented_batch_encoder import sample_offsets
-from ringrift_core.training.loading.device_tensor_builder import TrainingTargets
+from ringrift_core.training.loading.batch_encoder import sample_offsets
+from ringrift_core.training.loading.tensors import TrainingTargets
 from ringrift_core.training.losses import Losses, compute_losses
 from ringrift_core.training.mixed_precision import MixedPrecision
 from ringrift_core.training.muon_optimiser import Muon

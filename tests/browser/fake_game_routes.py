@@ -9,11 +9,17 @@ from pathlib import Path
 import numpy as np
 from pydantic import BaseModel
 
-from p2p.api.public.human_play_and_lessons import COURSE
+from p2p.api.public.play import COURSE
 from ringrift_core.errors import RingriftError
-from ringrift_core.game.legal_ply_notation import Position
+from ringrift_core.game.notation import Position
 from ringrift_core.play.annotated_replay import GameReplay, build_board_shape, game_rule_thresholds
-from ringrift_core.play.http_api_models import (
+from ringrift_core.play.engine import EngineMove, PositionSnapshot
+from ringrift_core.play.game_archive import GameArchive, GameFolders
+from ringrift_core.play.lesson_attempt import replay_lesson_attempt
+from ringrift_core.play.lessons import find_lesson
+from ringrift_core.play.play_sessions import PERSON, PlaySessions, SessionPlayer
+from ringrift_core.play.recorded_game import SearchSummary
+from ringrift_core.play.schemas import (
     DecisivePosition,
     DecisivePositionsResponse,
     GameMetadata,
@@ -29,12 +35,6 @@ from ringrift_core.play.http_api_models import (
     ReviewResponse,
     SeatInfo,
 )
-from ringrift_core.play.lesson_attempt import replay_lesson_attempt
-from ringrift_core.play.lessons import find_lesson
-from ringrift_core.play.move_search_engine import EngineMove, PositionSnapshot
-from ringrift_core.play.play_sessions import PERSON, PlaySessions, SessionPlayer
-from ringrift_core.play.recorded_game_file import SearchSummary
-from ringrift_core.play.stored_game_browser import GameArchive, GameFolders
 
 GAMES = ("hex8_2p", "square8_3p", "square8_2p", "hex8_4p", "square19_2p", "hexagonal_2p")
 PLIES_MAX = 160  # of a recorded game; longer ones are cut there

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from p2p.cli.report.html_report_command import report
+from p2p.cli.report.command import report
 from tests.browser.chromium import Page, chromium
 from tests.browser.server import fake_server
 

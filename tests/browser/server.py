@@ -9,7 +9,7 @@ from pathlib import Path
 from aiohttp import web
 from pydantic import BaseModel
 
-from p2p.api.dashboard_static_files import dashboard_file_handlers
+from p2p.api.dashboard_files import dashboard_file_handlers
 from p2p.transport.server.error_responses import error_middleware, error_response
 from tests.browser.fake_cluster import FakeCluster
 from tests.browser.fake_game_routes import ROUTES, FakeGameRoutes

@@ -6,11 +6,11 @@ from xml.etree.ElementTree import fromstring
 from ringrift_core.game import Game
 from ringrift_core.play.annotated_replay import GameReplay
 from ringrift_core.play.game_review import game_after_plies
-from ringrift_core.play.http_api_models import Mistake, Puzzle, PuzzlesResponse, ReviewResponse
 from ringrift_core.play.lesson_attempt import LessonAttempt
 from ringrift_core.play.lessons import LESSONS, find_lesson
 from ringrift_core.play.play_sessions import build_legal_ply
 from ringrift_core.play.puzzle_finder import build_puzzle_option
+from ringrift_core.play.schemas import Mistake, Puzzle, PuzzlesResponse, ReviewResponse
 from tests.browser.chromium import Page
 from tests.browser.fake_cluster import FakeCluster
 from tests.browser.fake_game_routes import recorded, recording

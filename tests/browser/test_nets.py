@@ -8,12 +8,12 @@ from contextlib import contextmanager
 import pytest
 from typer.testing import CliRunner
 
-from p2p.api.schemas.net_upload_and_label import CHUNK_BYTES_MAX
+from p2p.api.schemas.nets import CHUNK_BYTES_MAX
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
 from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
-from ringrift_core.commands.create_show_export_net import create_net_file
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RingriftError
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
 from tests.browser.test_dashboard import STRANGER, browse, go

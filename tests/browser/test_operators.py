@@ -2,7 +2,7 @@
 
 import time
 
-from managers.cluster.hardware_report_records import OWN_VERSIONS
+from managers.cluster.hardware_reports import OWN_VERSIONS
 from tests.browser.fake_cluster import FakeCluster
 from tests.browser.test_dashboard import browse, go
 from tests.browser.test_views import shows

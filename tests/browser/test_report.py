@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from p2p.cli.report.html_report_command import BYTES_MAX, report
+from p2p.cli.report.command import BYTES_MAX, report
 from tests.browser.chromium import Page
 from tests.browser.fake_cluster import FakeCluster
 from tests.browser.server import FakeDashboardApi

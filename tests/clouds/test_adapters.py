@@ -9,6 +9,7 @@ import pytest
 from aiohttp import web
 
 from managers.rental.cluster_view import ClusterView
+from managers.rental.ledger import Ledger
 from managers.rental.provider import (
     AccountBlockedError,
     ListedMachine,
@@ -19,16 +20,15 @@ from managers.rental.provider import (
     Provider,
     ProviderError,
 )
-from managers.rental.rented_machine_ledger import Ledger
 from managers.rental.traffic_costs import TrafficPrice
 from p2p.auth.token_credentials import SecretToken
 from p2p.rental import own_machine
-from p2p.rental.container_launch_spec import build_launch_spec
+from p2p.rental.launch_spec import build_launch_spec
 from p2p.rental.offers import explain_no_offers
 from p2p.rental.providers.api_client import ProviderClient
 from p2p.rental.providers.runpod import RunpodProvider
 from p2p.rental.providers.vast import VastProvider
-from p2p.rental.rent_and_destroy_machines import Renter
+from p2p.rental.renter import Renter
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from tests.clouds.market import MODERN, CallFault, Host, Market, MarketTimings
 from tests.clouds.provider_server import KEY, ProviderServer, own_key

@@ -19,10 +19,10 @@ import managers
 import p2p
 import ringrift
 import ringrift_core
-from managers.events.builtin_event_classes import EVENTS
-from managers.events.event_base_classes import DataEventType
-from managers.report.node_status_builder import StatusInputs, build_node_status
-from managers.state.replicated_state_machine import StateMachine
+from managers.events.base import DataEventType
+from managers.events.catalog import EVENTS
+from managers.report.node_status import StatusInputs, build_node_status
+from managers.state.state_machine import StateMachine
 from p2p import client
 from p2p.api.openapi import build_openapi
 from p2p.api.prometheus_collector import render_metrics
@@ -41,10 +41,10 @@ RESEARCH_GUIDE = PAGE.parents[1] / "guide" / "python.md"  # shows the package `r
 GENERATED = "<!-- generated"  # before 0.4.0, that list follows this marker in PAGE
 USED_BY_SCRIPTS = ("config.hosts_file:read_hosts",)  # in deploy/, which users copy and adapt
 INTERNAL = (  # modules with names that the reference uses for other things
-    "managers.promotion.results_and_gauntlet_plans", "managers.deciders.learning.shadow_tournament",
+    "managers.promotion.results", "managers.deciders.learning.shadow_tournament",
     "managers.state.records.jobs", "p2p.cli", "p2p.consensus.raft.log_codec", "p2p.consensus.process.pipe_messages",
-    "p2p.consensus.process.raft_process_loop", "p2p.consensus.raft.pysyncobj_patch",
-    "p2p.consensus.nonvoter.poll_response_codec", "p2p.consensus.raft.messages", "p2p.exchange", "p2p.local_cluster",
+    "p2p.consensus.process.main_loop", "p2p.consensus.raft.pysyncobj_patch",
+    "p2p.consensus.nonvoter.codec", "p2p.consensus.raft.messages", "p2p.exchange", "p2p.local_cluster",
     "ringrift_core.commands", "ringrift_core.game.rules", "ringrift_core.jobs.experiment_trial",
 )  # fmt: skip
 

@@ -16,7 +16,7 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from managers.events.builtin_event_classes import make_event_by_name
+from managers.events.catalog import make_event_by_name
 from p2p import client
 from p2p.client.documented import DEPRECATED, IMPORTS, MODULES, SCRIPTS
 from ringrift_core.config.environment import VARIABLES

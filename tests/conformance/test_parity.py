@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from ringrift_core.commands.verify.replay_game_traces import RAW, verify_file, verify_game, verify_traces
-from ringrift_core.commands.verify.rules_test_vectors import verify_vectors
+from ringrift_core.commands.verify.traces import RAW, verify_file, verify_game, verify_traces
+from ringrift_core.commands.verify.vectors import verify_vectors
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game.record_reader import read_records
 
@@ -214,13 +214,13 @@ PLANTED = {  # name -> file of the rules, right text, wrong text
     "the colour test is gone": ("territory.py", "if here >= present or", "if"),
     "a line costs nothing": ("phase_transitions.py", "if costs_ring and", "if False and"),
     "only one ring pays for a region": (
-        "list_and_apply_actions.py",
+        "decisions.py",
         "eliminate_cap(g, s, cell)  # R145",
         "eliminate_top(g, s, cell)  # R145",
     ),
     "the top ring is extracted": ("stack_operations.py", "    if over_lowest == at.NONE:\n", "    if True:\n"),
     "a stalemate ignores hands": (
-        "victory_and_ranking.py",
+        "victory.py",
         "sole_top_seat(s, at.ELIMINATED, True)",
         "sole_top_seat(s, at.ELIMINATED, False)",
     ),

@@ -14,13 +14,13 @@ from typing import get_args
 import pytest
 
 from managers.state.cluster_state import CommandResult
-from managers.state.command_refusal_codes import RefusalCode
 from managers.state.commands import CommandEnvelope, CommandPayload, FinalizeUpgrade, ResumeAll
 from managers.state.records import jobs, learners, members
 from managers.state.reducers import apply_command
-from managers.state.replicated_state_machine import StateMachine
+from managers.state.refusals import RefusalCode
 from managers.state.schema import SCHEMA_NEWEST
-from managers.state.schema1.refusal_text_migration import SENTENCES
+from managers.state.schema1.refusals import SENTENCES
+from managers.state.state_machine import StateMachine
 from managers.state.versioned_codec import decode_command, decode_result, encode_command, encode_result
 
 FIXTURE = Path(__file__).parents[1] / "released" / "state_logs.json.xz"

@@ -9,20 +9,20 @@ import pytest
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.jobs.outcome_parser import parse_outcome
-from ringrift_core.commands.create_show_export_net import create_net_file
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.evaluation.gate import ci_regression
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.gate.required_win_rates import DEFAULT_THRESHOLDS, OpponentRole
-from ringrift_core.evaluation.matches.variant_elo_significance import compare_players
+from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS, OpponentRole
+from ringrift_core.evaluation.matches.significance import compare_players
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import spec as specs
+from ringrift_core.jobs.canary import run_canary_matches
 from ringrift_core.jobs.experiment_trial import run_trial
 from ringrift_core.jobs.gauntlet import run_gauntlet
-from ringrift_core.jobs.guest_gauntlet_verification import verify_guest_gauntlet
-from ringrift_core.jobs.production_canary_matches import run_canary_matches
 from ringrift_core.jobs.rating import run_rating
 from ringrift_core.jobs.training import run_training
+from ringrift_core.jobs.verification import verify_guest_gauntlet
 from ringrift_core.players.ladder import EXPERT_ELOS
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import PresentState, PromotionPolicy

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from ringrift_core.registry.prometheus_rollback_alerts import create_rollback_alert_rules
+from ringrift_core.registry.rollback_alerts import create_rollback_alert_rules
 from tests.support.system.prometheus_programs import require_program
 from tests.tidy import ROOT
 

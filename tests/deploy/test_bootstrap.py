@@ -18,7 +18,7 @@ import pytest
 from managers.rental.provider import MachineLaunchSpec, OfferSearchCriteria
 from p2p.auth.token_credentials import SecretToken
 from p2p.rental import own_machine
-from p2p.rental.container_launch_spec import build_launch_spec
+from p2p.rental.launch_spec import build_launch_spec
 from p2p.rental.providers.provider_factory import open_provider_client
 from tests.clouds.container import Container
 from tests.clouds.market import Host, Market, MarketTimings

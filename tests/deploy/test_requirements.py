@@ -14,8 +14,8 @@ import torch
 
 from managers.rental.provider import COMPUTE_CAPABILITY_MIN
 from p2p.doctor.machine_checks import DRIVER_MIN, PYTHON_MAX, PYTHON_MIN
-from p2p.rental.container_launch_spec import CUDA_MIN
-from p2p.rollout import release_archive_and_install
+from p2p.rental.launch_spec import CUDA_MIN
+from p2p.rollout import release
 from tests.tidy import ROOT
 
 INSTALLER = ROOT / "deploy/install_programs.sh"
@@ -177,12 +177,8 @@ def test_a_rollout_shows_the_warnings_of_the_installer(monkeypatch, caplog):
     async def run_as_root(*_):
         return "installing\nwarning: old GPU"
 
-    monkeypatch.setattr(release_archive_and_install, "run_as_root", run_as_root)
-    asyncio.run(
-        release_archive_and_install.SshRolloutTarget(
-            SimpleNamespace(name="gpu-1"), release_archive_and_install.ReleaseArchive(b""), {}
-        ).install()
-    )
+    monkeypatch.setattr(release, "run_as_root", run_as_root)
+    asyncio.run(release.SshRolloutTarget(SimpleNamespace(name="gpu-1"), release.ReleaseArchive(b""), {}).install())
     assert caplog.messages == ["gpu-1: warning: old GPU"]
 
 

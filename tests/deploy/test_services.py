@@ -127,7 +127,7 @@ def test_bad_words_are_refused_before_anything_changes(tmp_path: Path):
 TOKENS = "RINGRIFT_CLUSTER_AUTH_TOKEN=cluster-token-1234 RINGRIFT_ADMIN_TOKEN='admin token/+=1234'"
 READ_PEERS = """
 from ringrift_core.config.loading import load_settings
-from ringrift_core.config.readers.node_env_file import NODE_CONF
+from ringrift_core.config.readers.env_file import NODE_CONF
 print(load_settings(None, node_conf=NODE_CONF).settings.node.peers)"""
 SETUP = "sh deploy/setup_node_resilience.sh"
 

@@ -23,8 +23,8 @@ FORKED = (
     "tests/soak/short_runs.py",
     "tests/unit/commands/test_worker_gpus.py",
     "tests/unit/managers/promotion/test_net_importer.py",
-    "tests/unit/p2p/api/public/test_recorded_and_live_games.py",
-    "tests/unit/training/loading/test_multiprocess_batch_feed.py",
+    "tests/unit/p2p/api/public/test_games.py",
+    "tests/unit/training/loading/test_batch_feed.py",
     "tests/unit/training/test_rounds.py",
     "tests/unit/training/test_trainer.py",
 )
@@ -38,7 +38,7 @@ FRESH = (
     "tests/e2e/node/test_first_kernels.py",
     "tests/e2e/node/test_unusual_machines.py",
     "tests/e2e/jobs/test_selfplay_command.py::test_workers_end_when",
-    "tests/unit/training/loading/test_multiprocess_batch_feed.py::test_loaders_are_small",
+    "tests/unit/training/loading/test_batch_feed.py::test_loaders_are_small",
 )
 COST_LINE = "tests/forkserver/preload.py::preload"  # in the table of costs, so that no single test pays for it
 

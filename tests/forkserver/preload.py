@@ -42,10 +42,10 @@ def refresh_after_fork():
     import numpy as np
     import torch
 
-    from p2p.membership.addresses import cloned_node_check, dial_back_proofs
+    from p2p.membership.addresses import clone_check, dial_back
 
-    dial_back_proofs.OWN_NONCE_PREFIX = secrets.token_hex(len(dial_back_proofs.OWN_NONCE_PREFIX) // 2)
-    cloned_node_check.OWN_NONCE_PREFIX = dial_back_proofs.OWN_NONCE_PREFIX
+    dial_back.OWN_NONCE_PREFIX = secrets.token_hex(len(dial_back.OWN_NONCE_PREFIX) // 2)
+    clone_check.OWN_NONCE_PREFIX = dial_back.OWN_NONCE_PREFIX
     np.random.seed()  # noqa: NPY002
     torch.default_generator.seed()
     numba.config.reload_config()

@@ -66,7 +66,7 @@ def test_a_fork_is_recognized_and_killed_like_a_fresh_process():
 
 def test_forks_share_no_random_values():
     code = """import numpy, random, torch
-from p2p.membership.addresses.cloned_node_check import OWN_NONCE_PREFIX
+from p2p.membership.addresses.clone_check import OWN_NONCE_PREFIX
 print(OWN_NONCE_PREFIX, random.random(), numpy.random.rand(), torch.initial_seed())"""
     assert len({*run(code)[1].split(), *run(code)[1].split()}) == 8
 

@@ -17,7 +17,7 @@ from typing import Any
 
 import psutil
 
-from managers.jobs.local import orphan_process_killer
+from managers.jobs.local import orphans
 from managers.jobs.local.launcher import LocalLauncher, WatchdogAndLogSettings
 from managers.state.ports import LaunchRequest
 from tests.killer import Line, say
@@ -84,7 +84,7 @@ async def sweep(folder: Path) -> None:
 
 def alive(folder: Path) -> list[psutil.Process]:
     """The processes of jobs in this folder, found by their command line."""
-    spec = str(folder / "jobs" / "job" / orphan_process_killer.SPEC_FILE)
+    spec = str(folder / "jobs" / "job" / orphans.SPEC_FILE)
     return living(lambda process: spec in process.cmdline())
 
 
@@ -109,7 +109,7 @@ def options(parser: argparse.ArgumentParser) -> None:
 def run(asked: argparse.Namespace) -> Line:
     """All the lives, one after the other."""
     if asked.planted:
-        setattr(orphan_process_killer, "iter_env_marked_processes", lambda: iter(()))  # noqa: B010
+        setattr(orphans, "iter_env_marked_processes", lambda: iter(()))  # noqa: B010
     faults = []
     for instant in INSTANTS:
         say(life := kill_at(asked.folder, instant))

@@ -24,7 +24,7 @@ from pathlib import Path
 from statistics import median
 from time import monotonic
 
-from p2p.consensus.process import raft_child_handle
+from p2p.consensus.process import handle
 from p2p.consensus.voter_replica import RaftConsensus, VoterConfig
 from ringrift_core.errors import StorageError
 from tests.killer import Line, say
@@ -208,6 +208,6 @@ def options(parser: argparse.ArgumentParser) -> None:
 def run(asked: argparse.Namespace) -> Line:
     """All the kills."""
     if asked.planted:
-        setattr(raft_child_handle, "COMMAND", LATE_VOTER)  # noqa: B010 - mypy refuses to assign to a Final
+        setattr(handle, "COMMAND", LATE_VOTER)  # noqa: B010 - mypy refuses to assign to a Final
     logging.disable(logging.ERROR)  # raft processes that were killed are told of
     return asyncio.run(all_rounds(asked.folder, asked.kills, asked.writes, asked.seed))

@@ -33,8 +33,8 @@ from managers.state.records.tasks import (
     TrainingOutcome,
 )
 from managers.state.reducers import apply_command as reducer
-from managers.state.replicated_state_machine import StateMachine
 from managers.state.schema import SCHEMA_NEWEST
+from managers.state.state_machine import StateMachine
 from managers.state.versioned_codec import encode_command
 from tests.property import SCALE
 from tests.property.state_model.invariants import check_log, check_round_trip, check_step

@@ -8,6 +8,18 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from p2p.gossip.events import FrameReceived, FrameRejected
+from p2p.gossip.member_record import (
+    NUMBER_MAX,
+    RECORD_BYTES_MAX,
+    Dialability,
+    FrameError,
+    MemberHealth,
+    MemberStatus,
+    NodeMetadata,
+    RecordVersion,
+    parse_record,
+    sign_record,
+)
 from p2p.gossip.messages import (
     FRAME_BYTES_MAX,
     Ack,
@@ -26,18 +38,6 @@ from p2p.gossip.messages import (
     encode_versions,
 )
 from p2p.gossip.neighbour_rings import POSITION_MAX, first_ring_position
-from p2p.gossip.signed_member_record import (
-    NUMBER_MAX,
-    RECORD_BYTES_MAX,
-    Dialability,
-    FrameError,
-    MemberHealth,
-    MemberStatus,
-    NodeMetadata,
-    RecordVersion,
-    parse_record,
-    sign_record,
-)
 from tests.property import SCALE
 from tests.unit.gossip.scripted_peers import GossipHarness
 

@@ -10,9 +10,9 @@ from functools import cache
 import pytest
 
 from benchmarks.gossip_world import signature
-from managers.state import field_plausibility_bounds
+from managers.state import field_bounds
 from managers.state.commands import AddNet, Promote
-from managers.state.replicated_state_machine import StateMachine
+from managers.state.state_machine import StateMachine
 from p2p.gossip.events import FrameReceived, FrameRejected, PeerConnected
 from tests.property import SCALE
 from tests.property.fuzzing.in_memory_leader import GAME, InMemoryLeader, deceived
@@ -72,7 +72,7 @@ def test_a_leader_goes_on_whatever_an_older_voter_has_let_into_the_log(seed):
 
 def test_a_missing_bound_is_found(monkeypatch):
     usual_work()
-    monkeypatch.delitem(field_plausibility_bounds.BOUNDS, "losses")
+    monkeypatch.delitem(field_bounds.BOUNDS, "losses")
     with pytest.raises(AssertionError, match="too much to the state"):
         asyncio.run(lead(MESSAGES, lies=True, seed=1, only="losses"))
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from ringrift_core.config.environment import VARIABLES, ConfigError
 from ringrift_core.config.loading import load_settings
-from ringrift_core.config.readers.node_env_file import NodeConf, read_node_conf
+from ringrift_core.config.readers.env_file import NodeConf, read_node_conf
 from tests.property import SCALE
 
 PIECES = st.sampled_from([

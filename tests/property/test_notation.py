@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.game import Game
-from ringrift_core.game.legal_ply_notation import Position, format_ply, iter_legal_plies
+from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
 from ringrift_core.game.record_reader import read_records
 from tests.property import SCALE
 from tests.property.programs.random_games import KEYS, random_game

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.lifetime_sample_count_db import ShardIndex
+from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.selfplay.shard_manifest import QUARANTINE
 from tests.support.builders.manifests import manifest, write_manifest
 

@@ -13,9 +13,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ringrift_core.errors import StorageError
+from ringrift_core.selfplay.shard_arrays import ShardColumns
 from ringrift_core.selfplay.shard_io import Shard, read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import ShardManifest
-from ringrift_core.selfplay.shard_npz_arrays import ShardColumns
 from tests.property import SCALE
 from tests.support.builders.played_games import played_games, shard_metadata
 

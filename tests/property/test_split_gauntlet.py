@@ -22,10 +22,10 @@ from ringrift_core.evaluation.gate.distributed_matchup import (
 )
 from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletSettings, gauntlet_opponents
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
-from ringrift_core.evaluation.gate.required_win_rates import GateThresholds
-from ringrift_core.evaluation.matches.batched_match_runner import MatchGameRecord
-from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries
-from ringrift_core.evaluation.matches.match_file_format import StoredMatch, read_rated_matches, write_match
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
+from ringrift_core.evaluation.matches.match_file import StoredMatch, read_rated_matches, write_match
+from ringrift_core.evaluation.matches.runner import MatchGameRecord
+from ringrift_core.evaluation.matches.series import MatchSeries
 from ringrift_core.game.config_key import ConfigKey
 from tests.property import SCALE
 from tests.unit.evaluation.match_fixtures import NOW, strong, weak

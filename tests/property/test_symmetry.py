@@ -11,8 +11,8 @@ import pytest
 from ringrift_core.game import GameBatch
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.rules.buried_ring_recovery import line_after_slide
 from ringrift_core.game.rules.jit import as_kernel_arg
+from ringrift_core.game.rules.recovery import line_after_slide
 from tests.property import SCALE
 from tests.property.programs.random_games import KEYS, SMALL, random_batch
 

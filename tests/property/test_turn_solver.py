@@ -7,9 +7,9 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.players.protocol_and_baselines import pick_random_legal_ids
-from ringrift_core.search.immediate_win_finder import solve_positions
-from ringrift_core.search.kernels.win_in_turn_solver import NO_WIN, UNKNOWN, WIN
+from ringrift_core.players.baselines import pick_random_legal_ids
+from ringrift_core.search.kernels.turn_solver import NO_WIN, UNKNOWN, WIN
+from ringrift_core.search.win_finder import solve_positions
 from tests.property import SCALE
 
 POSITIONS_MAX = 3000  # at one depth of an exhaustive search; larger turns are left out

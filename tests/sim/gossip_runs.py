@@ -15,7 +15,7 @@ from math import inf
 
 from benchmarks.gossip_world import GossipSim, SimNode
 from p2p.gossip.events import FrameRejected, GossipEffect, IsolationChanged, MemberChanged, OwnSessionSuperseded
-from p2p.gossip.signed_member_record import Dialability, MemberHealth, MemberStatus, RecordVersion
+from p2p.gossip.member_record import Dialability, MemberHealth, MemberStatus, RecordVersion
 from p2p.gossip.timing_profile import INTERNET, LAN
 
 NODES_MAX = 33

@@ -13,7 +13,7 @@ from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.report.node_status_builder import StatusInputs, build_node_status
+from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import encode_status
 from managers.state.cluster_state import ClientLastResult, ClusterState, CommandResult
 from managers.state.commands import Cancel, CommandEnvelope, encode
@@ -21,8 +21,8 @@ from managers.state.records.jobs import FINISHED_MAX, Job, JobStatus, JobTable
 from managers.state.records.learners import NETS_MAX, Learner, NetRecord, NetStatus, Reign, SelfplayCount
 from managers.state.records.members import Member
 from managers.state.reducers.apply_command import CLIENTS_MAX
-from managers.state.replicated_state_machine import StateMachine
 from managers.state.schema import SCHEMA_NEWEST
+from managers.state.state_machine import StateMachine
 from tests.support.builders.cluster_state import GAME, digest, selfplay
 from tests.support.builders.settings import build_settings
 

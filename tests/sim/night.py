@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, fields, replace
 from math import inf
 from time import process_time
 
-from managers.rental import useful_machine_limit
+from managers.rental import useful_machines
 from managers.rental.traffic_costs import GB, TrafficPrice
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.config.schema import Settings
@@ -180,7 +180,7 @@ def main() -> int:
     parser.add_argument("--no-depth-limit", action="store_true", help="keep renting however deep the searches get")
     options, missed = parser.parse_args(), 0
     if options.no_depth_limit:
-        useful_machine_limit.SIMS_USEFUL = sys.maxsize
+        useful_machines.SIMS_USEFUL = sys.maxsize
     logging.disable()
     gc.disable()  # a collection would visit all simulated machines, and count as the owner's time
     chosen = Scenario(*(getattr(options, option.name) for option in fields(Scenario)))

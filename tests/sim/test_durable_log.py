@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from managers.log import durable_log
-from managers.log.disk_io_layer import LogFileProtocol
+from managers.log.disk import LogFileProtocol
 from managers.log.durable_log import DurableLog
 from tests.sim.consensus.faulty_files import FaultyDisk, FaultyFiles
 from tests.sim.consensus.log_scenarios import cut_everywhere, many_lives

@@ -9,10 +9,10 @@ import pytest
 
 from benchmarks.gossip_world import GossipSim
 from p2p.gossip.failure_detector import IsolationDetector
+from p2p.gossip.member_record import MemberStatus
 from p2p.gossip.messages import MemberUpdate
 from p2p.gossip.neighbour_links import GossipLink
 from p2p.gossip.protocol import GossipProtocol
-from p2p.gossip.signed_member_record import MemberStatus
 from tests.property import SCALE
 from tests.sim.gossip_runs import SCENARIOS, run
 

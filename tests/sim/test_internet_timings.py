@@ -5,7 +5,7 @@ import pytest
 from benchmarks.gossip_world import GossipSim
 from p2p.consensus.raft import timeouts
 from p2p.consensus.raft.messages import PreVote
-from p2p.gossip.signed_member_record import MemberStatus
+from p2p.gossip.member_record import MemberStatus
 from p2p.gossip.timing_profile import INTERNET, LAN
 from tests.unit.p2p.consensus.raft.scripted_peers import RaftHarness
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from managers.deciders.scheduling import cores_per_selfplay_job
+from managers.deciders.scheduling import teams
 from tests.sim.large_cluster import run
 
 
 def test_twelve_thousand_cores_play_and_train_and_get_over_the_loss_of_a_third(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(cores_per_selfplay_job, "JOBS_WANTED", 200)  # fewer jobs are quicker to simulate
+    monkeypatch.setattr(teams, "JOBS_WANTED", 200)  # fewer jobs are quicker to simulate
     found = run(machines=48, cores=256, calm_s=10.0)
     assert found.jobs <= 200 + 48
     assert found.all_busy_s <= 30

@@ -6,7 +6,7 @@ RINGRIFT_TEST_SCALE multiplies the number of seeds.
 import numpy as np
 import pytest
 
-from managers.deciders.scheduling.job_gpu_and_memory_needs import CUDA_BYTES, NET_BYTES
+from managers.deciders.scheduling.job_resources import CUDA_BYTES, NET_BYTES
 from ringrift_core.config.schema import Settings
 from tests.property import SCALE
 from tests.sim.cluster.simulator import ClusterSim, FaultRates, SimPlan

@@ -4,8 +4,8 @@ import logging
 
 import pytest
 
-from managers.events import isolated_handler_delivery
-from managers.events.event_base_classes import Event
+from managers.events import delivery
+from managers.events.base import Event
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import AwaitablePublish, EventRouter
 from managers.events.publishers import NodeEventPublisher
@@ -76,7 +76,7 @@ def unheard() -> tuple[bytes, list[tuple[float, str, int]]]:
 def test_a_loop_whose_events_are_told_to_somebody_who_never_looks_does_the_same(
     unheard, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr(isolated_handler_delivery, "QUEUE_MAX", 3)
+    monkeypatch.setattr(delivery, "QUEUE_MAX", 3)
     listening = router()
     assert run(NodeEventPublisher(listening, "a", lambda: 0.0).publish_transitions) == unheard
     stats = listening.coordinator_stats()

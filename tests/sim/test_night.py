@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from managers.deciders.audit import job_trust_and_quarantine
+from managers.deciders.audit import trust
 from managers.deciders.decision import Decision
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.rental import cluster_view_builder
-from managers.rental.useful_machine_limit import UsefulMachineLimit
+from managers.rental import view_builder
+from managers.rental.useful_machines import UsefulMachineLimit
 from tests.sim.cluster.night_figures import NET_WAIT, OWNER_CORES, REACHED, RENTED, list_figures
 from tests.sim.night import NightResult, Scenario, simulate
 
@@ -27,7 +27,7 @@ def test_a_night_meets_its_targets(size):
 
 
 def test_games_are_wasted_if_the_owner_must_verify_them_all(monkeypatch):
-    monkeypatch.setattr(job_trust_and_quarantine, "is_guest_audited_later", lambda _state, _node, _least: False)
+    monkeypatch.setattr(trust, "is_guest_audited_later", lambda _state, _node, _least: False)
     assert REACHED in missed(simulate(SHORT))
 
 
@@ -43,7 +43,7 @@ def limit_to_missing_games(state, settings, _efficiency) -> UsefulMachineLimit |
 
 
 def test_a_plan_is_not_reached_if_machines_are_rented_only_for_missing_games(monkeypatch):
-    monkeypatch.setattr(cluster_view_builder, "find_demand_limit", limit_to_missing_games)
+    monkeypatch.setattr(view_builder, "find_demand_limit", limit_to_missing_games)
     assert RENTED in missed(simulate(SHORT, stop_s=1500))
 
 

@@ -10,10 +10,10 @@ import pytest
 from managers.report.diagnostics.incident_debouncing import IncidentTracker, TrackerContext
 from managers.report.diagnostics.outages import MemberReachability, OutageDetector
 from managers.runtime.condition import Condition, ConditionRegistry, ConditionType, Severity
-from managers.runtime.overdue_duty_monitor import DutyStatus
+from managers.runtime.duties import DutyStatus
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import LEADER, Member, NodeTrustOrigin, RoleLease
-from p2p.node.monitoring.cluster_notification_dedup import ClusterNotificationSender
+from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from p2p.notify.notifier import Notifier, StandaloneSenderPolicy, build_notify_service
 from p2p.notify.schemas import SentNotificationLogs, WebhookDeliveryResult
 from p2p.notify.webhook import Webhook

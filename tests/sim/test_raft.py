@@ -9,9 +9,9 @@ import pytest
 
 from managers.log.durable_log import DurableLog
 from p2p.consensus.raft.effects import RaftEffect, RaftRole
+from p2p.consensus.raft.election_guards import VOTE_HOLD_S, PreVoteTracker
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.consensus.raft.node import LAST_RESORT_S, RaftNode
-from p2p.consensus.raft.pre_vote_and_vote_hold import VOTE_HOLD_S, PreVoteTracker
 from p2p.consensus.raft.pysyncobj_adapter import SyncObjAdapter
 from tests.property import SCALE
 from tests.sim.consensus.faulty_files import FaultyDisk

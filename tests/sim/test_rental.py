@@ -5,10 +5,10 @@ RINGRIFT_TEST_SCALE multiplies the number of seeds; `python -m tests.sim.rental_
 
 import pytest
 
-from managers.rental import failed_or_idle_machines, ledger_updates
+from managers.rental import ledger_updates, machine_health
 from managers.rental.provider import OrderRefusedError, ProviderError
-from p2p.rental import rent_and_destroy_machines
-from p2p.rental.rent_and_destroy_machines import Renter
+from p2p.rental import renter
+from p2p.rental.renter import Renter
 from tests.property import SCALE
 from tests.sim.rental_runs import attempt, run
 
@@ -43,7 +43,7 @@ async def repeat(it: Renter, choice, order) -> str:
 
 def take_for_empty(ledger, provider, why):
     """A list that cannot be read counts as one without machines."""
-    now = ledger.charged_at + rent_and_destroy_machines.POLL_S
+    now = ledger.charged_at + renter.POLL_S
     return ledger_updates.reconcile_with_listing(ledger, provider, [], now, 0.0)
 
 
@@ -66,7 +66,7 @@ async def drain_first(it: Renter) -> None:
 BUGS = {  # what is replaced, by what, and the seed from which on it is looked for, so that it is soon found
     "an order without an answer is repeated": (Renter, "_send_order", repeat, 5),
     "an unreadable list is taken for an empty one": (ledger_updates, "record_listing_error", take_for_empty, 4),
-    "a deletion is believed at once": (failed_or_idle_machines, "is_confirmed_gone", believe, 0),
+    "a deletion is believed at once": (machine_health, "is_confirmed_gone", believe, 0),
     "orders are sent before they are stored": (Renter, "_send_order", send_first, 15),
     "nothing ends while a machine drains": (Renter, "manage_machines", drain_first, 5),
 }

@@ -4,7 +4,7 @@ from copy import deepcopy
 
 import pytest
 
-from p2p.consensus.raft.pre_vote_and_vote_hold import VOTE_HOLD_S, StartupVoteHold
+from p2p.consensus.raft.election_guards import VOTE_HOLD_S, StartupVoteHold
 from tests.sim.consensus.raft_cluster import RaftLedger, RaftSim, grown
 from tests.sim.consensus.raft_scenarios import transfer
 from tests.sim.test_raft import write

@@ -16,9 +16,9 @@ from time import monotonic
 
 import psutil
 
-from ringrift_core.commands.create_show_export_net import create_net_file
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.jobs.ddp.group_messages import ENDPOINT_FILE
-from ringrift_core.training.run_files.folder_layout_and_lock import WINDOW_FILE
+from ringrift_core.training.run_files.run_folder import WINDOW_FILE
 from tests.soak.ddp_nodes import LIMIT_S, main
 from tests.soak.servers import HOSTS, hosts
 from tests.support.builders.training_shards import KEY, games, shard, spec

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ringrift_core.jobs.spec import read_spec
-from ringrift_core.training.run_files.folder_layout_and_lock import read_saved_step
+from ringrift_core.training.run_files.run_folder import read_saved_step
 from tests.e2e.training.test_moved_training import COMPUTES, journal, lose
 from tests.soak.servers import servers
 from tests.support.nodes.process_cluster import SETTINGS

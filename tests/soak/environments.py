@@ -26,13 +26,13 @@ NAMES = (*CONDA_PYTHONS, "lowest")
 TESTS = (
     "tests/soak/harness/demo_steps.py",
     "tests/tidy/test_portability.py::test_this_python_has_the_portable_names",
-    "tests/unit/training/loading/test_multiprocess_batch_feed.py::test_any_number_of_loaders_gives_the_batches_of_one_process[2]",
+    "tests/unit/training/loading/test_batch_feed.py::test_any_number_of_loaders_gives_the_batches_of_one_process[2]",
 )
 LIBRARY_TESTS = (  # what the demo does not reach on a CPU
     "tests/conformance/test_state_logs.py",
     "tests/unit/nn/backends/test_gpu_net.py",
-    "tests/unit/nn/backends/test_torch_compiled_trunk.py",
-    "tests/unit/nn/backends/test_packed_gpu_transfer.py",
+    "tests/unit/nn/backends/test_compiled_trunk.py",
+    "tests/unit/nn/backends/test_gpu_transfer.py",
     "tests/unit/cli/test_main.py",
     "tests/unit/cli/test_node_commands.py",
 )

@@ -6,7 +6,7 @@ python -m tests.soak.experiment_guests FOLDER
 import sys
 from pathlib import Path
 
-from managers.experiments.request_and_report_models import ExperimentRequest
+from managers.experiments.schemas import ExperimentRequest
 from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp

@@ -24,7 +24,7 @@ from pathlib import Path
 
 import aiohttp
 
-from p2p.local_cluster.node_launch_plan import plan_nodes
+from p2p.local_cluster.launch_plan import plan_nodes
 from ringrift_core.config.node_section import NodeSettings
 from tests.browser.chromium import Page, chromium
 from tests.support.system.ports import free_port

@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.selfplay.game_loop import Selfplay
-from ringrift_core.selfplay.list_shard_files import list_shard_paths
+from ringrift_core.selfplay.shard_arrays import ShardColumns
+from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_shard
-from ringrift_core.selfplay.shard_npz_arrays import ShardColumns
-from ringrift_core.selfplay.unfinished_game_files import list_unfinished, split_manifest_and_arrays
+from ringrift_core.selfplay.unfinished_files import list_unfinished, split_manifest_and_arrays
 from tests.fake_gpu.driver import FOLDER
 from tests.fake_gpu.gpu_job import main
 

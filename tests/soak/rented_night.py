@@ -23,7 +23,7 @@ from pathlib import Path
 
 import psutil
 
-from p2p.transport.client.unix_socket_client import request_json
+from p2p.transport.client.unix_socket import request_json
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from tests.clouds.market import Host, RentedMachine
 from tests.soak.harness.rented_hosts import HOME, NamespaceHosts

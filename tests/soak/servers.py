@@ -24,7 +24,7 @@ from time import monotonic, sleep
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from p2p.transport.unix_socket_location import read_socket_record
+from p2p.transport.socket_path import read_socket_record
 from ringrift_core.registry.model_files import file_sha256
 from tests.support.nodes.process_cluster import SETTINGS, JsonResponse, ProcessCluster, is_converged
 from tests.support.system.skips import NEEDS_ROOT, skip_missing

@@ -10,7 +10,7 @@ import statistics
 from pathlib import Path
 from time import monotonic
 
-from ringrift_core.config.cluster_settings_patch import flatten_cluster_values
+from ringrift_core.config.settings_patch import flatten_cluster_values
 from tests.support.nodes.process_cluster import ProcessCluster, is_converged
 from tests.support.system.waiting import wait_until
 

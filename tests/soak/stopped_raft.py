@@ -21,7 +21,7 @@ from time import monotonic, sleep, thread_time
 import psutil
 
 from managers.machine.node_folder import NodeFolder
-from ringrift_core.selfplay.list_shard_files import list_shard_paths
+from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_manifest
 from tests.soak.programs.counting_node import COUNTS, JOB, counts_in
 from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, is_converged

@@ -24,9 +24,9 @@ from statistics import median
 from time import monotonic, sleep, time
 
 from managers.machine.node_folder import NodeFolder
-from p2p.exchange.file_manifest_messages import NET_CHUNK_BYTES
+from p2p.exchange.manifests import NET_CHUNK_BYTES
 from p2p.exchange.transfer.weight_compression import encode_frame
-from ringrift_core.commands.create_show_export_net import create_net_file
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.registry.model_files import file_sha256
 from tests.soak.servers import GAME, ServerCluster, hindered, hosts, is_converged, servers
 

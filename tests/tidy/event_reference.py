@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from managers.events.builtin_event_classes import EVENTS
-from managers.events.event_base_classes import DataEventType, Event
+from managers.events.base import DataEventType, Event
+from managers.events.catalog import EVENTS
 from tests.tidy import ROOT
 
 HEAD = """\

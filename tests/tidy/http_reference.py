@@ -6,10 +6,10 @@ from typing import Any
 from pydantic import BaseModel
 
 from managers.events.event_journal import EventRow
-from managers.report.conditions_as_status_lists import SlowdownCause
 from managers.report.diagnostics.advice_records import AdviceRow, Headline, RemedyButton
-from managers.report.learning.gate_results_and_lineage import GateMatchup, NetAncestor
-from managers.report.learning.model_and_elo_listings import EloRow
+from managers.report.learning.listings import EloRow
+from managers.report.learning.net_history import GateMatchup, NetAncestor
+from managers.report.status_lists import SlowdownCause
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
 from managers.runtime.condition import Condition
 from p2p.api.openapi import StableNameSchemaGenerator
@@ -18,7 +18,7 @@ from p2p.api.routes import ROUTES
 from p2p.api.schemas.published_names import published_schema_name
 from p2p.api.schemas.responses import OpenApiResponse
 from p2p.auth.principals import Principal
-from ringrift_core.play import http_api_models as play
+from ringrift_core.play import schemas as play
 from ringrift_core.registry import RollbackEvent
 from ringrift_core.serving import schemas as serving
 from tests.tidy import ROOT

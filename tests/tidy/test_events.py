@@ -1,7 +1,7 @@
 """The table of events is total, and the page about them is generated from it."""
 
-from managers.events.builtin_event_classes import EVENTS
-from managers.events.event_base_classes import CustomEvent, DataEventType, Event, GameConfigEvent
+from managers.events.base import CustomEvent, DataEventType, Event, GameConfigEvent
+from managers.events.catalog import EVENTS
 from tests.tidy import ROOT
 from tests.tidy.event_reference import FIELDS, event_reference, fields_of
 

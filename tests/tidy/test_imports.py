@@ -28,14 +28,14 @@ def test_the_command_lines_load_no_library_before_they_know_what_is_asked():
 
 
 def test_commands_ask_a_node_without_the_library_of_its_server():
-    assert loaded("p2p.transport.client.unix_socket_client", ("aiohttp",)) == set()
+    assert loaded("p2p.transport.client.unix_socket", ("aiohttp",)) == set()
     assert loaded("p2p.client.node_http", ("aiohttp",)) == set()
 
 
 def test_a_gauntlet_does_not_load_all_of_scipys_statistics():
     modules = (
         "ringrift_core.jobs.gauntlet, ringrift_core.evaluation.ratings.goodness_of_fit, "
-        "ringrift_core.evaluation.matches.variant_elo_significance"
+        "ringrift_core.evaluation.matches.significance"
     )
     assert loaded(modules, ("scipy.stats",)) == set()
 

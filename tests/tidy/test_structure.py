@@ -80,13 +80,13 @@ def test_kernels_import_only_kernels():
 
 CATCH_ALL = {  # a fault of whatever kind ends there: the Supervisor, the dispatcher of events, HTTP, the state, a child
     "managers.runtime.supervisor",
-    "managers.events.isolated_handler_delivery",
+    "managers.events.delivery",
     "p2p.transport.server.error_responses",
     "managers.state.reducers.apply_command",
     "ringrift_core.jobs.__main__",
     "ringrift_core.play.__main__",
     "ringrift_core.serving.__main__",
-    "p2p.consensus.process.raft_process_loop",
+    "p2p.consensus.process.main_loop",
 }
 EVERYTHING = {"Exception", "BaseException"}
 

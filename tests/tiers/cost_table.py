@@ -30,7 +30,7 @@ SMOKE_TESTS = frozenset(
 # Also fast whatever they cost: tests of whole nodes on virtual time that guard the wiring and the deadlines
 WIRING_FILES = frozenset(
     {
-        "tests/unit/managers/promotion/test_chunked_net_uploads.py",
+        "tests/unit/managers/promotion/test_uploads.py",
         "tests/unit/p2p/membership/test_schema_upgrade.py",
         "tests/unit/p2p/node/test_orchestrator.py",
         "tests/virtual/test_cluster_settings.py",

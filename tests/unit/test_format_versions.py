@@ -6,15 +6,15 @@ import json
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from p2p.node.data_folder_startup import lock_data_folder
+from p2p.node.data_folder import lock_data_folder
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.matches.match_file_format import (
+from ringrift_core.evaluation.matches.match_file import (
     UNRATED_FILE,
     read_rating_exclusions,
     write_rating_exclusions,
 )
 from ringrift_core.game.record_reader import parse_header
-from ringrift_core.training.run_files.folder_layout_and_lock import SAVED_FILE, read_saved_step, write_saved_step
+from ringrift_core.training.run_files.run_folder import SAVED_FILE, read_saved_step, write_saved_step
 
 
 async def open_folder(folder):

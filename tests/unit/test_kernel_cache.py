@@ -56,9 +56,9 @@ def test_a_source_has_one_cache_and_an_edited_rule_another(tmp_path: Path):
     """Two versions of the source, one cache, the same file times: each runs its own rules, compiled."""
     for package in ("config", "ringrift_core"):
         shutil.copytree(ROOT / package, tmp_path / "a" / package, ignore=shutil.ignore_patterns("__pycache__"))
-    rule = tmp_path / "a" / "ringrift_core" / "game" / "rules" / "victory_and_ranking.py"
+    rule = tmp_path / "a" / "ringrift_core" / "game" / "rules" / "victory.py"
     code = (
-        "from ringrift_core.game.rules import single_game_kernels as kernels; import numpy as np\n"
+        "from ringrift_core.game.rules import single_game as kernels; import numpy as np\n"
         "from ringrift_core.game import Board; from ringrift_core.game.state_vector import GameVariant, initial_state\n"
         "state = initial_state(Board.of('hex8'), GameVariant(2, 4, False))\n"
         "state[31] = 5; ranks = np.zeros(9, np.int16)\n"

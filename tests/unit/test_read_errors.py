@@ -9,33 +9,33 @@ from unittest.mock import patch
 
 import pytest
 
-from managers.files.local_shard_inventory import ShardTable
+from managers.files.shard_table import ShardTable
 from managers.machine.format_versions import check_and_record_versions
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import LaunchError
-from p2p.consensus.nonvoter.state_backup_file import read_state_copy
-from p2p.exchange.audits.guest_game_blocklist import GuestGameBlocklist
-from p2p.exchange.shard_reader_process import ShardReaderProcess
-from p2p.node.data_folder_startup import has_raft_log, has_single_node_log
-from p2p.transport.client.unix_socket_client import NodeNotRunningError, fetch_blocking
-from p2p.transport.unix_socket_location import RECORD, socket_file_name, write_socket_record
+from p2p.consensus.nonvoter.state_backup import read_state_copy
+from p2p.exchange.audits.blocklist import GuestGameBlocklist
+from p2p.exchange.shard_reader import ShardReaderProcess
+from p2p.node.data_folder import has_raft_log, has_single_node_log
+from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
+from p2p.transport.socket_path import RECORD, socket_file_name, write_socket_record
 from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.matches.match_file_format import read_rating_exclusions
+from ringrift_core.evaluation.matches.match_file import read_rating_exclusions
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.guest_gauntlet_verification import verify_guest_gauntlet
-from ringrift_core.jobs.larger_net_training_contest import is_net_of_size
-from ringrift_core.jobs.rate_recent_matches import rate_recent_matches
+from ringrift_core.jobs.contest import is_net_of_size
+from ringrift_core.jobs.match_ratings import rate_recent_matches
 from ringrift_core.jobs.spec import GauntletSpec
+from ringrift_core.jobs.verification import verify_guest_gauntlet
 from ringrift_core.registry.rollback_history import read_history
-from ringrift_core.selfplay.lifetime_sample_count_db import ShardIndex
-from ringrift_core.selfplay.list_shard_files import list_abandoned_files
-from ringrift_core.selfplay.save_and_resume_games import claim_unfinished
-from ringrift_core.selfplay.shard_reader_messages import ShardCheckRequest
-from ringrift_core.selfplay.unfinished_game_files import SUFFIX
+from ringrift_core.selfplay.reader_messages import ShardCheckRequest
+from ringrift_core.selfplay.shard_files import list_abandoned_files
+from ringrift_core.selfplay.shard_index import ShardIndex
+from ringrift_core.selfplay.unfinished_files import SUFFIX
+from ringrift_core.selfplay.unfinished_games import claim_unfinished
 from ringrift_core.storage import UnreadableError
-from ringrift_core.training.run_files.folder_layout_and_lock import read_window_shard_digests
+from ringrift_core.training.run_files.run_folder import read_window_shard_digests
 from tests.e2e.programs.exchange_cluster import run
 from tests.support.builders.cluster_state import training
 from tests.support.nodes.file_holder import GAME, advancing_clock, build_catalogue, write_fake_shard

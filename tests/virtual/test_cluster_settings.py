@@ -4,8 +4,8 @@ import time
 from functools import partial
 from unittest import mock
 
-from p2p.doctor.local_node_probes import probe_running_node
 from p2p.doctor.node_checks import check_settings_conflicts
+from p2p.doctor.node_probes import probe_running_node
 from p2p.doctor.peer_probe import probe_peers
 from tests.soak.settings_elections import await_leader, change_at_follower, found_cluster, read_effective, start
 

@@ -17,14 +17,14 @@ import aiohttp
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from managers.audit import guest_gauntlet_verifier
+from managers.audit import gauntlet_verifier
+from managers.rental.actions import DESTROY_S
 from managers.rental.cost_report import BudgetChangeRequest
-from managers.rental.due_machine_actions import DESTROY_S
 from managers.rental.provider import ListedMachine, MachineStatus, ProviderError
-from managers.runtime.overdue_duty_monitor import DutySpec
-from p2p.backup import external_drive_scheduler
+from managers.runtime.duties import DutySpec
+from p2p.backup import external_sync
 from p2p.exchange.retention import shard_merger
-from p2p.exchange.shard_reader_process import ShardReaderProcess
+from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.serve.champion_cache import ChampionCache
 from p2p.serve.champion_sources import ChampionUpdateError, NodeChampionSource
@@ -183,7 +183,7 @@ async def training(harness):
 
 
 async def evaluation(harness):
-    harness.break_method("promotion", guest_gauntlet_verifier, "read_gauntlet")
+    harness.break_method("promotion", gauntlet_verifier, "read_gauntlet")
     harness.break_method("distribution", harness.local.installer.registry, "install")
     await harness.check("evaluation", fault="gauntlet")
 
@@ -333,7 +333,7 @@ def test_each_broken_duty_is_reported_and_cleared(cluster, webhook, fault):
     harness = Harness(cluster, fault, webhook)
     for kind in ("selfplay", "training", "gauntlet"):
         harness.plant(kind)
-    harness.break_child("backup", external_drive_scheduler.COMMAND)
+    harness.break_child("backup", external_sync.COMMAND)
     open_market(cluster)
     drive = cluster.folder / "drive"
     drive.mkdir()

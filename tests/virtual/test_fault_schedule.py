@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.state import replicated_state_machine
+from managers.state import state_machine
 from managers.state.commands import ChangeSettings, Complete
 from tests.support.nodes.file_holder import write_fake_shard
 from tests.support.virtual.cluster import virtual_cluster
@@ -17,13 +17,13 @@ def test_the_invariants_hold_after_random_faults(tmp_path, seed):
 
 def corrupt_commands(cluster, kind, corrupt):
     """Let `corrupt(before, after)` return the state after each command of a kind."""
-    apply = replicated_state_machine.apply_command
+    apply = state_machine.apply_command
 
     def apply_wrongly(before, command):
         after, result = apply(before, command)
         return corrupt(before, after) if isinstance(command.body, kind) else after, result
 
-    cluster.patch.setattr(replicated_state_machine, "apply_command", apply_wrongly)
+    cluster.patch.setattr(state_machine, "apply_command", apply_wrongly)
 
 
 def forget_a_setting(cluster, schedule):

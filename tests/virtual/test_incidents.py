@@ -3,7 +3,7 @@
 import sqlite3
 from contextlib import closing
 
-from managers.events.builtin_event_classes import INCIDENT_TYPES
+from managers.events.catalog import INCIDENT_TYPES
 from managers.machine.node_folder import NodeFolder
 from tests.support.nodes.process_cluster import is_converged
 from tests.support.system.webhook_receiver import SECRET

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from managers.log.disk_io_layer import DiskFolder
+from managers.log.disk import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership.join.stored_membership import load_contacts

@@ -6,7 +6,7 @@ import shutil
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import AddNet, CommandEnvelope, CommandPayload, InitClusterId, Promote, encode
-from p2p.node.data_folder_startup import open_stopped_node_state
+from p2p.node.data_folder import open_stopped_node_state
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME
 from tests.support.nodes.process_cluster import JsonResponse, is_converged

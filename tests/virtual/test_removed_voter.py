@@ -2,7 +2,7 @@
 
 import time
 
-from managers.deciders.raft_voter_selection import REPLACE_AFTER_S
+from managers.deciders.voter_policy import REPLACE_AFTER_S
 from tests.support.nodes.process_cluster import is_converged
 
 

@@ -352,7 +352,7 @@ def test_a_node_cleans_up_after_itself(cluster):
 @exercises("PLAY", "MOVES")
 def test_requests_to_play_start_a_process_each(cluster):
     spawn = mock.Mock(side_effect=OSError(12, "planted"))
-    cluster.patch.setattr("managers.serving.socket_stdio_subprocess._spawn", spawn)
+    cluster.patch.setattr("managers.serving.socket_process._spawn", spawn)
     start(cluster, "a")
     assert "planted" in str(cluster.request("a", path="/games"))
     response = cluster.request("a", "POST", "/move", {"game": GAME, "player": "heuristic"})

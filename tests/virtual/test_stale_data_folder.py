@@ -5,7 +5,7 @@ import time
 from collections.abc import Sequence
 from unittest import mock
 
-from managers.state import replicated_state_machine
+from managers.state import state_machine
 from managers.state.commands import HaltAll
 from p2p.consensus.raft.messages import AppendEntries
 from p2p.consensus.raft.node import RaftNode
@@ -80,8 +80,8 @@ def test_a_voter_with_another_state_than_the_others_is_named_and_takes_theirs(cl
         return after, result
 
     missed = []
-    apply = replicated_state_machine.apply_command
-    cluster.patch.setattr(replicated_state_machine, "apply_command", miss_the_first_halt)
+    apply = state_machine.apply_command
+    cluster.patch.setattr(state_machine, "apply_command", miss_the_first_halt)
     cluster.start_voters()
     assert cluster.request("a", "POST", "/admin/halt", {"reason": "missed"})["changed"]
     cluster.until(lambda statuses: [halted(status) for status in statuses] == ["missed", "missed", ""])

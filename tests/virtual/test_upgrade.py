@@ -8,9 +8,9 @@ import pytest
 from typer.testing import CliRunner
 
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.auth.outdated_node_fence import SCHEMA_HEADER
+from p2p.auth.schema_fence import SCHEMA_HEADER
 from p2p.cli.node import app
-from p2p.doctor.local_node_probes import probe_running_node
+from p2p.doctor.node_probes import probe_running_node
 from p2p.rollout import rollback_check
 from tests.support.nodes.process_cluster import is_converged
 

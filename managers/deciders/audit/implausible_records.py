@@ -1,9 +1,9 @@
-"""Finds values in the state that exceed field_plausibility_bounds.py; earlier versions accepted them from members."""
+"""Finds values in the state that exceed field_bounds.py; earlier versions accepted them from members."""
 
 from collections.abc import Mapping
 
 from managers.state.cluster_state import ClusterState
-from managers.state.field_plausibility_bounds import describe_out_of_bounds
+from managers.state.field_bounds import describe_out_of_bounds
 
 
 def find_implausible_records(state: ClusterState) -> Mapping[str, str]:

@@ -7,11 +7,11 @@ share of the time. Gauntlets that ended without a verdict or met a former champi
 from collections.abc import Callable, Iterator
 
 from managers.deciders.decision import Decision, backoff_condition, wait_condition
-from managers.deciders.learning.auto_steps_and_sims import FULL_TIME_SHARE, gauntlet_cooldown_s, gauntlet_time_share
+from managers.deciders.learning.pacing import FULL_TIME_SHARE, gauntlet_cooldown_s, gauntlet_time_share
 from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, QueueGauntlet
-from managers.state.reason_code_messages import net_status_reason
+from managers.state.reason_messages import net_status_reason
 from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.tasks import GauntletTask
@@ -25,7 +25,7 @@ class FeedbackLoopController:
     def __init__(
         self, settings: Settings, is_refuted: Callable[[Learner, NetRecord], bool] = lambda _learner, _net: False
     ) -> None:
-        """`is_refuted`: whether the verdict on a net failed verification (guest_gauntlet_verifier.py)."""
+        """`is_refuted`: whether the verdict on a net failed verification (gauntlet_verifier.py)."""
         self._settings = settings
         self._is_refuted = is_refuted
 

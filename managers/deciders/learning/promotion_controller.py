@@ -22,9 +22,9 @@ from managers.state.records.tasks import GauntletTask
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
-from ringrift_core.evaluation.gate.required_win_rates import GateThresholds
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry import PresentState, PromotionPolicy
 
 DAY_S = 86_400.0

@@ -1,15 +1,15 @@
 """RatingScheduler: queues a rating job for each champion that needs one.
 
-A rating follows the promotion at once, and the next gauntlet waits longer for it (auto_steps_and_sims.py). Ratings
+A rating follows the promotion at once, and the next gauntlet waits longer for it (pacing.py). Ratings
 decide neither promotions nor automatic rollbacks.
 """
 
 from collections.abc import Collection
 
-from managers.deciders.audit.exclude_guest_canary_games import GetWithdrawn
+from managers.deciders.audit.canary_games import GetWithdrawn
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
-from managers.deciders.learning.auto_steps_and_sims import evaluation_cooldown_s
-from managers.deciders.scheduling.job_gpu_and_memory_needs import LARGE_BOARDS
+from managers.deciders.learning.pacing import evaluation_cooldown_s
+from managers.deciders.scheduling.job_resources import LARGE_BOARDS
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.records.ladder_ratings import LINKS_MAX, RatingLink, RatingTask

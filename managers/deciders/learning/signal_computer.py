@@ -8,7 +8,7 @@ from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner
 from ringrift_core.config.schema import Settings
-from ringrift_core.training.sample_reuse_step_limit import spent_sample_budget
+from ringrift_core.training.sample_reuse import spent_sample_budget
 
 STALE_H = 24.0  # age of the newest games at which selfplay seems to have stopped
 REGRESSION_ELO = 35.0  # a champion so far below its predecessor, beyond both margins, has regressed

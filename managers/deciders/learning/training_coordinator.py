@@ -8,10 +8,10 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 from collections.abc import Collection
 
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
-from managers.deciders.learning import net_size_growth_policy as growth
-from managers.deciders.learning.auto_steps_and_sims import BATCH_MIN, FULL_TIME_SHARE, LearningLoopTuner, StepsAndBatch
-from managers.deciders.learning.keep_training_off_cpus import cancel_or_warn_gpuless_runs
-from managers.deciders.scheduling.training_machine_limits import (
+from managers.deciders.learning import growth
+from managers.deciders.learning.gpu_runs import cancel_or_warn_gpuless_runs
+from managers.deciders.learning.pacing import BATCH_MIN, FULL_TIME_SHARE, LearningLoopTuner, StepsAndBatch
+from managers.deciders.scheduling.training_limits import (
     concurrent_runs_max,
     gpu_trainers,
     mark_silent_as_draining,
@@ -27,7 +27,7 @@ from managers.state.schema import NotFinalizedError
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
 from ringrift_core.training.replay_window.window_size import WINDOW_MIN, replay_window_size
-from ringrift_core.training.sample_reuse_step_limit import plan_training_steps
+from ringrift_core.training.sample_reuse import plan_training_steps
 
 TRAINING_PRIORITY = 70
 GAUNTLET_PRIORITY = 80

@@ -6,9 +6,9 @@ and plays the missing ones itself. So a part is tried only once, and is cancelle
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from managers.deciders.audit.job_trust_and_quarantine import TrustPolicy
+from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, backoff_condition
-from managers.deciders.scheduling.gauntlet_chunk_queries import PendingChunk, find_gauntlet_part_jobs, part_chunk
+from managers.deciders.scheduling.gauntlet_parts import PendingChunk, find_gauntlet_part_jobs, part_chunk
 from managers.deciders.scheduling.release_requirements import GetNodeSchemas, find_too_old_nodes
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.runtime.condition import Condition

@@ -21,26 +21,26 @@ from dataclasses import dataclass, field
 from itertools import islice, takewhile
 from types import MappingProxyType
 
-from managers.deciders.audit.job_trust_and_quarantine import TrustPolicy
+from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, describe_retry, wait_condition
-from managers.deciders.learning.keep_training_off_cpus import nodes_without_gpu
-from managers.deciders.learning.net_size_growth_policy import find_rival_net_to_train
-from managers.deciders.scheduling.cores_per_selfplay_job import is_open_ended, process_count
-from managers.deciders.scheduling.ddp_group_eligibility import DdpGroupPlanner, gpus_used_for_batch
-from managers.deciders.scheduling.experiment_trial_scheduler import member_trial_slots
-from managers.deciders.scheduling.helper_and_rival_placement import rank_nodes_for_child_job
-from managers.deciders.scheduling.job_gpu_and_memory_needs import GB, gpu_slots, job_memory_bytes, process_memory_bytes
-from managers.deciders.scheduling.node_free_capacity import (
+from managers.deciders.learning.gpu_runs import nodes_without_gpu
+from managers.deciders.learning.growth import find_rival_net_to_train
+from managers.deciders.scheduling.child_jobs import rank_nodes_for_child_job
+from managers.deciders.scheduling.ddp_groups import DdpGroupPlanner, gpus_used_for_batch
+from managers.deciders.scheduling.free_capacity import (
     NO_GPU,
     TOO_LITTLE_MEMORY,
     FreeCapacity,
     ReportedCapacity,
     usable_gpus,
 )
+from managers.deciders.scheduling.job_resources import GB, gpu_slots, job_memory_bytes, process_memory_bytes
 from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
 from managers.deciders.scheduling.release_requirements import GetNodeSchemas
 from managers.deciders.scheduling.selfplay_scheduler import GameAssignment, SelfplayScheduler
-from managers.deciders.scheduling.training_machine_limits import RUN_S, rank_helper_nodes
+from managers.deciders.scheduling.teams import is_open_ended, process_count
+from managers.deciders.scheduling.training_limits import RUN_S, rank_helper_nodes
+from managers.deciders.scheduling.trial_scheduler import member_trial_slots
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, RequeueJob

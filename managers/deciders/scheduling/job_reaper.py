@@ -1,7 +1,7 @@
 """Takes back the jobs of silent nodes, and those that a node was assigned but does not start; pure.
 
 Leases belong to nodes, not to jobs, and are renewed outside the log: a node keeps its jobs as long as it is in contact
-(managers/cluster/last_contact_tracker.py).
+(managers/cluster/contacts.py).
 
 A node starts a job once it has fetched what the job needs, and lists the job in its heartbeats in the meantime. A node
 that does not even list it loses the job after UNREPORTED_S. A node that lets several jobs lapse in a row waits longer

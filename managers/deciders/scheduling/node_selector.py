@@ -13,11 +13,11 @@ from itertools import islice
 from statistics import median
 from types import MappingProxyType
 
-from managers.deciders.audit.job_trust_and_quarantine import TRUST_SETTINGS, TrustPolicy, node_that_trained_net
-from managers.deciders.scheduling.job_gpu_and_memory_needs import uses_gpu
+from managers.deciders.audit.trust import TRUST_SETTINGS, TrustPolicy, node_that_trained_net
+from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.deciders.scheduling.release_requirements import find_too_old_nodes
 from managers.state.cluster_state import ClusterState
-from managers.state.field_plausibility_bounds import sum_plausible_counts
+from managers.state.field_bounds import sum_plausible_counts
 from managers.state.records import tasks
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.members import Member, NodeTrustOrigin, describe_implausible_member

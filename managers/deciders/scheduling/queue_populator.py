@@ -4,7 +4,7 @@ Selfplay jobs run until they are cancelled: when their time is up and another co
 the first net is ready, when their settings change, or when another job needs the core. Their node gives them each new
 net while they run. Nodes of older versions do not, so a job also ends when its first net has long been outdated.
 
-In a large cluster a job has many cores (cores_per_selfplay_job.py). Such a team is sized for a machine's free capacity,
+In a large cluster a job has many cores (teams.py). Such a team is sized for a machine's free capacity,
 and is cancelled if that is gone before it starts. Rented machines have teams too, and play only the
 configurations that are assigned to them (selfplay_scheduler.py).
 """
@@ -14,22 +14,22 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import ceil
 
 from managers.deciders.decision import Decision, wait_condition
-from managers.deciders.scheduling.cores_per_selfplay_job import (
+from managers.deciders.scheduling.free_capacity import ReportedCapacity, free_memory_bytes, usable_gpus
+from managers.deciders.scheduling.job_dispatcher import NO_HEARTBEATS, NO_UNFIT
+from managers.deciders.scheduling.job_resources import process_memory_bytes
+from managers.deciders.scheduling.selfplay_scheduler import (
+    BOOTSTRAPPED,
+    GameAssignment,
+    SelfplayScheduler,
+    SelfplayShareBalance,
+)
+from managers.deciders.scheduling.teams import (
     TEAM_MAX,
     cores_per_job_max,
     is_open_ended,
     is_preemptible,
     process_count,
     split_cores,
-)
-from managers.deciders.scheduling.job_dispatcher import NO_HEARTBEATS, NO_UNFIT
-from managers.deciders.scheduling.job_gpu_and_memory_needs import process_memory_bytes
-from managers.deciders.scheduling.node_free_capacity import ReportedCapacity, free_memory_bytes, usable_gpus
-from managers.deciders.scheduling.selfplay_scheduler import (
-    BOOTSTRAPPED,
-    GameAssignment,
-    SelfplayScheduler,
-    SelfplayShareBalance,
 )
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue

@@ -18,10 +18,10 @@ from itertools import chain, islice, takewhile
 from math import ceil
 
 from managers.deciders.decision import backoff_condition, failure_streak, wait_condition
-from managers.deciders.learning.auto_steps_and_sims import LearningLoopTuner
+from managers.deciders.learning.pacing import LearningLoopTuner
 from managers.deciders.learning.signal_computer import elo_gain_per_hour
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.scheduling.job_gpu_and_memory_needs import gpu_slots
+from managers.deciders.scheduling.job_resources import gpu_slots
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job

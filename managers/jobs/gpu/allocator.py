@@ -1,8 +1,8 @@
 """GpuAllocator: grants this node's GPUs to its jobs, and checks that their nets really compute there.
 
-A process gets a GPU when it starts: among those that admit it (memory_admission_ledger.py), preferably one without a
+A process gets a GPU when it starts: among those that admit it (memory_ledger.py), preferably one without a
 training run, then the one with the fewest processes. A run with large batches gets several. Training and matches ignore
-the slots that selfplay has, and selfplay is preempted if they lack memory (selfplay_process_scaler.py).
+the slots that selfplay has, and selfplay is preempted if they lack memory (selfplay_pool.py).
 """
 
 import asyncio
@@ -11,15 +11,15 @@ import time
 from collections.abc import Callable, Iterable
 from math import inf
 
-from managers.deciders.scheduling.job_gpu_and_memory_needs import GPU_WAIT_S, job_devices_max, jobs_per_gpu_max
-from managers.jobs.gpu.memory_admission_ledger import (
+from managers.deciders.scheduling.job_resources import GPU_WAIT_S, job_devices_max, jobs_per_gpu_max
+from managers.jobs.gpu.memory_ledger import (
     COOLDOWN_S,
     GpuGrant,
     GpuLedger,
     estimate_training_bytes,
     required_gpu_bytes,
 )
-from managers.jobs.gpu.memory_admission_ledger import GIB as GIB  # noqa: PLC0414 - released under this module
+from managers.jobs.gpu.memory_ledger import GIB as GIB  # noqa: PLC0414 - released under this module
 from managers.jobs.memory_budget import selfplay_processes_max
 from managers.machine.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings
@@ -27,8 +27,8 @@ from managers.state.ports import JobMessage
 from managers.state.printable_line import one_line
 from managers.state.records.tasks import Task, TrainingTask, effective_task
 from ringrift_core.config.schema import Settings
-from ringrift_core.jobs.runtime.stop_signals_and_reports import OUT_OF_MEMORY_EVENT
-from ringrift_core.system.usable_cpu_memory import usable_cores
+from ringrift_core.jobs.runtime.lifecycle import OUT_OF_MEMORY_EVENT
+from ringrift_core.system.resources import usable_cores
 
 CPU = "cpu"  # the device that a job reports when its net computes on cores
 WHOLE_GPU_PREFIX = "GPU-"  # prefix of the UUID of a whole GPU; that of a slice begins with MIG-

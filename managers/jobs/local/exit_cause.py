@@ -3,7 +3,7 @@
 import signal
 from collections import deque
 
-from managers.jobs.stdout_report_parsing import LineSplitter
+from managers.jobs.reports import LineSplitter
 from managers.state.ports import ExitCause, JobExit
 
 ERROR_PREFIX = b"error: "  # prefix of the line with which a job reports why it could not continue

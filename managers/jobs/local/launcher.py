@@ -2,7 +2,7 @@
 
 Rules of this file: the event loop starts no process, waits for none and touches no disk. One writer thread starts
 processes and writes files. It lives as long as the launcher, because the kernel terminates jobs along with the thread
-that started them (ringrift_core/jobs/runtime/stop_signals_and_reports.py). One thread per job waits for it to exit, and
+that started them (ringrift_core/jobs/runtime/lifecycle.py). One thread per job waits for it to exit, and
 one more samples memory and CPU time.
 """
 
@@ -22,13 +22,13 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
 
-from managers.jobs.local import orphan_process_killer as orphans
-from managers.jobs.local.child_process_handle import LocalJobProcess
+from managers.jobs.job_log import RotatingJobLog, prune_old_logs
+from managers.jobs.local import orphans
+from managers.jobs.local.environment import build_job_environment
 from managers.jobs.local.exit_cause import hang_message, memory_limit_message
-from managers.jobs.local.job_env_variables import build_job_environment
+from managers.jobs.local.job_process import LocalJobProcess
 from managers.jobs.local.process_group import OomKillDetector, ProcessGroup, ProcessUsage, sample_job_usage
-from managers.jobs.rotating_job_log import RotatingJobLog, prune_old_logs
-from managers.machine.cpu_and_boot_id import read_boot_id
+from managers.machine.hardware import read_boot_id
 from managers.state.ports import ExitCause, LaunchError, LaunchRequest, LeftoverJob
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.schema import Settings

@@ -21,7 +21,7 @@ from pathlib import Path
 import psutil
 
 from managers.state.ports import LaunchError, LaunchMemoryError
-from ringrift_core.system.usable_cpu_memory import oom_kill_count
+from ringrift_core.system.resources import oom_kill_count
 
 JOB_MARK_VAR = "RINGRIFT_JOB_MARK"  # environment variable of a job's processes
 PIPE_BUFFER_BYTES = 0  # the pipes are read by the event loop

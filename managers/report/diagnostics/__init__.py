@@ -1,4 +1,4 @@
 """Finds what is wrong with a cluster, and turns it into advice, incidents and notifications; pure.
 
-Open first: problems_from_status.py.
+Open first: problems.py.
 """

@@ -12,7 +12,7 @@ from typing import Literal, NamedTuple
 from managers.report.diagnostics.outages import RESTART_S, SUSPENDED_S
 from managers.report.text_format import NAMES_MAX, add_period, as_sentence, join_names
 from managers.runtime.condition import OUTAGE_TYPES, Condition, ConditionKey, ConditionType
-from managers.runtime.overdue_duty_monitor import DutyStatus
+from managers.runtime.duties import DutyStatus
 
 DEBOUNCE_S = 5.0  # for which a condition must hold, or be gone
 QUIET_START_S = 15.0  # no incident opens until this long after a starting or waking node has found its quorum

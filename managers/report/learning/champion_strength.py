@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from managers.deciders.decision import failure_streak
-from managers.report.diagnostics.problems_from_status import champion_label, has_schedulable_workers
+from managers.report.diagnostics.problems import champion_label, has_schedulable_workers
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.runtime.service import ServiceState
 from managers.state.cluster_state import ClusterState

@@ -4,7 +4,7 @@ from typing import Annotated, ClassVar, TypeVar
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
-from managers.state.field_plausibility_bounds import COUNT_MAX
+from managers.state.field_bounds import COUNT_MAX
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.ratings.estimates import ELO_MAX
 from ringrift_core.game.config_key import ConfigKey

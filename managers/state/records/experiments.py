@@ -10,11 +10,11 @@ from typing import Annotated, Literal, Self
 
 from pydantic import Field, model_validator
 
-from managers.state.command_refusal_codes import CommandRefused, RefusalCode
 from managers.state.records.base import Count, Name, StateRecord, Text, Time
-from managers.state.records.cluster_settings_revisions import SettingValues
 from managers.state.records.jobs import Job
+from managers.state.records.settings import SettingValues
 from managers.state.records.tasks import TrialDesign, TrialOutcome, TrialTask
+from managers.state.refusals import CommandRefused, RefusalCode
 from ringrift_core.game.config_key import ConfigKey
 
 EXPERIMENTS_MAX = 100  # beyond this the oldest that has ended is forgotten

@@ -14,9 +14,9 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from managers.state.command_refusal_codes import CommandRefused, RefusalCode
 from managers.state.records import tasks
 from managers.state.records.base import Count, Name, StateRecord, Text, Time, append_bounded
+from managers.state.refusals import CommandRefused, RefusalCode
 from managers.state.schema import field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 
@@ -39,7 +39,7 @@ class JobStatus(StrEnum):
 
 
 class JobEndCause(StrEnum):
-    """Why an attempt ended, as far as the state or a decider knows; reason_code_messages.py has the text."""
+    """Why an attempt ended, as far as the state or a decider knows; reason_messages.py has the text."""
 
     OUT_OF_MEMORY = "out_of_memory"
     LEASE_EXPIRED = "lease_expired"

@@ -11,8 +11,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from managers.state.command_refusal_codes import CommandRefused, RefusalCode
-from managers.state.field_plausibility_bounds import sum_plausible_counts
+from managers.state.field_bounds import sum_plausible_counts
 from managers.state.records import tasks
 from managers.state.records.base import (
     Count,
@@ -29,7 +28,8 @@ from managers.state.records.base import (
 )
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.ladder_ratings import LadderRating, RatingOutcome
-from managers.state.records.training_run_history import RunHistory, apply_ratings
+from managers.state.records.run_history import RunHistory, apply_ratings
+from managers.state.refusals import CommandRefused, RefusalCode
 from managers.state.schema import field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import SyncStrategyName
@@ -95,7 +95,7 @@ class NetRecord(StateRecord):
     aborted: AbortedGauntlet | None = field_added_in_schema(2, None)  # until the next gauntlet or a rollback
     arch: NetSize = field_added_in_schema(2, "nano")  # as its checkpoint names it
     user_baseline: UserEloBaseline | None = field_added_in_schema(2, None)
-    name: str = field_added_in_schema(2, "")  # given by a user, like the note (net_names_and_notes.py)
+    name: str = field_added_in_schema(2, "")  # given by a user, like the note (net_labels.py)
     note: str = field_added_in_schema(2, "")
     champion_share: tasks.Share | None = field_added_in_schema(3, None)  # of its games against `against`
 
@@ -191,7 +191,7 @@ class Learner(StateRecord):
     rated_at: Time | None = None
     rated_search: SearchVersion = field_added_in_schema(2, 1)  # of all nets in `ratings`
     search_gain: Elo = field_added_in_schema(2, 0.0)  # what the champion gained when `rated_search` last changed
-    tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (reducers/lifetime_event_counters.py)
+    tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (reducers/counters.py)
     sync_override: NetSyncStrategyOverride | None = field_added_in_schema(2, None)  # the latest
     history: RunHistory = field_added_in_schema(2, ())
     ladder_ratings: dict[str, LadderRating] = field_added_in_schema(3, {})  # by digest, the latest last

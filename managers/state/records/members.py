@@ -6,9 +6,9 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from managers.state.command_refusal_codes import CommandRefused, RefusalCode
-from managers.state.field_plausibility_bounds import describe_out_of_bounds, within_bounds
+from managers.state.field_bounds import describe_out_of_bounds, within_bounds
 from managers.state.records.base import Address, Count, IpAddress, Name, PublicKey, StateRecord, Text, Time
+from managers.state.refusals import CommandRefused, RefusalCode
 from managers.state.schema import field_added_in_schema
 
 MEMBERS_MAX = 10_000

@@ -1,7 +1,7 @@
 """The guests whose games and results are no longer used (docs/design/exchange.md)."""
 
-from managers.state.command_refusal_codes import CommandRefused, RefusalCode
 from managers.state.records.base import StateRecord, Text, Time
+from managers.state.refusals import CommandRefused, RefusalCode
 
 WITHDRAWALS_MAX = 1000  # that are remembered, the latest
 

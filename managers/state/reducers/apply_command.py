@@ -20,20 +20,20 @@ from managers.state.cluster_state import (
     TransitionKind,
     snapshot_format_name,
 )
-from managers.state.command_refusal_codes import CommandRefusal, CommandRefused, RefusalCode
 from managers.state.records import jobs as queue
 from managers.state.records import learners as learn
 from managers.state.records import members, tasks
 from managers.state.records.base import append_bounded
-from managers.state.records.cluster_settings_revisions import ClusterSettings, RevisionProvenance, add_revision
 from managers.state.records.experiments import require_unfinished_trial
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, find_orphaned_child_jobs, require_parent_run
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from managers.state.records.learners import Learner
-from managers.state.records.net_names_and_notes import label_net
-from managers.state.records.training_run_history import LossCurve, RunRecord, append_run, rebuild_history
-from managers.state.reducers import experiment_commands, membership_and_tokens
-from managers.state.reducers.lifetime_event_counters import increment_lifetime_counts
+from managers.state.records.net_labels import label_net
+from managers.state.records.run_history import LossCurve, RunRecord, append_run, rebuild_history
+from managers.state.records.settings import ClusterSettings, RevisionProvenance, add_revision
+from managers.state.reducers import experiment_commands, membership
+from managers.state.reducers.counters import increment_lifetime_counts
+from managers.state.refusals import CommandRefusal, CommandRefused, RefusalCode
 from ringrift_core.game.config_key import ConfigKey
 
 CLIENTS_MAX = 4096  # whose last results are remembered
@@ -423,7 +423,7 @@ def _finalize_upgrade(change: WorkingState, payload: commands.FinalizeUpgrade) -
 
 def _join_member(change: WorkingState, payload: commands.Join) -> None:
     member = members.Member(**payload.model_dump(exclude={"kind"}), joined_at=change.now)
-    change.state = membership_and_tokens.join(change.state, member)
+    change.state = membership.join(change.state, member)
     change.add_transition(TransitionKind.MEMBER_JOINED, node=payload.node)
     _revoke_leases(change, payload.node, payload.session, JobEndCause.NODE_RESTARTED)
 
@@ -436,13 +436,13 @@ def _set_trusted_address(change: WorkingState, payload: commands.ReportTrustedAd
 
 
 def _drain_node(change: WorkingState, payload: commands.Drain) -> None:
-    change.state = membership_and_tokens.drain(change.state, payload.node, draining=payload.draining)
+    change.state = membership.drain(change.state, payload.node, draining=payload.draining)
     change.add_transition(TransitionKind.MEMBER_CHANGED, node=payload.node)
 
 
 def _remove_member(change: WorkingState, payload: commands.RemoveMember) -> None:
     member = change.state.members.get(payload.node)
-    change.state = membership_and_tokens.leave(change.state, payload.node)
+    change.state = membership.leave(change.state, payload.node)
     if member is None:
         return
     if payload.node in change.state.voters:
@@ -537,12 +537,12 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     commands.FinalizeUpgrade: _finalize_upgrade,
     commands.Join: _join_member,
     commands.ReportTrustedAddress: _set_trusted_address,
-    commands.Invite: _wrap_plain_reducer(membership_and_tokens.add_invitation),
-    commands.ConfirmRentals: _wrap_plain_reducer(membership_and_tokens.demote_unlisted_rentals),
-    commands.SetWithdrawal: _wrap_plain_reducer(membership_and_tokens.set_withdrawal),
-    commands.AddViewToken: _wrap_plain_reducer(membership_and_tokens.add_view_token),
-    commands.SetAdminToken: _wrap_plain_reducer(membership_and_tokens.set_admin_token),
-    commands.RevokeAdminToken: _wrap_plain_reducer(membership_and_tokens.revoke_admin_token),
+    commands.Invite: _wrap_plain_reducer(membership.add_invitation),
+    commands.ConfirmRentals: _wrap_plain_reducer(membership.demote_unlisted_rentals),
+    commands.SetWithdrawal: _wrap_plain_reducer(membership.set_withdrawal),
+    commands.AddViewToken: _wrap_plain_reducer(membership.add_view_token),
+    commands.SetAdminToken: _wrap_plain_reducer(membership.set_admin_token),
+    commands.RevokeAdminToken: _wrap_plain_reducer(membership.revoke_admin_token),
     commands.ExpireLeases: _expire_leases,
     commands.Drain: _drain_node,
     commands.RemoveMember: _remove_member,

@@ -1,7 +1,6 @@
 """Applies the commands about experiments; apply_command.py ends their jobs."""
 
 from managers.state.cluster_state import ClusterState
-from managers.state.command_refusal_codes import CommandRefused, RefusalCode
 from managers.state.commands import (
     AdoptVariant,
     DiscardNodeTrials,
@@ -12,6 +11,7 @@ from managers.state.commands import (
 from managers.state.records import experiments
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import TrialOutcome, TrialTask
+from managers.state.refusals import CommandRefused, RefusalCode
 
 
 def start_experiment(state: ClusterState, payload: StartExperiment, now: float) -> ClusterState:

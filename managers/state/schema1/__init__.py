@@ -2,5 +2,5 @@
 
 Only versioned_codec.py may import this package. `upgrade_*` moves those facts to typed fields, `downgrade_*` moves them
 back. Every later release replays stored logs through `upgrade_*`, so it must accept all that schema 1 allows and its
-results must never change. Open first: upgrade_and_downgrade.py.
+results must never change. Open first: conversion.py.
 """

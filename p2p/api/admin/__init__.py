@@ -1,4 +1,4 @@
 """Handlers of the routes under /admin, which change the cluster: promotions, settings, members, nets and jobs.
 
-Open first: promote_and_rollback.py.
+Open first: champions.py.
 """

@@ -13,7 +13,7 @@ from typing import Protocol
 
 from aiohttp import web
 
-from managers.deciders.settings_patch_planner import (
+from managers.deciders.settings_changes import (
     drop_redundant,
     find_revision_to_undo,
     settings_patch_for_game,
@@ -21,9 +21,9 @@ from managers.deciders.settings_patch_planner import (
 )
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import ChangeSettings, CommandPayload
-from managers.state.records.cluster_settings_revisions import ClusterSettings, SettingsChangeSource
+from managers.state.records.settings import ClusterSettings, SettingsChangeSource
 from managers.state.schema import NotFinalizedError, require_schema
-from p2p.api.admin.halt_and_daemons import ADMIN
+from p2p.api.admin.run_control import ADMIN
 from p2p.api.auth_middleware import PRINCIPAL
 from p2p.api.leader_forwarder import FORWARDED_BY, ForwardedBodyRewriters
 from p2p.api.node_facade import NodeFacade
@@ -32,7 +32,11 @@ from p2p.auth.principals import Principal
 from p2p.transport.client.errors import parse_error_body
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
-from ringrift_core.config.cluster_settings_patch import (
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import DEFAULT
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_catalog import all_settings
+from ringrift_core.config.settings_patch import (
     SettingsPatch,
     Values,
     cluster_values,
@@ -41,10 +45,6 @@ from ringrift_core.config.cluster_settings_patch import (
     parse_patch,
     validate_patch,
 )
-from ringrift_core.config.environment import ConfigError
-from ringrift_core.config.loading import DEFAULT
-from ringrift_core.config.schema import Settings
-from ringrift_core.config.settings_catalog import all_settings
 from ringrift_core.game.config_key import ConfigKey
 
 CONFLICT = "revision_conflict"
@@ -53,7 +53,7 @@ PatchPlanner = Callable[[ClusterSettings], SettingsPatch]
 
 
 class StartupSettings(Protocol):
-    """The cluster-wide values with which this node was started (p2p/node/push_settings_to_cluster.py)."""
+    """The cluster-wide values with which this node was started (p2p/node/settings_sync.py)."""
 
     explicit: Values
     ignored: Values | None

@@ -6,14 +6,14 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.deciders.settings_patch_planner import settings_patch_for_undo
-from managers.experiments import request_and_report_models as schemas
-from managers.experiments.cost_and_size_planner import plan_experiment
-from managers.experiments.request_to_arms import TESTABLE
+from managers.deciders.settings_changes import settings_patch_for_undo
+from managers.experiments import schemas
+from managers.experiments.arms import TESTABLE
+from managers.experiments.planner import plan_experiment
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AddNet, AdoptVariant, CommandPayload, EndExperiment, StartExperiment
-from managers.state.records.cluster_settings_revisions import SettingsChangeSource
 from managers.state.records.experiments import Experiment, ExperimentStatus
+from managers.state.records.settings import SettingsChangeSource
 from managers.state.records.tasks import TrialDesign
 from managers.state.schema import require_schema
 from p2p.api.admin.cluster_settings import SettingsApi
@@ -22,9 +22,9 @@ from p2p.api.schemas.cluster_settings import SettingsWriteBase
 from p2p.api.schemas.requests import EmptyBody
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
-from ringrift_core.config.cluster_settings_patch import SettingsPatch
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_patch import SettingsPatch
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 

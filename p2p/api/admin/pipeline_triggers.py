@@ -11,19 +11,19 @@ from collections.abc import Sequence
 
 from aiohttp import web
 
-from managers.deciders.audit.job_trust_and_quarantine import TrustPolicy
-from managers.deciders.scheduling.node_free_capacity import usable_gpus
+from managers.deciders.audit.trust import TrustPolicy
+from managers.deciders.scheduling.free_capacity import usable_gpus
 from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
 from managers.deciders.scheduling.queue_populator import SELFPLAY_PRIORITY
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.files.file_ref import FileRef
-from managers.files.local_shard_inventory import remove_shard, shard_path
+from managers.files.shard_table import remove_shard, shard_path
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Enqueue
 from managers.state.records.jobs import Job
 from managers.state.schema import require_schema
 from p2p.api.node_facade import NodeFacade
-from p2p.api.public.elo_and_config import parse_choice_param, parse_game_param
+from p2p.api.public.ratings import parse_choice_param, parse_game_param
 from p2p.api.schemas import pipeline_triggers
 from p2p.api.schemas.requests import EmptyBody, SyncRequest, TrainRequest
 from p2p.api.schemas.responses import QueuedJobResponse, SyncPlanResponse, SyncResponse

@@ -1,20 +1,19 @@
 """The routes below /admin."""
 
-from managers.experiments.request_and_report_models import AdoptRequest, ExperimentReport, ExperimentRequest
+from managers.experiments.schemas import AdoptRequest, ExperimentReport, ExperimentRequest
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.request_tickets import PromotionTicket
 from managers.rental.cost_report import BudgetChangeRequest, CostReport
-from managers.report.learning.model_and_elo_listings import ModelRow
+from managers.report.learning.listings import ModelRow
 from p2p.api.route_spec import GAME, QueryParam, Route, get, post
-from p2p.api.schemas import cluster_settings, pipeline_triggers, requests, responses
-from p2p.api.schemas import net_upload_and_label as nets
+from p2p.api.schemas import cluster_settings, nets, pipeline_triggers, requests, responses
 from p2p.api.schemas.cluster_settings import ConfigChangeResult, GameListChangeRequest, UndoRevisionRequest
 from p2p.api.schemas.requests import EmptyBody, PromoteRequest, RollbackRequest
 from p2p.api.schemas.responses import DaemonResponse, PromotionsResponse, SyncPlanResponse
 from p2p.auth.principals import ADMINS, WATCHERS
-from p2p.membership.drain_pause_remove import MemberActionProgress, PauseDurationRequest
 from p2p.membership.join.guest_tokens import CreateTokensRequest, TokensResponse
-from p2p.membership.schema_upgrade_status import FinalizeRequest, FinalizeResponse
+from p2p.membership.member_admin import MemberActionProgress, PauseDurationRequest
+from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse
 from p2p.notify.schemas import NotificationTestReport
 from ringrift_core.config.settings_sections import RollbackSettings
 

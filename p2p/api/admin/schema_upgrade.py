@@ -14,7 +14,7 @@ from aiohttp import web
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.api.leader_forwarder import ForwardedBodyRewriters
 from p2p.membership.schema_upgrade import PROBE_S, SCHEMA_ROUTE, SchemaUpgrade
-from p2p.membership.schema_upgrade_status import FinalizeRequest, SupportedSchema
+from p2p.membership.upgrade_status import FinalizeRequest, SupportedSchema
 from p2p.transport.client.errors import parse_error_body
 from p2p.transport.server.error_responses import Handler, RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response

@@ -1,4 +1,4 @@
 """Handlers of the routes that nodes call on each other: joining, heartbeats, consensus, files and shared training.
 
-Open first: join_and_reachability.py.
+Open first: joining.py.
 """

@@ -11,7 +11,7 @@ import socket
 from aiohttp import web
 
 from p2p.api.auth_middleware import SENDER
-from p2p.auth.control_and_file_lanes import Lane
+from p2p.auth.lanes import Lane
 from p2p.transport.relay_server import RelayServer, detach_socket
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers

@@ -6,12 +6,12 @@ Nodes of 0.3.0 recruit helpers by calls instead of jobs. They are declined, and 
 from aiohttp import web
 
 from p2p.api.auth_middleware import SENDER
-from p2p.exchange.file_manifest_messages import RunCopyRef
+from p2p.exchange.manifests import RunCopyRef
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.training.checkpoint_replicator import RunReplicator
-from p2p.training.diloco_helper_relay import DilocoHelperRelay
-from p2p.training.multi_node_run_coordinator import MultiNodeRunCoordinator
-from p2p.training.weight_exchange_protocol import HelperAssignment, HelperRecruitRequest, RunHelpersRequest, WeightsRef
+from p2p.training.diloco_relay import DilocoHelperRelay
+from p2p.training.protocol import HelperAssignment, HelperRecruitRequest, RunHelpersRequest, WeightsRef
+from p2p.training.shared_runs import MultiNodeRunCoordinator
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, raw_json_response
 from ringrift_core.errors import RingriftError, StorageError

@@ -1,32 +1,32 @@
 """The routes that nodes call on each other."""
 
-from managers.cluster.leader_heartbeat_table import NodeReport
-from managers.deciders.audit.guest_audit_schedule import AuditRequest, AuditResult
+from managers.cluster.heartbeat_table import NodeReport
+from managers.deciders.audit.schedule import AuditRequest, AuditResult
 from managers.files.file_ref import FileRef
-from managers.jobs.log_tail_store import UPLOAD_BYTES_MAX, LogTailUpload
-from managers.rental.rented_machine_ledger import Ledger
+from managers.jobs.log_tails import UPLOAD_BYTES_MAX, LogTailUpload
+from managers.rental.ledger import Ledger
 from managers.rental.spending_history import SpendingHistory
 from managers.rental.traffic_costs import TrafficCounters
 from managers.state.commands import CommandEnvelope
 from p2p.api.route_spec import QueryParam, Route, deny_guests, get
 from p2p.auth.principals import EVERYBODY, FETCHERS, NODES, READERS, WATCHERS, Principal
 from p2p.consensus.nonvoter.polling_replica import ProposeResponse
-from p2p.exchange.audits.audited_guest_policy_sync import AuditPolicy
-from p2p.exchange.audits.guest_shard_fetching import ShardListing
-from p2p.exchange.file_manifest_messages import ChunkDigestList, ManifestPage, RunCopyRef
-from p2p.exchange.transfer.relay_parent_requests import ChainParentRequest, ChainParentResponse
-from p2p.membership.addresses.dial_back_proofs import DialBackRequest, DialBackResponse, KeyProof, KeyProofRequest
-from p2p.membership.drain_pause_remove import MemberActionProgress, SetPausedRequest
+from p2p.exchange.audits.policy_sync import AuditPolicy
+from p2p.exchange.audits.shard_source import ShardListing
+from p2p.exchange.manifests import ChunkDigestList, ManifestPage, RunCopyRef
+from p2p.exchange.transfer.chain_planner import ChainParentRequest, ChainParentResponse
+from p2p.membership.addresses.dial_back import DialBackRequest, DialBackResponse, KeyProof, KeyProofRequest
 from p2p.membership.join.admission import JoinRequest, JoinResponse
-from p2p.membership.join.found_or_join_decision import AdoptedClusterId, NodeInfo
+from p2p.membership.join.bootstrap import AdoptedClusterId, NodeInfo
 from p2p.membership.liveness.event_signing import BroadcastEvent
 from p2p.membership.liveness.heartbeat_sender import HeartbeatResponse
-from p2p.membership.schema_upgrade_status import SupportedSchema
-from p2p.membership.voters.state_divergence_check import StateDigests
+from p2p.membership.member_admin import MemberActionProgress, SetPausedRequest
+from p2p.membership.upgrade_status import SupportedSchema
+from p2p.membership.voters.divergence import StateDigests
 from p2p.membership.voters.status_reports import VoterReport, VotersResponse
 from p2p.notify.schemas import LOGS_BYTES_MAX, SentNotificationLogs
 from p2p.training.ddp_invitation import DdpInvitation
-from p2p.training.weight_exchange_protocol import HelperAssignment, HelperRecruitRequest, RunHelpersRequest, WeightsRef
+from p2p.training.protocol import HelperAssignment, HelperRecruitRequest, RunHelpersRequest, WeightsRef
 
 EVENT_BYTES_MAX = 16 << 10
 COMMAND_BYTES_MAX = 1 << 20  # as much as a record of the log may have (managers/log/log_format.py)

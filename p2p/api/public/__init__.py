@@ -1,4 +1,4 @@
 """Handlers of the routes for viewers and players: status, events, jobs, logs, nodes, nets, games and moves.
 
-Open first: health_status_advice.py.
+Open first: status.py.
 """

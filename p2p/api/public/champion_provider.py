@@ -5,9 +5,9 @@ import asyncio
 from aiohttp import web
 
 from managers.serving.champion_ratings import build_player_rating
-from managers.serving.move_worker_pool import ChampionCheckpoint, MoveWorkerPool
+from managers.serving.move_workers import ChampionCheckpoint, MoveWorkerPool
 from p2p.api.node_facade import NodeFacade
-from p2p.api.public.ai_move_and_analysis import LoadedChampion, ai_move_handlers
+from p2p.api.public.moves import LoadedChampion, ai_move_handlers
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers
 from ringrift_core.errors import StorageError

@@ -1,6 +1,6 @@
 """Handlers of jobs: lists, details, curves of training runs, and cancellation.
 
-A curve is on the node that has run the job; this node queries it (peer_query_forwarder.py). If that fails, the coarser
+A curve is on the node that has run the job; this node queries it (query_forwarder.py). If that fails, the coarser
 curve in the replicated state is used.
 """
 
@@ -12,26 +12,26 @@ from aiohttp import web
 from managers.events.event_journal import EVENTS_KEPT_MAX
 from managers.machine.node_folder import NodeFolder
 from managers.report import job_details
-from managers.report.node_status_builder import JobActivity, build_eta_estimator
+from managers.report.node_status import JobActivity, build_eta_estimator
 from managers.state.commands import Cancel
 from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.run_history import LOSSES
 from managers.state.records.tasks import TrainingOutcome, TrainingTask
-from managers.state.records.training_run_history import LOSSES
 from p2p.api.node_facade import NodeFacade
-from p2p.api.peer_query_forwarder import PeerQueryForwarder
-from p2p.api.public.elo_and_config import (
+from p2p.api.public.nets import parse_model_param
+from p2p.api.public.ratings import (
     build_response_in_thread,
     parse_choice_param,
     parse_game_param,
     run_in_thread,
 )
-from p2p.api.public.net_list_and_lineage import parse_model_param
+from p2p.api.query_forwarder import PeerQueryForwarder
 from p2p.api.schemas.requests import NO_REASON, CancelJobRequest
 from p2p.api.schemas.responses import JobResponse, JobsResponse, LossCurvePoint, LossCurveResponse
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, get_query_param, json_response, parse_limit_param
 from ringrift_core.errors import StorageError
-from ringrift_core.training.run_files.loss_curve_reader import read_loss_curve
+from ringrift_core.training.run_files.loss_curve import read_loss_curve
 
 STATUSES = ("active", "ended", *(status.value for status in JobStatus))
 KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial", "rating")

@@ -7,11 +7,11 @@ from aiohttp import web
 
 from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.rental.spending_history import read_spending
-from managers.report.learning import training_curves_and_export
-from managers.report.learning.live_progress_curves import build_live_curves
+from managers.report.learning import training_curves
+from managers.report.learning.live_curves import build_live_curves
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.node_facade import NodeFacade
-from p2p.api.public.elo_and_config import build_response_in_thread, parse_game_param
+from p2p.api.public.ratings import build_response_in_thread, parse_game_param
 from p2p.transport.server.json_io import Handlers
 from ringrift_core.game.config_key import ConfigKey
 
@@ -25,22 +25,22 @@ def curves_handlers(source: NodeFacade) -> Handlers:
         gate = gauntlet_options(source.settings)
         return await build_response_in_thread(partial(build_live_curves, source.state, game, samples, gate))
 
-    def load(request: web.Request) -> training_curves_and_export.LearningCurves:
+    def load(request: web.Request) -> training_curves.LearningCurves:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
-        return training_curves_and_export.build_learning_curves(source.state, game, read_spending(source.folder))
+        return training_curves.build_learning_curves(source.state, game, read_spending(source.folder))
 
     async def as_json(request: web.Request) -> web.Response:
         return await build_response_in_thread(partial(load, request))
 
     async def as_csv(request: web.Request) -> web.Response:
         history = await asyncio.to_thread(load, request)
-        content = await asyncio.to_thread(training_curves_and_export.encode_csv, history)
+        content = await asyncio.to_thread(training_curves.encode_csv, history)
         return _download_response(content, f"{history.game}-curves.csv", "text/csv")
 
     async def as_tensorboard(request: web.Request) -> web.Response:
         history = await asyncio.to_thread(load, request)
-        content = await asyncio.to_thread(training_curves_and_export.encode_tensorboard, history)
-        return _download_response(content, training_curves_and_export.tensorboard_filename(history.game))
+        content = await asyncio.to_thread(training_curves.encode_tensorboard, history)
+        return _download_response(content, training_curves.tensorboard_filename(history.game))
 
     return {
         "GET /curves": curves,

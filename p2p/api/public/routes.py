@@ -1,22 +1,21 @@
 """The routes for people, their scripts and the dashboard."""
 
-from managers.experiments.request_and_report_models import ExperimentList, ExperimentReport
+from managers.experiments.schemas import ExperimentList, ExperimentReport
 from managers.rental.cost_report import CostReport
 from managers.report.diagnostics.advice_records import Advice
-from managers.report.learning.live_progress_curves import LiveCurves
-from managers.report.learning.model_and_elo_listings import ModelRow
-from managers.report.learning.training_curves_and_export import LearningCurves
+from managers.report.learning.listings import ModelRow
+from managers.report.learning.live_curves import LiveCurves
+from managers.report.learning.training_curves import LearningCurves
 from managers.report.status_records import NodeStatus
-from p2p.api.liveness_and_readiness import ProbeResponse
+from p2p.api.probes import ProbeResponse
 from p2p.api.route_spec import GAME, GAME_BYTES_MAX, QueryParam, Route, deny_guests, get, post
-from p2p.api.schemas import net_upload_and_label as nets
-from p2p.api.schemas import requests, responses
+from p2p.api.schemas import nets, requests, responses
 from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigHistory
 from p2p.api.schemas.requests import EmptyBody, LessonPliesRequest, LoginRequest, NewGameRequest, PlyRequest
 from p2p.api.schemas.responses import EventsResponse, HealthResponse, LoginResponse
 from p2p.auth.principals import EVERYBODY, READERS
-from p2p.membership.schema_upgrade_status import UpgradeStatus
-from ringrift_core.play import http_api_models as play
+from p2p.membership.upgrade_status import UpgradeStatus
+from ringrift_core.play import schemas as play
 from ringrift_core.serving import schemas as serving
 
 PROBE_ROUTES = (

@@ -4,10 +4,10 @@ from typing import Annotated
 
 from pydantic import Field, StrictBool, StrictInt
 
-from managers.deciders.settings_patch_planner import GameAction
+from managers.deciders.settings_changes import GameAction
 from managers.state.printable_line import Line
 from managers.state.records.base import Count, Name, StateRecord, Time
-from managers.state.records.cluster_settings_revisions import (
+from managers.state.records.settings import (
     KEYS_MAX,
     SettingsChangeSource,
     SettingValue,

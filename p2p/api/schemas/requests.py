@@ -5,7 +5,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
-from managers.events.event_base_classes import Reason
+from managers.events.base import Reason
 from managers.promotion.request_tickets import ModelPath, PromotionRequest
 from managers.state.records.base import Name, StateRecord, Text
 from p2p.auth.token_credentials import CHARS_MAX
@@ -13,7 +13,7 @@ from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import SyncStrategyName
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.digest_named_json import Label
+from ringrift_core.evaluation.result_files import Label
 from ringrift_core.game.config_key import ConfigKey
 
 NO_REASON = "no reason given"

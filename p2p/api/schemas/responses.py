@@ -2,20 +2,20 @@
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from managers.cluster.resource_usage_history import MachineUsage, UsageSeries
+from managers.cluster.usage_history import MachineUsage, UsageSeries
 from managers.events.event_journal import EventRow
-from managers.jobs.log_tail_store import LogTail
+from managers.jobs.log_tails import LogTail
 from managers.promotion.request_tickets import PromotionTicket
-from managers.promotion.results_and_gauntlet_plans import DryRunGauntletPlan, PromotionResult
+from managers.promotion.results import DryRunGauntletPlan, PromotionResult
 from managers.report.job_details import JobDetail
-from managers.report.learning.gate_results_and_lineage import GateReport, NetAncestor
-from managers.report.learning.model_and_elo_listings import EloRow, ModelRow
+from managers.report.learning.listings import EloRow, ModelRow
+from managers.report.learning.net_history import GateReport, NetAncestor
 from managers.report.status_records import DaemonRow, JobStatusRow, NetInstallStatus, NodeRow
 from managers.runtime.condition import Condition
 from managers.runtime.health import Health
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
-from p2p.exchange.replication.sync_pass_tracker import PlannedDownload
+from p2p.exchange.replication.sync_progress import PlannedDownload
 from ringrift_core.registry import RollbackEvent
 
 

@@ -1,4 +1,4 @@
 """The subcommands of `ringrift` that main.py does not define itself: the loop, promotions, training, backups.
 
-Open first: local_training_loop.py.
+Open first: loop.py.
 """

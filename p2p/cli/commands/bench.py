@@ -30,7 +30,7 @@ def engine(
     as_json: JsonOption = False,
 ) -> None:
     """Measure random legal play: plies and games per second, on one core and on all."""
-    from ringrift_core.commands.bench.rules_engine_speed import bench_engine, format_engine_report, report_to_dict
+    from ringrift_core.commands.bench.engine import bench_engine, format_engine_report, report_to_dict
     from ringrift_core.game.config_key import ConfigKey
 
     compile_kernels()

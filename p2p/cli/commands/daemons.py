@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.choose_and_call_node import (
+from p2p.cli.target_node import (
     FolderOption,
     NodeTarget,
     RawJsonOption,
@@ -81,7 +81,7 @@ def _start_stopped_daemons(node: NodeTarget, names: Sequence[str], *, as_json: b
 def _print_daemons(node: NodeTarget, names: Sequence[str] = (), *, as_json: bool) -> None:
     """Show some daemons, by default all; as JSON always all."""
     from p2p.api.schemas.responses import DaemonsResponse
-    from p2p.cli.node_commands.status_and_probe import make_console
+    from p2p.cli.node_commands.status import make_console
     from p2p.cli.views.cluster_tables import daemons_table
 
     content = call_node(node, "/admin/daemons")

@@ -69,7 +69,7 @@ def serve(
     from p2p.serve.move_server import serve as run
     from p2p.serve.options import WORKERS_USUAL_MAX, ServeOptions, parse_networks
     from ringrift_core.config.environment import copy_environment
-    from ringrift_core.system.usable_cpu_memory import usable_cores
+    from ringrift_core.system.resources import usable_cores
 
     if (tls_cert is None) != (tls_key is None):
         raise typer.BadParameter("use --tls-cert and --tls-key together")

@@ -90,8 +90,8 @@ def tournament(
 
 def _adapt_to_cluster(arguments: "TournamentArguments", data_dir: Path) -> "TournamentArguments":
     """Find the cluster's nets among the players, and use the search of its gauntlets. Both change between rounds."""
-    from p2p.cli.choose_and_call_node import NodeTarget
     from p2p.cli.cluster_lookup import ClusterLookup
+    from p2p.cli.target_node import NodeTarget
     from ringrift_core.commands.play import parse_agent_names
 
     cluster = ClusterLookup(NodeTarget(data_dir=data_dir))

@@ -5,8 +5,8 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.choose_and_call_node import UrlOption
 from p2p.cli.shared_options import JsonOption
+from p2p.cli.target_node import UrlOption
 
 experiment = typer.Typer(help="Test an idea on a cluster or on this machine, and get a verdict.", no_args_is_help=True)
 
@@ -59,7 +59,7 @@ def train(
 ) -> None:
     """Train nets with other settings and with the cluster's, then play them against each other."""
     from p2p.cli.experiment.node_connection import connect_or_start_node
-    from p2p.cli.experiment.request_from_options import build_request, expand_variants
+    from p2p.cli.experiment.request import build_request, expand_variants
 
     request = build_request(
         share, budget, variants=expand_variants(assignments), parent=parent, steps=steps, seeds=seeds, games=games,
@@ -96,7 +96,7 @@ def match(
 ) -> None:
     """Compare nets or search settings: each player plays the last one."""
     from p2p.cli.experiment.node_connection import connect_or_start_node
-    from p2p.cli.experiment.request_from_options import build_request
+    from p2p.cli.experiment.request import build_request
 
     request = build_request(
         share, budget, games=games, sims=sims, seconds=seconds, game=game, name=name, dry_run=dry_run,

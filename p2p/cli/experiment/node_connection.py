@@ -15,18 +15,18 @@ from pathlib import Path
 import typer
 from rich.console import Console
 
-from managers.experiments.request_and_report_models import ExperimentReport, ExperimentRequest
+from managers.experiments.schemas import ExperimentReport, ExperimentRequest
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_resolver import split_player
 from managers.state.records.experiments import ExperimentStatus
 from p2p.api.schemas.cluster_settings import ConfigChangeResult
-from p2p.cli.choose_and_call_node import NodeTarget, call_node, resolve_node_target
 from p2p.cli.cluster_lookup import ClusterLookup
+from p2p.cli.target_node import NodeTarget, call_node, resolve_node_target
 from p2p.cli.views.responsive_table import TerminalTable
 from p2p.cli.views.settings import format_settings_change
 from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
-from p2p.transport.client.unix_socket_client import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
 from ringrift_core.commands.progress_line import progress_display
 from ringrift_core.config.environment import URL_VARIABLES, copy_environment
 from ringrift_core.errors import InvalidArgumentError

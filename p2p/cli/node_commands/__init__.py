@@ -1,1 +1,1 @@
-"""The subcommands of `ringrift-p2p`: start, inspect and manage a cluster's nodes. Open first: status_and_probe.py."""
+"""The subcommands of `ringrift-p2p`: start, inspect and manage a cluster's nodes. Open first: status.py."""

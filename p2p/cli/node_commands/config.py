@@ -6,7 +6,8 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.choose_and_call_node import (
+from p2p.cli.command_groups import OptionalArgumentGroup
+from p2p.cli.target_node import (
     FolderOption,
     NodeTarget,
     RawJsonOption,
@@ -15,7 +16,6 @@ from p2p.cli.choose_and_call_node import (
     parse_response,
     resolve_node_target,
 )
-from p2p.cli.custom_typer_groups import OptionalArgumentGroup
 
 config = typer.Typer(cls=OptionalArgumentGroup, invoke_without_command=True)
 
@@ -104,7 +104,7 @@ def apply(
     as_json: RawJsonOption = False,
 ) -> None:
     """Set all cluster-wide settings of a file in one step; its per-node settings are skipped."""
-    from ringrift_core.config.cluster_settings_patch import read_cluster_file
+    from ringrift_core.config.settings_patch import read_cluster_file
 
     values, warnings = read_cluster_file(file)
     for warning in warnings:
@@ -170,7 +170,7 @@ def convert(
     ] = None,
 ) -> None:
     """Write a copy of a file of the original AI service in the current format; needs no node."""
-    from ringrift_core.config.compat.convert_old_files import convert_file
+    from ringrift_core.config.compat.conversion import convert_file
     from ringrift_core.config.environment import copy_environment
 
     output = output or file.parent / f"{file.stem}.converted{file.suffix}"
@@ -198,7 +198,7 @@ for action, summary in GAME_COMMANDS.items():
 
 def _parse_assignments(assignments: list[str]) -> dict[str, str]:
     """Values as typed, by key; `KEY VALUE` works for one setting. The node parses them, since it may be newer."""
-    from ringrift_core.config.cluster_settings_patch import reject_per_node_key
+    from ringrift_core.config.settings_patch import reject_per_node_key
 
     if len(assignments) == 2 and "=" not in "".join(assignments):
         assignments = ["=".join(assignments)]

@@ -48,7 +48,7 @@ def doctor(
     import json
 
     from managers.runtime.condition import Severity
-    from p2p.cli.commands.local_training_loop import load_cli_settings
+    from p2p.cli.commands.loop import load_cli_settings
     from p2p.doctor.check_result import result_to_dict
     from p2p.doctor.diagnose import collect_facts, run_checks
     from ringrift_core.config.environment import copy_environment
@@ -79,8 +79,8 @@ def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str,
     from managers.machine.gpu_probe import GpuProbe
     from managers.runtime.condition import Severity
     from p2p.doctor.check_result import result_to_dict
+    from p2p.doctor.gpu.benchmark import GpuBenchmark, GpuBenchmarkPlan, count_ringrift_jobs_on_host
     from p2p.doctor.gpu.benchmark_verdicts import assess_gpu_benchmark, has_usable_gpu
-    from p2p.doctor.gpu.selfplay_training_benchmark import GpuBenchmark, GpuBenchmarkPlan, count_ringrift_jobs_on_host
     from ringrift_core.config.environment import ConfigError, visible_gpus
     from ringrift_core.config.net_sizes import normalize_size
     from ringrift_core.errors import PreconditionError

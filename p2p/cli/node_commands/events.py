@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 
 import typer
 
-from p2p.cli.choose_and_call_node import (
+from p2p.cli.target_node import (
     FolderOption,
     NodeTarget,
     UrlOption,
@@ -54,7 +54,7 @@ def incidents(
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
 ) -> None:
     """Print the incident history of a node: outages, leader changes and other problems, oldest first."""
-    from managers.events.builtin_event_classes import INCIDENT_TYPES
+    from managers.events.catalog import INCIDENT_TYPES
 
     with suppress(KeyboardInterrupt):
         node = resolve_node_target(url, data_dir)

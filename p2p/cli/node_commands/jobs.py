@@ -7,7 +7,9 @@ from urllib.parse import quote, urlencode
 
 import typer
 
-from p2p.cli.choose_and_call_node import (
+from p2p.cli.command_groups import OptionalArgumentGroup
+from p2p.cli.node_commands.status import make_console
+from p2p.cli.target_node import (
     FolderOption,
     NodeTarget,
     RawJsonOption,
@@ -17,8 +19,6 @@ from p2p.cli.choose_and_call_node import (
     parse_response,
     resolve_node_target,
 )
-from p2p.cli.custom_typer_groups import OptionalArgumentGroup
-from p2p.cli.node_commands.status_and_probe import make_console
 from p2p.transport.client.errors import NodeUnreachable
 
 POLL_S = 1.0

@@ -5,7 +5,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.choose_and_call_node import (
+from p2p.cli.node_commands.status import make_console
+from p2p.cli.target_node import (
     FolderOption,
     RawJsonOption,
     UrlOption,
@@ -13,10 +14,9 @@ from p2p.cli.choose_and_call_node import (
     parse_response,
     resolve_node_target,
 )
-from p2p.cli.node_commands.status_and_probe import make_console
 
 if TYPE_CHECKING:
-    from managers.report.learning.training_curves_and_export import LearningCurves
+    from managers.report.learning.training_curves import LearningCurves
 
 EXPORT_DIGITS = 8
 EMPTIED_FILES = 10  # kept, because TensorBoard without its data server stops at a file that was deleted
@@ -33,8 +33,8 @@ def curves(
     as_json: RawJsonOption = False,
 ) -> None:
     """Show or export the losses, Elo, cost and hyperparameters of all training runs."""
-    from managers.report.learning import training_curves_and_export as export
-    from managers.report.learning.live_progress_curves import LiveCurves
+    from managers.report.learning import training_curves as export
+    from managers.report.learning.live_curves import LiveCurves
     from ringrift_core.game.config_key import ConfigKey
 
     if as_json and csv == Path("-"):
@@ -59,7 +59,7 @@ def curves(
 
 def export_tensorboard(logdir: Path, game: str, history: "LearningCurves") -> None:
     """Replace a game's events. An open TensorBoard never rereads a file, but moves on to one that sorts later."""
-    from managers.report.learning.training_curves_and_export import encode_tensorboard, tensorboard_filename
+    from managers.report.learning.training_curves import encode_tensorboard, tensorboard_filename
     from ringrift_core.errors import StorageError
 
     first = logdir / game / tensorboard_filename(game)

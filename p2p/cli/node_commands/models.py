@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.choose_and_call_node import (
+from p2p.cli.node_commands.status import make_console
+from p2p.cli.shared_options import GameOption
+from p2p.cli.target_node import (
     FolderOption,
     RawJsonOption,
     UrlOption,
@@ -15,11 +17,9 @@ from p2p.cli.choose_and_call_node import (
     parse_response,
     resolve_node_target,
 )
-from p2p.cli.node_commands.status_and_probe import make_console
-from p2p.cli.shared_options import GameOption
 
 if TYPE_CHECKING:
-    from managers.report.learning.model_and_elo_listings import ModelRow
+    from managers.report.learning.listings import ModelRow
     from p2p.cli.cluster_lookup import ClusterLookup
     from p2p.client.nets import NetClient
 
@@ -161,7 +161,7 @@ def _open_net_client(url: str | None, data_dir: Path | None) -> Iterator[tuple["
 
 def _print_net_label(net: "ModelRow", *, as_json: bool) -> None:
     from managers.state.printable_line import one_line
-    from managers.state.records.net_names_and_notes import NOTE_CHARS_MAX
+    from managers.state.records.net_labels import NOTE_CHARS_MAX
 
     lines = [f"{net.game} {net.sha256[:16]}: {net.name or 'no name'}", *net.note.splitlines()]
     typer.echo(net.model_dump_json() if as_json else "\n".join(one_line(line, NOTE_CHARS_MAX) for line in lines))

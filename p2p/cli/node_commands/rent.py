@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.choose_and_call_node import (
+from p2p.cli.target_node import (
     FolderOption,
     NodeTarget,
     RawJsonOption,
@@ -20,7 +20,7 @@ from p2p.cli.choose_and_call_node import (
 
 if TYPE_CHECKING:
     from managers.rental.cost_report import CostReport
-    from managers.rental.rented_machine_ledger import Ledger
+    from managers.rental.ledger import Ledger
     from p2p.rental.ledger_file import LedgerFile
     from ringrift_core.config.loading import LoadedSettings
     from ringrift_core.config.schema import Settings
@@ -94,7 +94,7 @@ def rent(
     if as_json:
         typer.echo(costs.model_dump_json())
     else:
-        from p2p.cli.node_commands.status_and_probe import make_console
+        from p2p.cli.node_commands.status import make_console
         from p2p.cli.views.rental_costs import render_costs
 
         make_console().print(render_costs(costs))
@@ -103,7 +103,7 @@ def rent(
 def load_rental_settings(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
     """The settings in the file, for a node that rented machines reach and that only people with its token change."""
     from p2p.auth.token_credentials import ADMIN_VARIABLE
-    from p2p.cli.commands.local_training_loop import load_cli_settings
+    from p2p.cli.commands.loop import load_cli_settings
     from ringrift_core.config.environment import copy_environment, read_secret
     from ringrift_core.config.loading import DEFAULT
 
@@ -233,10 +233,10 @@ def run_machine_renter_node(loaded: "LoadedSettings", *, as_json: bool) -> int:
     """Run a node that rents, in the foreground; returns the exit code."""
     import asyncio
 
-    from p2p.cli.commands.local_training_loop import run_foreground_node
+    from p2p.cli.commands.loop import run_foreground_node
     from p2p.node.running import NodeRunOptions
     from p2p.rental.sleep_inhibitor import inhibit_sleep, inhibitor_command
-    from p2p.rental.stopped_node_commands import save_plan_for_next_start
+    from p2p.rental.stopped_node import save_plan_for_next_start
 
     asyncio.run(save_plan_for_next_start(open_ledger_file(loaded), loaded.settings.rental.plan))
     token = loaded.settings.node.admin_token_file
@@ -283,7 +283,7 @@ def destroy_all_without_node(loaded: "LoadedSettings") -> int:
     import asyncio
 
     from p2p.rental.providers.api_keys import read_api_keys
-    from p2p.rental.stopped_node_commands import destroy_all_machines
+    from p2p.rental.stopped_node import destroy_all_machines
     from ringrift_core.config.environment import copy_environment
 
     def show(ledger: "Ledger") -> None:

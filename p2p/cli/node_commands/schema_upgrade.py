@@ -5,10 +5,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.choose_and_call_node import RawJsonOption, UrlOption, call_node, parse_response, resolve_node_target
+from p2p.cli.target_node import RawJsonOption, UrlOption, call_node, parse_response, resolve_node_target
 
 if TYPE_CHECKING:
-    from p2p.membership.schema_upgrade_status import FinalizeResponse, UpgradeStatus
+    from p2p.membership.upgrade_status import FinalizeResponse, UpgradeStatus
     from ringrift_core.config.schema import Settings
 
 TEXT_CHARS_MAX = 4000
@@ -28,7 +28,7 @@ IgnoreOfflineOption = Annotated[
 def status(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False) -> None:
     """Show the cluster's state schema, and which members support the newest one."""
     from managers.state.printable_line import one_line
-    from p2p.membership.schema_upgrade_status import UpgradeStatus
+    from p2p.membership.upgrade_status import UpgradeStatus
 
     if (settings := _settings_if_node_stopped(url, data_dir)) is None:
         content = call_node(resolve_node_target(url, data_dir), "/upgrade")
@@ -53,7 +53,7 @@ def finalize(
 ) -> None:
     """Switch the cluster to the newest state schema. Afterwards no node can go back to an earlier release."""
     from managers.state.printable_line import one_line
-    from p2p.membership.schema_upgrade_status import FinalizeResponse
+    from p2p.membership.upgrade_status import FinalizeResponse
 
     if (settings := _settings_if_node_stopped(url, data_dir)) is None:
         body = {"ignore_offline": ignore_offline}
@@ -69,8 +69,8 @@ def _settings_if_node_stopped(url: str | None, data_dir: Path | None) -> "Settin
     Finalizing cannot be undone, so such a folder takes precedence over whichever node has the default port.
     """
     from managers.machine.node_folder import NodeFolder
-    from p2p.cli.commands.local_training_loop import load_cli_settings
-    from p2p.transport.client.unix_socket_client import NodeNotRunningError, fetch_blocking
+    from p2p.cli.commands.loop import load_cli_settings
+    from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
     from ringrift_core.config.environment import URL_VARIABLES, copy_environment
 
     names_url = url is not None or (data_dir is None and any(map(copy_environment().get, URL_VARIABLES)))
@@ -86,9 +86,9 @@ def _settings_if_node_stopped(url: str | None, data_dir: Path | None) -> "Settin
 
 def _offline_upgrade_status(settings: "Settings") -> "UpgradeStatus":
     from managers.state.schema import SCHEMA_NEWEST
-    from p2p.cli.commands.local_training_loop import run_coroutine
-    from p2p.membership.schema_upgrade_status import build_upgrade_status
-    from p2p.node.data_folder_startup import open_stopped_node_state
+    from p2p.cli.commands.loop import run_coroutine
+    from p2p.membership.upgrade_status import build_upgrade_status
+    from p2p.node.data_folder import open_stopped_node_state
 
     async def load() -> "UpgradeStatus":
         async with open_stopped_node_state(settings) as consensus:
@@ -103,8 +103,8 @@ def _offline_upgrade_status(settings: "Settings") -> "UpgradeStatus":
 
 def _finalize_offline(settings: "Settings", *, ignore_offline: bool) -> "FinalizeResponse":
     from managers.state.commands import FinalizeUpgrade
-    from p2p.cli.commands.local_training_loop import commit_command_offline, run_coroutine
-    from p2p.membership.schema_upgrade_status import build_finalize_response, describe_blockers, members_with_status
+    from p2p.cli.commands.loop import commit_command_offline, run_coroutine
+    from p2p.membership.upgrade_status import build_finalize_response, describe_blockers, members_with_status
     from ringrift_core.errors import RingriftError
 
     report = _offline_upgrade_status(settings)

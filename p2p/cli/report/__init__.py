@@ -1,4 +1,4 @@
 """`ringrift report`: records the responses that the dashboard needs, and packs both into one offline HTML page.
 
-Open first: html_report_command.py.
+Open first: command.py.
 """

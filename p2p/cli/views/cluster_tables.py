@@ -5,11 +5,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from statistics import fmean
 
-from managers.cluster.resource_usage_history import RESOURCES
-from managers.events.builtin_event_classes import INCIDENT_TYPES
+from managers.cluster.usage_history import RESOURCES
+from managers.events.catalog import INCIDENT_TYPES
 from managers.events.event_journal import EventRow
-from managers.report.learning.model_and_elo_listings import ModelRow
-from managers.report.learning.next_champion_eta import format_short_duration
+from managers.report.learning.champion_eta import format_short_duration
+from managers.report.learning.listings import ModelRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, NodeStatus
 from managers.state.printable_line import one_line
 from p2p.api.schemas.responses import NodeUsageRow

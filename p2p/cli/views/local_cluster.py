@@ -8,11 +8,11 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from managers.events.transition_text import short_digest
-from managers.report.learning.next_champion_eta import format_short_duration
+from managers.report.learning.champion_eta import format_short_duration
 from managers.report.status_records import NodeStatus
 from managers.state.printable_line import one_line
 from managers.state.records.base import StateRecord
-from p2p.cli.views.live_plain_json_displays import BackgroundWriter, JsonLinesDisplay
+from p2p.cli.views.displays import BackgroundWriter, JsonLinesDisplay
 from p2p.cli.views.responsive_table import DASH, TerminalTable
 from p2p.cli.views.status import (
     RECENT_MAX,

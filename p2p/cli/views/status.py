@@ -11,15 +11,15 @@ from rich.table import Table as Grid
 from rich.text import Text
 
 from managers.events.transition_text import ActivityLine, short_digest
-from managers.report.diagnostics.ranked_advice_builder import build_advice
+from managers.report.diagnostics.advice import build_advice
+from managers.report.learning.champion_eta import format_short_duration
 from managers.report.learning.champion_strength import describe_strength, format_champion_elo
-from managers.report.learning.next_champion_eta import format_short_duration
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
 from managers.state.printable_line import one_line
 from managers.state.records.tasks import AblationResult, OpponentResult
 from p2p.cli.views.responsive_table import DASH, TerminalTable
 from p2p.local_cluster.status_snapshot import LocalClusterSnapshot
-from ringrift_core.evaluation.gate.required_win_rates import OpponentRole
+from ringrift_core.evaluation.gate.thresholds import OpponentRole
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
 RECENT_MAX = 8  # outcomes that are shown

@@ -20,7 +20,7 @@ from typing import Protocol, Self
 
 from pydantic import ValidationError
 
-from managers.log.consensus_base_class import ConsensusBase, StateMachineProtocol
+from managers.log.base import ConsensusBase, StateMachineProtocol
 from managers.runtime.cancellation import exit_task_group
 from managers.state.cluster_state import ClusterState, CommandResult, is_large_cluster
 from managers.state.ports import BusyError, LeaderAwareConsensus
@@ -28,14 +28,14 @@ from managers.state.records.base import Count, StateRecord
 from managers.state.records.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
 from managers.state.versioned_codec import decode_result
-from p2p.consensus.nonvoter.poll_response_codec import (
+from p2p.consensus.nonvoter.codec import (
     RESPONSE_BYTES_MAX,
     STATE_BYTES_MAX,
     RecordBatch,
     WatchSnapshotChunk,
     decode_response,
 )
-from p2p.consensus.nonvoter.state_backup_file import write_state_copy
+from p2p.consensus.nonvoter.state_backup import write_state_copy
 from p2p.consensus.raft.effects import DivergenceKind
 from p2p.consensus.recent_divergences import RecentDivergences
 from p2p.transport.client.signed_calls import CallError, CallRefusedError

@@ -31,7 +31,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from p2p.auth.node_key import KEY_BYTES, SIGNATURE_BYTES, NodeKey, verify_signature
 from ringrift_core.errors import RingriftError
 
-# Oldest and newest supported protocol version. From 2 on an idle group sends less (raft/idle_heartbeat_pacer.py).
+# Oldest and newest supported protocol version. From 2 on an idle group sends less (raft/heartbeat_pacer.py).
 VERSIONS = (1, 4)
 VERSION_BY_SCHEMA = {1: 1, 2: 3, 3: 4}  # the oldest protocol version whose nodes support a state schema
 HELLO_DOMAIN = "ringrift-raft/1"  # no other protocol begins with this

@@ -14,9 +14,9 @@ from typing import Protocol, Self
 
 from p2p.consensus.process import secure_channel
 from p2p.consensus.process.pipe_messages import RaftPeer
-from p2p.transport.mtu_black_holes import connect_with_safe_mss
+from p2p.transport.path_mtu import connect_with_safe_mss
 from p2p.transport.server.refusal_log import RateLimitBucket
-from p2p.transport.tcp_options_and_timing import read_round_trip_s
+from p2p.transport.tcp import read_round_trip_s
 from ringrift_core.backoff import backoff_s
 
 HANDSHAKES_MAX = 32  # simultaneous handshakes of incoming connections

@@ -13,11 +13,11 @@ from collections.abc import Callable, Collection, Iterator
 from dataclasses import astuple, dataclass, replace
 from typing import overload
 
-from managers.log.disk_io_layer import LogFolderProtocol
+from managers.log.disk import LogFolderProtocol
 from managers.log.durable_log import DurableLog
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
 from managers.log.log_recovery import read_log_folder
-from managers.state.peek_schema_version import FINALIZE_KIND, read_finalize_target, read_snapshot_schema
+from managers.state.schema_header import FINALIZE_KIND, read_finalize_target, read_snapshot_schema
 from p2p.consensus.raft import log_codec
 from p2p.consensus.raft.snapshot import RaftSnapshot, snapshot_from_list
 from ringrift_core.errors import PreconditionError, StorageError

@@ -41,7 +41,7 @@ class AppendEntries:
 
 @dataclass(frozen=True, slots=True)
 class IdleHeartbeat:
-    """A heartbeat to one follower only, which tells the others that the leader is alive (idle_heartbeat_pacer.py)."""
+    """A heartbeat to one follower only, which tells the others that the leader is alive (heartbeat_pacer.py)."""
 
     term: int
     commit_index: int

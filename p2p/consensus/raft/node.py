@@ -13,10 +13,10 @@ from pysyncobj.config import FAIL_REASON
 
 from p2p.consensus.raft import effects, messages, pysyncobj_patch
 from p2p.consensus.raft.effects import DivergenceKind, RaftEffect, RaftRole, SendToPeer, VoterStatus
-from p2p.consensus.raft.idle_heartbeat_pacer import HeartbeatPacer
+from p2p.consensus.raft.election_guards import LogEnd, PreVoteTracker, StartupVoteHold
+from p2p.consensus.raft.heartbeat_pacer import HeartbeatPacer
 from p2p.consensus.raft.log_codec import decode_payloads, pack_msgpack
 from p2p.consensus.raft.log_store import RaftStore
-from p2p.consensus.raft.pre_vote_and_vote_hold import LogEnd, PreVoteTracker, StartupVoteHold
 from p2p.consensus.raft.proposal_batcher import ProposalBatcher
 from p2p.consensus.raft.pysyncobj_adapter import SyncObjAdapter, SyncObjCallbacks
 from p2p.consensus.raft.snapshot_serializer import SnapshotSerializer

@@ -15,9 +15,9 @@ from pysyncobj.transport import Transport
 
 from p2p.consensus.raft import pysyncobj_conversion, pysyncobj_patch
 from p2p.consensus.raft.effects import RaftRole
+from p2p.consensus.raft.election_guards import LogEnd
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.consensus.raft.messages import TAIL_BYTES_MAX, AppendEntries, RaftMessage
-from p2p.consensus.raft.pre_vote_and_vote_hold import LogEnd
 from p2p.consensus.raft.snapshot_serializer import PART_BYTES, SnapshotSerializer
 from p2p.consensus.raft.timeouts import RaftTiming
 from ringrift_core.errors import InvariantError

@@ -8,7 +8,7 @@ class RaftTiming:
     """Timeouts and intervals in seconds; `LAN` and `WAN` are the two that are used."""
 
     period_s: float = 0.1  # between a leader's heartbeats
-    idle_s: float = 0.35  # between those of an idle leader, each to one follower (idle_heartbeat_pacer.py)
+    idle_s: float = 0.35  # between those of an idle leader, each to one follower (heartbeat_pacer.py)
     timeout_min_s: float = 0.9  # shortest time without a heartbeat until a follower starts a pre-vote
     timeout_max_s: float = 1.5
     fallback_s: float = 1.5  # without responses from a majority, until a leader steps down

@@ -18,13 +18,13 @@ import numpy as np
 import torch
 from torch import nn
 
-from p2p.doctor.gpu.benchmark_result_records import NetBenchmarkResult, NetBenchmarkSpec
+from p2p.doctor.gpu.results import NetBenchmarkResult, NetBenchmarkSpec
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.runtime.stop_signals_and_reports import exit_with_parent
+from ringrift_core.jobs.runtime.lifecycle import exit_with_parent
+from ringrift_core.nn.autotune.accuracy import policy_softmax
 from ringrift_core.nn.autotune.inference_settings import choose_device, make_evaluator, random_positions
-from ringrift_core.nn.autotune.precision_accuracy_check import policy_softmax
 from ringrift_core.nn.autotune.speed_measurement import GPU_PRECISIONS
 from ringrift_core.nn.backends import cuda_devices, gpu_net
 from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
@@ -33,9 +33,9 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.search.evaluator import Positions
-from ringrift_core.training.loading.device_tensor_builder import BatchTensorBuilder
-from ringrift_core.training.loading.multiprocess_batch_feed import open_batch_feed
-from ringrift_core.training.loading.resumable_batch_stream import SampleStream
+from ringrift_core.training.loading.batch_feed import open_batch_feed
+from ringrift_core.training.loading.batch_stream import SampleStream
+from ringrift_core.training.loading.tensors import BatchTensorBuilder
 from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.replay_window.window_builder import ShardReader, build_replay_window
 from ringrift_core.training.trainer import Trainer, TrainerSettings

@@ -5,7 +5,7 @@ from math import ceil
 
 from managers.runtime.condition import Condition
 from p2p.doctor.check_result import fail, ok, warn
-from p2p.doctor.gpu.benchmark_result_records import GpuBenchmarkReport, GpuMeasurement, GpuSharingResult, JobThroughput
+from p2p.doctor.gpu.results import GpuBenchmarkReport, GpuMeasurement, GpuSharingResult, JobThroughput
 
 SELFPLAY_BUSY = 0.9  # pass marks: share of the time in which the GPU computes
 TRAINING_BUSY = 0.7

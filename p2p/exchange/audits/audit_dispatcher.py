@@ -7,14 +7,14 @@ from collections.abc import Iterator
 import numpy as np
 from pydantic import ValidationError
 
-from managers.deciders.audit.guest_audit_schedule import AuditAssignment, AuditResult, AuditSchedule
+from managers.deciders.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.runtime.condition import Condition, ConditionType
+from managers.runtime.duties import DutySpec
 from managers.runtime.every import every
-from managers.runtime.overdue_duty_monitor import DutySpec
 from managers.runtime.service import Beat, Service
 from managers.state.records.learners import SelfplayCount
 from p2p.exchange.audits.auditor import AUDIT_S, Auditor
-from p2p.exchange.file_exchange_context import FileExchangeContext
+from p2p.exchange.context import FileExchangeContext
 from p2p.transport.client.signed_calls import CallError
 
 PASS_S = 5.0

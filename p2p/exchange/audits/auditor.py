@@ -11,21 +11,21 @@ from math import ceil
 from pathlib import Path
 from time import monotonic
 
-from managers.audit.guest_shard_acceptance import JOB_LAG_S, SHARD_BYTES_MAX
-from managers.deciders.audit.guest_audit_schedule import AuditRequest, AuditResult
+from managers.audit.shard_acceptance import JOB_LAG_S, SHARD_BYTES_MAX
+from managers.deciders.audit.schedule import AuditRequest, AuditResult
 from managers.files.file_ref import FileRef
-from managers.files.local_shard_inventory import remove_shard
+from managers.files.shard_table import remove_shard
 from managers.jobs.gpu.allocator import cuda_visible_devices
-from p2p.exchange.audits.guest_shard_fetching import GuestShardSource
-from p2p.exchange.file_exchange_context import FileExchangeContext
-from p2p.exchange.shard_reader_process import RESPONSE_S, ShardReaderProcess
+from p2p.exchange.audits.shard_source import GuestShardSource
+from p2p.exchange.context import FileExchangeContext
+from p2p.exchange.shard_reader import RESPONSE_S, ShardReaderProcess
 from p2p.exchange.transfer.download_installer import validate_shard_manifest
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.transport.client.signed_calls import CallError
-from ringrift_core.audit.cheat_detection_tests import LAST_SAMPLES, AuditCounts, CheatingTest
+from ringrift_core.audit.cheat_detection import LAST_SAMPLES, AuditCounts, CheatingTest
 from ringrift_core.errors import StorageError
+from ringrift_core.selfplay.reader_messages import ShardCheckRequest
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
-from ringrift_core.selfplay.shard_reader_messages import ShardCheckRequest
 from ringrift_core.storage import make_folder, write_atomic
 
 DOWNLOAD_S = 120.0

@@ -9,16 +9,16 @@ import logging
 from collections.abc import Sequence
 from math import inf
 
-from managers.audit.guest_shard_acceptance import is_auditable, replay_window_start
+from managers.audit.shard_acceptance import is_auditable, replay_window_start
 from managers.files.file_ref import FileRef
-from managers.jobs.game_count_reporter import GameCountReporter
+from managers.jobs.game_counts import GameCountReporter
 from managers.runtime.condition import ConditionType
+from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
-from managers.runtime.overdue_duty_monitor import DutySpec
 from managers.state.records.learners import SelfplayCount
-from p2p.exchange.audits.guest_shard_fetching import ARCHIVE_BYTES_S
-from p2p.exchange.file_exchange_context import FileExchangeContext, current_leader
-from p2p.exchange.replication.shard_replica_placement import LiveNodes
+from p2p.exchange.audits.shard_source import ARCHIVE_BYTES_S
+from p2p.exchange.context import FileExchangeContext, current_leader
+from p2p.exchange.replication.placement import LiveNodes
 
 OFFER_S = 60.0
 OFFERS_MAX = 16  # in one pass; then the newest come first again

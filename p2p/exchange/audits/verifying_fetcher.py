@@ -1,13 +1,13 @@
 """VerifyingShardFetcher: fetches shards for this node, and verifies those that only guests hold before storing them.
 
-The shard of a guest that is not audited (audited_guest_policy_sync.py) is stored, listed, trained on and counted only
+The shard of a guest that is not audited (policy_sync.py) is stored, listed, trained on and counted only
 after a node that is not a guest has replayed its games: the one that takes the first replica
-(shard_replica_placement.py); the others copy it from there. A shard must match a job, and a merged one must consist of
+(placement.py); the others copy it from there. A shard must match a job, and a merged one must consist of
 parts that were checked. A guest whose shard fails the check is logged and blocked for a while.
 
 Some games also get an audit search by the net that their player names. A guest that plays otherwise, or whose games do
-not replay, is withdrawn: its games are no longer used (guest_game_blocklist.py), and the leader gives it no jobs
-(managers/audit/unreliable_member_tracker.py) until a person restores it.
+not replay, is withdrawn: its games are no longer used (blocklist.py), and the leader gives it no jobs
+(managers/audit/unreliable_members.py) until a person restores it.
 """
 
 import asyncio
@@ -17,21 +17,21 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from managers.audit.guest_shard_acceptance import matches_advertised_ref
-from managers.deciders.audit.guest_audit_schedule import OWN_DUTY, SCREENED_GAMES
+from managers.audit.shard_acceptance import matches_advertised_ref
+from managers.deciders.audit.schedule import OWN_DUTY, SCREENED_GAMES
 from managers.files.file_ref import FileRef
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.token_bucket import TokenBucket
 from managers.state.records.learners import SelfplayCount
-from p2p.exchange.file_exchange_context import FileExchangeContext
-from p2p.exchange.replication.shard_replica_placement import Holders
-from p2p.exchange.shard_reader_process import ShardReaderProcess
+from p2p.exchange.context import FileExchangeContext
+from p2p.exchange.replication.placement import Holders
+from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError, Throttle, no_throttle
-from ringrift_core.audit.cheat_detection_tests import LOW_COVERAGE, AuditCounts, CheatingTest, LowCoverageDetector
+from ringrift_core.audit.cheat_detection import LOW_COVERAGE, AuditCounts, CheatingTest, LowCoverageDetector
 from ringrift_core.errors import StorageError
+from ringrift_core.selfplay.reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.selfplay.shard_manifest import ShardManifest
-from ringrift_core.selfplay.shard_reader_messages import ShardCheckRequest, ShardCheckResponse
 
 INVALID_BLOCK_S = 3600.0  # for which a guest is blocked after an invalid shard
 SILENT_BLOCK_S = 60.0  # the same after one that could not be fetched

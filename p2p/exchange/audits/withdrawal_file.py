@@ -7,7 +7,7 @@ from pydantic import TypeAdapter, ValidationError
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.records.withdrawals import WITHDRAWALS_MAX
-from p2p.exchange.file_manifest_messages import GuestWithdrawal, Withdrawals
+from p2p.exchange.manifests import GuestWithdrawal, Withdrawals
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 

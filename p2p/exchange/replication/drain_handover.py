@@ -11,13 +11,13 @@ import asyncio
 import logging
 from collections.abc import Collection, Iterator
 
-from managers.deciders.audit.job_trust_and_quarantine import TrustPolicy
+from managers.deciders.audit.trust import TrustPolicy
 from managers.files.file_ref import KINDS, FileRef
-from managers.files.incremental_folder_scanner import SCAN_S
+from managers.files.scanned_folder import SCAN_S
 from managers.runtime.every import periodic_service
-from p2p.exchange.audits.guest_result_handover import GuestResultHandover
-from p2p.exchange.file_exchange_context import FileExchangeContext
-from p2p.exchange.replication.shard_replica_placement import LiveNodes, holder_names, missing_assigned_shards
+from p2p.exchange.audits.result_handover import GuestResultHandover
+from p2p.exchange.context import FileExchangeContext
+from p2p.exchange.replication.placement import LiveNodes, holder_names, missing_assigned_shards
 from p2p.exchange.retention.net_eviction import unneeded_nets
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError

@@ -1,7 +1,7 @@
 """SHARD_SYNC: copies new shards to a second node within seconds, so that no data is lost with one node.
 
 Every few seconds a node polls the manifests of its neighbours and fetches the shards that it should hold
-(shard_replica_placement.py), newest first. The same responses show which of its own shards are announced: stored on
+(placement.py), newest first. The same responses show which of its own shards are announced: stored on
 enough nodes. An announced shard stays so. Shards that only guests hold are verified first
 (audits/verifying_fetcher.py). Audited guests take no part in this (audits/), so they announce their shards at once.
 """
@@ -12,13 +12,13 @@ from collections.abc import Collection, Iterable, Iterator
 
 from managers.files.file_ref import FileRef
 from managers.runtime.condition import ConditionType
+from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
-from managers.runtime.overdue_duty_monitor import DutySpec
 from managers.state.cluster_state import is_large_cluster
-from p2p.exchange.audits.guest_shard_fetching import GuestShardSource
+from p2p.exchange.audits.shard_source import GuestShardSource
 from p2p.exchange.audits.verifying_fetcher import VerifyingShardFetcher
-from p2p.exchange.file_exchange_context import FileExchangeContext
-from p2p.exchange.replication.shard_replica_placement import (
+from p2p.exchange.context import FileExchangeContext
+from p2p.exchange.replication.placement import (
     Holders,
     LiveNodes,
     choose_copy_targets,
@@ -28,7 +28,7 @@ from p2p.exchange.replication.shard_replica_placement import (
     missing_assigned_shards,
     superseded_shards,
 )
-from p2p.exchange.replication.sync_pass_tracker import PlannedDownload, SyncPassTracker
+from p2p.exchange.replication.sync_progress import PlannedDownload, SyncPassTracker
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
 

@@ -17,7 +17,7 @@ from p2p.exchange.retention.shard_retention import DEADLINE_S, GAME_RETENTION, G
 from p2p.exchange.transfer.partial_downloads import SUFFIX
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, Stage
-from ringrift_core.training.run_files.folder_layout_and_lock import CANDIDATE_FILE, STATE_FILE
+from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE, STATE_FILE
 
 POLL_S = 60.0
 PASS_S = 600.0

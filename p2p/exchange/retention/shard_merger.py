@@ -17,18 +17,18 @@ from math import inf
 
 from managers.files.file_ref import FileRef
 from managers.runtime.condition import ConditionType
+from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
-from managers.runtime.overdue_duty_monitor import DutySpec
 from p2p.exchange.audits.verifying_fetcher import VerifyingShardFetcher
-from p2p.exchange.file_exchange_context import FileExchangeContext
-from p2p.exchange.replication.shard_replica_placement import durable_merged_shards
-from p2p.exchange.shard_reader_process import ShardReaderProcess
+from p2p.exchange.context import FileExchangeContext
+from p2p.exchange.replication.placement import durable_merged_shards
+from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
+from ringrift_core.selfplay.merge_policy import is_merge_due
+from ringrift_core.selfplay.reader_messages import ShardCheckRequest
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
-from ringrift_core.selfplay.shard_merge_policy import is_merge_due
-from ringrift_core.selfplay.shard_reader_messages import ShardCheckRequest
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay")
 POLL_S = 300.0

@@ -10,13 +10,13 @@ import logging
 import shutil
 from collections.abc import Collection, Iterable, Mapping
 
-from managers.audit.guest_shard_acceptance import replay_window_start
+from managers.audit.shard_acceptance import replay_window_start
 from managers.files.file_ref import FileRef
 from managers.local_node import LocalNode
 from managers.runtime.condition import ConditionType
+from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
-from managers.runtime.overdue_duty_monitor import DutySpec
-from p2p.exchange.file_exchange_context import FileExchangeContext
+from p2p.exchange.context import FileExchangeContext
 from ringrift_core.training.replay_window.window_size import replay_window_size
 
 POLL_S = 60.0

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 
 from managers.files.file_ref import FileKind
-from p2p.exchange.transfer.relay_chain_topology import DEFAULT_MBIT
+from p2p.exchange.transfer.relay_chain import DEFAULT_MBIT
 
 MBIT_BYTES = 125_000
 MIN_BYTES_S = 1_000_000  # a slower download would exceed the time limits for a holder

@@ -15,10 +15,10 @@ from time import monotonic
 
 from aiohttp import web
 
-from managers.cluster.champion_download_reports import PendingNetDownload, Receipts
+from managers.cluster.download_reports import PendingNetDownload, Receipts
 from managers.files.file_ref import KINDS, FileKind
 from p2p.exchange.file_catalogue import FileCatalogue
-from p2p.exchange.file_manifest_messages import (
+from p2p.exchange.manifests import (
     CHUNK_BYTES_MIN,
     ChunkDigestList,
     GuestWithdrawal,

@@ -6,16 +6,16 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from managers.files.file_ref import FileKind
-from managers.files.local_shard_inventory import remove_shard, shard_path
+from managers.files.shard_table import remove_shard, shard_path
 from managers.machine.node_folder import NodeFolder
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.exchange.transfer.partial_downloads import PartialFile
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.matches.match_file_format import read_match
+from ringrift_core.evaluation.matches.match_file import read_match
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
-from ringrift_core.registry.import_user_checkpoint import AdmittedNet
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.registry.checkpoint_import import AdmittedNet
 from ringrift_core.selfplay.shard_manifest import MANIFEST_SUFFIX, STEM_DIGITS, ShardManifest
 from ringrift_core.storage import fsync_folder, make_folder, move_atomic, write_atomic
 from ringrift_core.training.run_files.migration_archive import read_archive_header

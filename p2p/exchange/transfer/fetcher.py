@@ -9,7 +9,7 @@ must be readable. Fetches of the same digest run one at a time; an interrupted o
 
 A slot is held only while holders send: checking a file and waiting in a chain may depend on other transfers.
 
-Many nodes need a new net at the same time, so a net comes from others that fetch it too (relay_chain_topology.py). What
+Many nodes need a new net at the same time, so a net comes from others that fetch it too (relay_chain.py). What
 is missing after that, a broadcast net and any other file come from the holders.
 """
 
@@ -25,14 +25,16 @@ from weakref import WeakValueDictionary
 
 from pydantic import ValidationError
 
-from managers.cluster.champion_download_reports import SENDERS_MAX, NetDownloadReceipt
+from managers.cluster.download_reports import SENDERS_MAX, NetDownloadReceipt
 from managers.files.file_ref import SIZE_MAX, FileKind, FileRef
-from managers.machine.hardware_slowdown_detection import wall_time
+from managers.machine.slowdowns import wall_time
 from managers.state.records.base import append_bounded
 from p2p.exchange.file_catalogue import FileCatalogue
-from p2p.exchange.file_manifest_messages import CHUNKS_MAX, NET_CHUNK_BYTES, ChunkDigestList
+from p2p.exchange.manifests import CHUNKS_MAX, NET_CHUNK_BYTES, ChunkDigestList
 from p2p.exchange.transfer import download_installer
 from p2p.exchange.transfer.bandwidth import TransferSlots
+from p2p.exchange.transfer.chain_download import RelayChainDownload
+from p2p.exchange.transfer.chain_planner import RelayChainPlanner
 from p2p.exchange.transfer.parallel_download import (
     DownloadTimeouts,
     FetchError,
@@ -41,8 +43,6 @@ from p2p.exchange.transfer.parallel_download import (
     no_throttle,
 )
 from p2p.exchange.transfer.partial_downloads import ActiveDownload, ActiveDownloads, PartialFile
-from p2p.exchange.transfer.relay_chain_download import RelayChainDownload
-from p2p.exchange.transfer.relay_parent_requests import RelayChainPlanner
 from p2p.transport.client.signed_calls import CallError, CallRefusedError, SignedClient
 from ringrift_core.blob_digest import CHUNK_BYTES
 from ringrift_core.config.settings_sections import SyncStrategyName

@@ -10,7 +10,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-from p2p.exchange.transfer.chunk_request_scheduler import ChunkRequestScheduler
+from p2p.exchange.transfer.chunk_scheduler import ChunkRequestScheduler
 from p2p.exchange.transfer.partial_downloads import ActiveDownload
 from p2p.exchange.transfer.weight_compression import ENCODING, InvalidFrameError, decode_frames
 from p2p.transport.client.signed_calls import CallError, DownloadEncoding, SignedClient

@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 
-from p2p.exchange.file_manifest_messages import ChunkDigestList
+from p2p.exchange.manifests import ChunkDigestList
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import ADVICE, FLUSHED_BYTES, fsync_file, make_folder, move_atomic
 

@@ -1,4 +1,4 @@
 """Where nodes reach each other: advertised addresses, proofs by node key, and machines that move or are cloned.
 
-Open first: dial_back_proofs.py.
+Open first: dial_back.py.
 """

@@ -1,4 +1,4 @@
 """How a node founds a cluster or joins one: bootstrap with its peers, signed join requests, and tokens for guests.
 
-Open first: found_or_join_decision.py.
+Open first: bootstrap.py.
 """

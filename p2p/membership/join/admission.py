@@ -13,26 +13,26 @@ from typing import TYPE_CHECKING, Annotated
 
 from pydantic import Field, ValidationError
 
-from managers.cluster.hardware_report_records import PROTOCOL, PROTOCOL_OLDEST
+from managers.cluster.hardware_reports import PROTOCOL, PROTOCOL_OLDEST
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
-from managers.state.field_plausibility_bounds import OUT_OF_BOUNDS, describe_out_of_bounds
+from managers.state.field_bounds import OUT_OF_BOUNDS, describe_out_of_bounds
 from managers.state.records.base import Address, ClusterId, Count, PublicKey, StateRecord, Text
 from managers.state.records.members import MEMBERS_MAX
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
-from p2p.auth.outdated_node_fence import check_schema_support
 from p2p.auth.refusal import Refusal
 from p2p.auth.request_signatures import NONCE_BYTES, TIMESTAMP
-from p2p.membership.join import found_or_join_decision as decision
-from p2p.membership.join.found_or_join_decision import NodeInfo, NodeName
+from p2p.auth.schema_fence import check_schema_support
+from p2p.membership.join import bootstrap as decision
+from p2p.membership.join.bootstrap import NodeInfo, NodeName
 from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
 from ringrift_core.errors import RingriftError
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.game.rules_digest import RULES_DIGEST
 
 if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
     from managers.local_node import LocalNode
-    from p2p.membership.voters.voter_status_monitor import VoterMonitor
+    from p2p.membership.voters.monitor import VoterMonitor
 
 DOMAIN = b"ringrift-join/1"  # no signature for anything else is one for a request to join
 SKEW_S = 60.0

@@ -3,7 +3,7 @@
     async with serve_on_listeners(ServerDependencies(service.build_http_handlers(), ...), ...):
         result = await service.run()
 
-found_or_join_decision.py decides; this module does the I/O: one event queue, and a task per request to a peer.
+bootstrap.py decides; this module does the I/O: one event queue, and a task per request to a peer.
 An adopted id is on the disk before any response contains it.
 """
 
@@ -21,10 +21,10 @@ from managers.state.ports import BusyError
 from managers.state.records.base import StateRecord
 from managers.state.versioned_codec import is_old_style_guest_name
 from p2p.auth.node_key import NodeKey
-from p2p.membership.join import found_or_join_decision as decision
+from p2p.membership.join import bootstrap as decision
 from p2p.membership.join.admission import TEMPORARY_CODES, JoinRequest, JoinResponse, sign_join_request
-from p2p.membership.join.found_or_join_decision import AdoptedClusterId, BootstrapResult, NodeContact, NodeInfo
-from p2p.membership.join.pre_join_client import PeerError
+from p2p.membership.join.bootstrap import AdoptedClusterId, BootstrapResult, NodeContact, NodeInfo
+from p2p.membership.join.client import PeerError
 from p2p.transport.client.failure_reasons import TLS_ERROR_CODES
 from p2p.transport.server.error_responses import parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
@@ -45,7 +45,7 @@ logger = logging.getLogger(__name__)
 
 
 class BootstrapClient(Protocol):
-    """Calls by address (pre_join_client.py)."""
+    """Calls by address (client.py)."""
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
         """Request a peer's node info; PeerError if it does not respond."""

@@ -12,22 +12,22 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from managers.machine.local_sqlite_store import Json
 from managers.machine.node_folder import NodeFolder
+from managers.machine.node_store import Json
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Invite
 from managers.state.records.base import ClusterId, Name, PublicKey, StateRecord, Text, Time
-from managers.state.records.invitations_and_access_tokens import Expiry, GuestOrigin
 from managers.state.records.members import NodeTrustOrigin
+from managers.state.records.tokens import Expiry, GuestOrigin
 from managers.state.versioned_codec import new_guest_name
 from p2p.auth import node_key
+from p2p.auth.access_tokens import VIEW_TOKEN_PREFIX
 from p2p.auth.expiry_warnings import format_utc_time
 from p2p.auth.private_files import create_private_file, make_private_folder
-from p2p.auth.view_and_admin_tokens import VIEW_TOKEN_PREFIX
-from p2p.membership.join.found_or_join_decision import CONTACTS_MAX, NodeContact, NodeName
+from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact, NodeName
 from p2p.membership.join.stored_membership import CLUSTER_ID_FACT, CONTACTS_FACT
-from p2p.membership.repair import stopped_node_folder
-from p2p.membership.repair.stopped_node_folder import GUEST_FACT, NAME_FACT, NON_VOTER_FACT
+from p2p.membership.repair import stopped_node
+from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT, NON_VOTER_FACT
 from p2p.transport.tls.pin_file import PINS_NAME, save_pins
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import make_writable_folder
@@ -135,8 +135,8 @@ def redeem_join_token(
         )
     folder = NodeFolder(root)
     if folder.node_state.exists():
-        with stopped_node_folder.lock_stopped_node(root):
-            facts = stopped_node_folder.read_node_facts(folder)
+        with stopped_node.lock_stopped_node(root):
+            facts = stopped_node.read_node_facts(folder)
             if facts.get(GUEST_FACT):
                 if facts.get(NAME_FACT) == found.node:
                     raise RingriftError(
@@ -155,7 +155,7 @@ def redeem_join_token(
     contacts: Json = [it.model_dump(mode="json") for it in found.contacts]
     identity: dict[str, Json] = {NAME_FACT: found.node, CLUSTER_ID_FACT: found.cluster_id}
     guest: dict[str, Json] = {NON_VOTER_FACT: True, GUEST_FACT: True, CONTACTS_FACT: contacts}
-    stopped_node_folder.write_node_facts(folder, identity | guest)
+    stopped_node.write_node_facts(folder, identity | guest)
     return found.node
 
 

@@ -10,16 +10,16 @@ from typing import Protocol
 
 from pydantic import TypeAdapter, ValidationError
 
-from managers.machine.local_sqlite_store import Json
 from managers.machine.node_folder import NodeFolder
+from managers.machine.node_store import Json
 from managers.machine.state_manager import StateManager
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import FinalizeUpgrade, InitClusterId
 from managers.state.ports import Consensus
+from managers.state.proposer import Proposer
 from managers.state.records.base import Address, Count
-from managers.state.retrying_command_proposer import Proposer
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.membership.join.found_or_join_decision import CONTACTS_MAX, AdoptedClusterId, NodeContact
+from p2p.membership.join.bootstrap import CONTACTS_MAX, AdoptedClusterId, NodeContact
 from ringrift_core.errors import RingriftError, StorageError
 
 CLUSTER_ID_FACT = "cluster_id"  # facts of the StateManager

@@ -10,10 +10,10 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.events.event_base_classes import Event
+from managers.events.base import Event
 from managers.state.ports import StateSource
 from managers.state.records.base import StateRecord
-from p2p.auth.member_key_lookup import MemberKeys
+from p2p.auth.member_keys import MemberKeys
 from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
 
 DOMAIN = b"ringrift-event/1\0"  # signed too, so that no signature made for another purpose is valid here

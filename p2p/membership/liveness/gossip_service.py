@@ -18,21 +18,21 @@ from functools import partial
 from random import Random  # noqa: TID251 - the protocol needs its own generator
 from types import MappingProxyType
 
-from managers.cluster.last_contact_tracker import PAIR, GossipObservation
+from managers.cluster.contacts import PAIR, GossipObservation
 from managers.jobs.job_manager import NodeIdentity
+from managers.runtime.clock import seconds_since_boot
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.every import every
-from managers.runtime.monotonic_wall_clock import seconds_since_boot
 from managers.runtime.service import Beat
 from managers.state.cluster_state import ClusterState, is_large_cluster
 from managers.state.ports import StateSource
 from managers.state.records.members import Member
-from p2p.auth.member_key_lookup import MemberKeys
+from p2p.auth.member_keys import MemberKeys
 from p2p.auth.node_key import NodeKey, encode_base64url, verify_signature
 from p2p.gossip import events
+from p2p.gossip.member_record import MemberStatus, NodeMetadata, RecordVersion, SignedRecord, sign_record
 from p2p.gossip.messages import FRAME_BYTES_MAX
 from p2p.gossip.protocol import GossipProtocol, RecordSignerVerifier
-from p2p.gossip.signed_member_record import MemberStatus, NodeMetadata, RecordVersion, SignedRecord, sign_record
 from p2p.gossip.timing_profile import LAN, GossipProfile
 from p2p.transport import member_websocket
 from p2p.transport.client.signed_calls import CallError, SignedClient

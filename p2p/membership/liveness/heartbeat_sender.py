@@ -18,13 +18,13 @@ from typing import Any, Protocol
 
 from pydantic import Field, ValidationError
 
-from managers.cluster.heartbeat_response_summary import LeaderSummary
-from managers.cluster.leader_heartbeat_table import EXTENDED_FIELDS, OPTIONAL_FIELDS, SECONDS_MAX, NodeReport
-from managers.log.consensus_base_class import Listener, SnapshotListener
+from managers.cluster.heartbeat_table import EXTENDED_FIELDS, OPTIONAL_FIELDS, SECONDS_MAX, NodeReport
+from managers.cluster.leader_summary import LeaderSummary
+from managers.log.base import Listener, SnapshotListener
 from managers.runtime.every import every
 from managers.runtime.service import Beat
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.field_plausibility_bounds import OUT_OF_BOUNDS, describe_out_of_bounds
+from managers.state.field_bounds import OUT_OF_BOUNDS, describe_out_of_bounds
 from managers.state.records.base import Count, StateRecord
 from managers.state.records.members import LEADER, RoleLease
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender

@@ -11,11 +11,11 @@ from datetime import datetime
 from pathlib import Path
 
 from managers.machine.node_folder import NodeFolder
-from p2p.membership.join.found_or_join_decision import AdoptedClusterId
+from p2p.membership.join.bootstrap import AdoptedClusterId
 from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT, parse_adopted_id
-from p2p.membership.repair import stopped_node_folder
-from p2p.membership.repair.stopped_node_folder import GUEST_FACT, NAME_FACT, NON_VOTER_FACT, REMOVED_FACT, SCHEMA_FACT
-from p2p.transport.unix_socket_location import read_socket_record
+from p2p.membership.repair import stopped_node
+from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT, NON_VOTER_FACT, REMOVED_FACT, SCHEMA_FACT
+from p2p.transport.socket_path import read_socket_record
 from ringrift_core.errors import RingriftError
 
 CLUSTER_FACTS = (CLUSTER_ID_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT, REMOVED_FACT, GUEST_FACT, SCHEMA_FACT)
@@ -56,8 +56,8 @@ class LeavePlan:
 @contextmanager
 def lock_and_plan_leave(root: Path) -> Iterator[LeavePlan]:
     """Lock the folder of a stopped node until the block ends; RingriftError if it is running or has no cluster."""
-    with stopped_node_folder.lock_stopped_node(root) as folder:
-        facts = stopped_node_folder.read_node_facts(folder)
+    with stopped_node.lock_stopped_node(root) as folder:
+        facts = stopped_node.read_node_facts(folder)
         logs = []
         if folder.group.exists():
             logs.append("a voter's log")
@@ -76,8 +76,8 @@ def leave_cluster(found: LeavePlan, at: datetime) -> Path | None:
     After an interruption, calling it again finishes the work.
     """
     log = found.folder.log
-    archived = stopped_node_folder.rename_folder_aside(log, "left", at) if log.exists() else None
-    stopped_node_folder.write_node_facts(found.folder, dict.fromkeys(CLUSTER_FACTS))
+    archived = stopped_node.rename_folder_aside(log, "left", at) if log.exists() else None
+    stopped_node.write_node_facts(found.folder, dict.fromkeys(CLUSTER_FACTS))
     return archived
 
 
@@ -89,8 +89,8 @@ def lock_adopted_id(root: Path) -> Iterator[ForgettableClusterId | None]:
     """
     if read_socket_record(root) is not None:
         raise RingriftError(f"a node is running in {root}: stop it first")
-    with stopped_node_folder.lock_stopped_node(root) as folder:
-        facts = stopped_node_folder.read_node_facts(folder)
+    with stopped_node.lock_stopped_node(root) as folder:
+        facts = stopped_node.read_node_facts(folder)
         if CLUSTER_ID_FACT in facts or (folder.log.exists() and any(folder.log.iterdir())):
             raise RingriftError(
                 f"{folder.log} holds the log of a cluster that has already started, so its id cannot be "
@@ -102,4 +102,4 @@ def lock_adopted_id(root: Path) -> Iterator[ForgettableClusterId | None]:
 
 def forget_cluster_id(found: ForgettableClusterId) -> None:
     """Remove the adopted id and the stored contacts; durable when this returns."""
-    stopped_node_folder.write_node_facts(found.folder, {ADOPTED_FACT: None, CONTACTS_FACT: None})
+    stopped_node.write_node_facts(found.folder, {ADOPTED_FACT: None, CONTACTS_FACT: None})

@@ -24,16 +24,16 @@ from typing import Literal
 
 from pydantic import BaseModel, ValidationError
 
-from managers.log.disk_io_layer import DiskFolder
+from managers.log.disk import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from managers.state.replicated_state_machine import StateMachine
-from p2p.consensus.nonvoter.state_backup_file import read_state_copy
+from managers.state.state_machine import StateMachine
+from p2p.consensus.nonvoter.state_backup import read_state_copy
 from p2p.consensus.raft.log_codec import TAG_BYTES, decode_payloads
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT
-from p2p.membership.repair import stopped_node_folder as stopped
-from p2p.membership.repair.stopped_node_folder import rename_folder_aside, write_node_facts
+from p2p.membership.repair import stopped_node as stopped
+from p2p.membership.repair.stopped_node import rename_folder_aside, write_node_facts
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 

@@ -1,11 +1,11 @@
 """Reads the replicated state from a node's folder, without locking or changing it."""
 
-from managers.log.disk_io_layer import DiskFolder
+from managers.log.disk import DiskFolder
 from managers.log.log_recovery import read_log_folder
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from managers.state.replicated_state_machine import StateMachine
-from p2p.consensus.nonvoter.state_backup_file import read_state_copy
+from managers.state.state_machine import StateMachine
+from p2p.consensus.nonvoter.state_backup import read_state_copy
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership.repair.quorum_recovery import replay_log
 

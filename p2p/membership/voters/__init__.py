@@ -1,4 +1,4 @@
 """The voters as one node sees them: their status, its own replacement, state divergence and risks to the state.
 
-Open first: voter_status_monitor.py.
+Open first: monitor.py.
 """

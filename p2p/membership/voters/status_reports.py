@@ -8,7 +8,7 @@ from pydantic import Field
 from managers.state.printable_line import Line
 from managers.state.records.base import ClusterId, Count, Name, StateRecord
 from managers.state.records.members import MEMBERS_MAX
-from p2p.membership.join.found_or_join_decision import CONTACTS_MAX, NodeContact
+from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.transport.client.signed_calls import CallError
 
 VOTERS_MAX = 64  # in a report; there are never more than five, and those that are on their way

@@ -1,6 +1,6 @@
 """Writes `logs/coordination.log`: what the control process did, one line per event, for grep.
 
-    2026-01-31T12:00:00.000Z logger=p2p.node.node_http_server job_failed job=gauntlet-1: no memory level=error
+    2026-01-31T12:00:00.000Z logger=p2p.node.http_server job_failed job=gauntlet-1: no memory level=error
 
 Time, logger, text, fields (`extra={"fields": {...}}`), level: it comes last, so that `gauntlet.*error` finds what went
 wrong with a gauntlet. Each record becomes one line of printable characters, whatever it contains. A separate thread

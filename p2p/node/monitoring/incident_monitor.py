@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager, suppress
 from pydantic import BaseModel, ValidationError
 
 from managers.cluster.reachable_members import Reachability
-from managers.events.builtin_event_classes import (
+from managers.events.catalog import (
     ConditionCleared,
     ConditionRaised,
     LeaderChanged,
@@ -27,10 +27,10 @@ from managers.report.diagnostics.outages import MemberReachability, OutageDetect
 from managers.report.status_cache import StatusCache
 from managers.runtime.condition import OUTAGE_TYPES, Condition, ConditionType
 from managers.runtime.every import periodic_service
-from managers.runtime.node_unschedulable_reasons import INTENDED, infer_reason_code
 from managers.runtime.service import Service
+from managers.runtime.unschedulable_reasons import INTENDED, infer_reason_code
 from managers.state.records.members import LEADER
-from p2p.node.monitoring.cluster_notification_dedup import ClusterNotificationSender
+from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from p2p.node.orchestrator import Node
 from p2p.notify.notifier import Notifier
 from p2p.notify.schemas import SentNotificationLogs

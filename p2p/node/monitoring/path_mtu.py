@@ -13,8 +13,8 @@ from contextlib import asynccontextmanager
 from managers.runtime.cancellation import exit_task_group
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every
-from p2p.node.consensus_and_peer_calls import ClusterLink
-from p2p.transport.mtu_black_holes import SEGMENT_BYTES_MIN, SEGMENT_LIMITS, MtuBlackHole, PathMtuProbe
+from p2p.node.cluster_link import ClusterLink
+from p2p.transport.path_mtu import SEGMENT_BYTES_MIN, SEGMENT_LIMITS, MtuBlackHole, PathMtuProbe
 from p2p.transport.tls.key_pins import unverified_tls_context
 
 ROUND_S = 15.0

@@ -20,7 +20,7 @@ from managers.rental.gpu_names import is_same_gpu
 from managers.rental.provider import ListedMachine, MachineLaunchSpec, MachineOffer, MachineStatus, ProviderError
 from managers.runtime.redaction import redact_text
 from managers.state.printable_line import one_line
-from p2p.rental.container_launch_spec import CUDA_MIN, HOME
+from p2p.rental.launch_spec import CUDA_MIN, HOME
 from p2p.rental.own_machine import URLS
 from p2p.rental.providers.api_client import REFUSALS, ApiResponse, ProviderClient, ProviderEndpoint
 

@@ -20,11 +20,11 @@ from aiohttp.client_proto import ResponseHandler
 from aiohttp.client_reqrep import ConnectionKey
 from yarl import URL
 
-from managers.state.peek_schema_version import SCHEMA_NEWEST
-from p2p.auth.control_and_file_lanes import Lane
-from p2p.auth.outdated_node_fence import SCHEMA_HEADER
+from managers.state.schema_header import SCHEMA_NEWEST
+from p2p.auth.lanes import Lane
+from p2p.auth.schema_fence import SCHEMA_HEADER
 from p2p.transport.dns_resolver import RESOLVER
-from p2p.transport.mtu_black_holes import create_mss_limited_socket
+from p2p.transport.path_mtu import create_mss_limited_socket
 from p2p.transport.tls.contexts import RelayedCertVerifier
 from p2p.transport.tls.key_pins import SERVER_NAME, KeyPin, PinMismatchError, unverified_tls_context
 from ringrift_core.errors import InvariantError

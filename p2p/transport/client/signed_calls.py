@@ -13,7 +13,7 @@ Addresses: those of a node are tried in order, but first the one that responded 
 another node has the address now (WRONG_NODE_CODES), the next one is tried. The last resort is a relay
 (relay_client.py), which also serves nodes without an address; if it works, it is kept for RELAYED_S before the
 addresses are tried again. An address gets calls only after the node has proven its identity there
-(member_address_verifier.py).
+(address_verifier.py).
 
 Retries: after a connection is lost, only GET and HEAD requests are sent again. Every attempt is signed again, even
 when aiohttp repeats a request because the node had closed the idle connection.
@@ -39,7 +39,7 @@ import aiohttp
 
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.printable_line import one_line
-from p2p.auth.control_and_file_lanes import Lane
+from p2p.auth.lanes import Lane
 from p2p.auth.node_key import NodeKey
 from p2p.auth.request_signatures import ENVELOPE_HEADER, NONCE_BYTES, Recipient, SignedRequestParts, sign_request
 from p2p.transport.client.errors import parse_error_body

@@ -31,12 +31,12 @@ from aiohttp.http_exceptions import HttpProcessingError
 
 from managers.runtime.cancellation import exit_task_group
 from managers.runtime.every import wait_for_tick
-from p2p.auth.control_and_file_lanes import Lane
+from p2p.auth.lanes import Lane
 from p2p.auth.refusal import Refusal
 from p2p.transport.request_source import get_ip_address, rate_limit_key
 from p2p.transport.server.connection_slots import ConnectionLimits, ConnectionSlot, ConnectionSlots
 from p2p.transport.server.refusal_log import RefusalLog
-from p2p.transport.tcp_options_and_timing import LastSendTimeSocket, RelayedSocket, TcpOption, set_tcp_option
+from p2p.transport.tcp import LastSendTimeSocket, RelayedSocket, TcpOption, set_tcp_option
 from p2p.transport.tls import https_required
 
 RECEIVED_BYTES_MAX = 4096  # read from a connection at once; in chunks of one byte they take some 5 ms to parse

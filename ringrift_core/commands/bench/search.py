@@ -5,7 +5,7 @@ from time import perf_counter
 
 import numpy as np
 
-from ringrift_core.commands.bench.rules_engine_speed import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS

@@ -15,7 +15,7 @@ from typing import TypeVar
 import numba
 import torch
 
-from ringrift_core.commands.bench.rules_engine_speed import cpu_name, median_speedup
+from ringrift_core.commands.bench.engine import cpu_name, median_speedup
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.autotune.inference_settings import choose_device, make_evaluator

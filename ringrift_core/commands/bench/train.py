@@ -23,7 +23,7 @@ import numba
 import numpy as np
 import torch
 
-from ringrift_core.commands.bench.rules_engine_speed import cpu_name, median_speedup
+from ringrift_core.commands.bench.engine import cpu_name, median_speedup
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import run_selfplay
@@ -32,20 +32,20 @@ from ringrift_core.nn.autotune.inference_settings import choose_device
 from ringrift_core.nn.autotune.speed_measurement import GPU_PRECISIONS, PRECISIONS, SLOWDOWN_MAX, TunedSettings
 from ringrift_core.nn.instructions import detect_cpu_instruction_sets
 from ringrift_core.nn.net import Net, NetInputs
-from ringrift_core.system.usable_cpu_memory import usable_cores
+from ringrift_core.system.resources import usable_cores
 from ringrift_core.text_normalization import normalize_keyword
-from ringrift_core.training.loading.device_tensor_builder import BatchTensorBuilder, TrainingTargets
-from ringrift_core.training.loading.resumable_batch_stream import SampleStream
-from ringrift_core.training.losses import compute_losses
-from ringrift_core.training.precision_thread_autotune import (
+from ringrift_core.training.autotune import (
     SETTINGS,
     TrainingStepBenchmark,
     TuningOptions,
     make_benchmark_source,
     tune_training_settings,
 )
+from ringrift_core.training.loading.batch_stream import SampleStream
+from ringrift_core.training.loading.tensors import BatchTensorBuilder, TrainingTargets
+from ringrift_core.training.losses import compute_losses
 from ringrift_core.training.replay_window.window_builder import ShardReader, build_replay_window
-from ringrift_core.training.run_files.folder_layout_and_lock import TUNED_FILE
+from ringrift_core.training.run_files.run_folder import TUNED_FILE
 from ringrift_core.training.trainer import Trainer
 
 TURN_S = 1.0  # how long one combination of precision and threads is measured at a time

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from ringrift_core.evaluation.gate.required_win_rates import OpponentRole
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent
+from ringrift_core.evaluation.gate.thresholds import OpponentRole
+from ringrift_core.evaluation.matches.match_file import MatchAgent
 from ringrift_core.players.names import format_search_options, parse_search_options
 from ringrift_core.search.settings import GumbelSettings, PuctSettings
 

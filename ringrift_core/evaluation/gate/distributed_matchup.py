@@ -16,11 +16,11 @@ from time import monotonic, sleep
 from typing import Protocol
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.gate.delegated_chunks_file import read_delegated_chunks
-from ringrift_core.evaluation.gate.verify_stored_matches import check_match
-from ringrift_core.evaluation.matches.batched_match_runner import MatchGameRecord
-from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries, is_complete_chunk
-from ringrift_core.evaluation.matches.match_file_format import StoredMatch, read_match
+from ringrift_core.evaluation.gate.offer_file import read_delegated_chunks
+from ringrift_core.evaluation.gate.verification import check_match
+from ringrift_core.evaluation.matches.match_file import StoredMatch, read_match
+from ringrift_core.evaluation.matches.runner import MatchGameRecord
+from ringrift_core.evaluation.matches.series import MatchSeries, is_complete_chunk
 
 PART_PURPOSE = "part"  # stored with the matches
 ChunkRange = tuple[int, int]  # number of the first block, and of the one after the last
@@ -57,7 +57,7 @@ NO_PART_SOURCE = NullChunkSource()
 
 
 class FileChunkSource:
-    """The parts that an offer file lists (delegated_chunks_file.py); a damaged file counts as empty."""
+    """The parts that an offer file lists (offer_file.py); a damaged file counts as empty."""
 
     def __init__(self, path: Path, refused: Callable[[str, str], None]) -> None:
         """`refused` is called with the file name and the reason, once for each file that fails the checks."""

@@ -2,7 +2,7 @@
 
 The match against one opponent is a matchup. It starts from the opening book and is played in chunks; after each chunk a
 sequential test (sprt.py) decides whether to continue. A GPU plays several chunks at once, and the test still stops at
-the first one that decides. The numbers are in required_win_rates.py, and the rationale in docs/design/evaluation.md.
+the first one that decides. The numbers are in thresholds.py, and the rationale in docs/design/evaluation.md.
 """
 
 from collections.abc import Callable, Sequence
@@ -15,13 +15,13 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.gate import distributed_matchup as distributed
 from ringrift_core.evaluation.gate import gauntlet_result
-from ringrift_core.evaluation.gate import required_win_rates as win_rates
+from ringrift_core.evaluation.gate import thresholds as win_rates
 from ringrift_core.evaluation.gate.ablations import ablation_roles, candidate_in_matchup
-from ringrift_core.evaluation.gate.required_win_rates import GateThresholds, OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.matches.batched_match_runner import MatchGameRecord, MatchResult
-from ringrift_core.evaluation.matches.chunked_match_series import NO_HOOKS, MatchSeries, SeriesHooks
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent, write_match
+from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole
+from ringrift_core.evaluation.matches.match_file import MatchAgent, write_match
+from ringrift_core.evaluation.matches.runner import MatchGameRecord, MatchResult
+from ringrift_core.evaluation.matches.series import NO_HOOKS, MatchSeries, SeriesHooks
 from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent, with_search
@@ -46,7 +46,7 @@ class GauntletSettings:
 
     seed: int = 1
     games: int | None = None  # minimum per opponent before a decision; None: GAMES_MIN, or `games_max` if less
-    games_max: int | None = None  # maximum per opponent; None: the cap in required_win_rates.py, or `games` if more
+    games_max: int | None = None  # maximum per opponent; None: the cap in thresholds.py, or `games` if more
     candidate_number: int = 1  # counts the candidates since the champion was promoted; later ones get a smaller alpha
     thresholds: GateThresholds = win_rates.DEFAULT_THRESHOLDS
     book: int = NEWEST_BOOK  # version of the opening book

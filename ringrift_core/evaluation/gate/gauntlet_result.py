@@ -12,11 +12,11 @@ from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import Field, model_validator
 
-from ringrift_core.evaluation import digest_named_json
+from ringrift_core.evaluation import result_files
 from ringrift_core.evaluation.gate.ablations import ablation_roles
-from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS, OpponentRole, PassRule
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent, OpeningBookRef, fits_v1_format
+from ringrift_core.evaluation.gate.thresholds import ABLATIONS, OpponentRole, PassRule
+from ringrift_core.evaluation.matches.match_file import MatchAgent, OpeningBookRef, fits_v1_format
 from ringrift_core.game.config_key import ConfigKey
 
 FOLDER = "gauntlets"
@@ -26,7 +26,7 @@ Count = Annotated[int, Field(ge=0)]
 Format = Literal["ringrift.gauntlet/1", "ringrift.gauntlet/2", "ringrift.gauntlet/3"]
 
 
-class MatchupResult(digest_named_json.FrozenRecordBase):
+class MatchupResult(result_files.FrozenRecordBase):
     """The games against one opponent and the outcome of their sequential test."""
 
     opponent: OpponentRole
@@ -45,7 +45,7 @@ class MatchupResult(digest_named_json.FrozenRecordBase):
     llr: float
     outcome: SprtOutcome
     needs: PassRule
-    match: digest_named_json.Stem  # name of the stored match
+    match: result_files.Stem  # name of the stored match
 
     @property
     def passes(self) -> bool:
@@ -64,7 +64,7 @@ class MatchupResult(digest_named_json.FrozenRecordBase):
         return self
 
 
-class SearchParameters(digest_named_json.FrozenRecordBase):
+class SearchParameters(result_files.FrozenRecordBase):
     """The default settings of search version 1; each agent's version and options are in `MatchAgent`."""
 
     considered: int
@@ -73,7 +73,7 @@ class SearchParameters(digest_named_json.FrozenRecordBase):
     noise: Literal[False] = False
 
 
-class GauntletResult(digest_named_json.ResultFileBase):
+class GauntletResult(result_files.ResultFileBase):
     """The matchups that were played, at least one, and the verdict."""
 
     INDENT: ClassVar[int | None] = 1
@@ -86,7 +86,7 @@ class GauntletResult(digest_named_json.ResultFileBase):
     games_min: Annotated[int, Field(ge=1)]  # per opponent before a decision
     rows: Annotated[tuple[MatchupResult, ...], Field(min_length=1)]
     verdict: SprtOutcome
-    reason: digest_named_json.Label
+    reason: result_files.Label
     created_at: datetime
 
     @property
@@ -136,9 +136,9 @@ def overall_verdict(matchups: tuple[MatchupResult, ...]) -> SprtOutcome:
 
 def write_gauntlet(folder: Path, result: GauntletResult) -> Path:
     """Write a result into `gauntlets` below the folder of the matches, complete or not at all; return its path."""
-    return digest_named_json.write_named_by_digest(folder / FOLDER, result)
+    return result_files.write_named_by_digest(folder / FOLDER, result)
 
 
 def read_gauntlet(path: Path) -> GauntletResult:
     """Read a result; StorageError if it is damaged, was played by other rules, or is not a gauntlet result."""
-    return digest_named_json.read_record(path, GauntletResult, "gauntlet", RESULT_BYTES_MAX)
+    return result_files.read_record(path, GauntletResult, "gauntlet", RESULT_BYTES_MAX)

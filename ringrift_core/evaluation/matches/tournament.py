@@ -14,8 +14,8 @@ from pathlib import Path
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.matches.batched_match_runner import play_match, to_stored_match
-from ringrift_core.evaluation.matches.match_file_format import StoredMatch, read_rated_matches, write_match
+from ringrift_core.evaluation.matches.match_file import StoredMatch, read_rated_matches, write_match
+from ringrift_core.evaluation.matches.runner import play_match, to_stored_match
 from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, OpeningBook, choose_openings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent

@@ -12,7 +12,7 @@ import numpy.typing as npt
 from scipy.special import chdtrc
 
 from ringrift_core.evaluation.confidence_intervals import Z
-from ringrift_core.evaluation.ratings.joint_elo_fit import FittedRatings
+from ringrift_core.evaluation.ratings.joint_fit import FittedRatings
 from ringrift_core.evaluation.ratings.plackett_luce import FloatArray, IndexArray
 
 EXPECTED_MIN = 5.0  # expected wins of each agent in a lineup; with fewer its residual has no chi-square distribution

@@ -8,12 +8,12 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.confidence_intervals import Z
-from ringrift_core.evaluation.digest_named_json import replace_unprintable
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent, StoredMatch, read_match, read_rated_matches
-from ringrift_core.evaluation.ratings import joint_elo_fit as elo_fit
-from ringrift_core.evaluation.ratings.game_outcome_counts import GameTally, tally_by_config
+from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredMatch, read_match, read_rated_matches
+from ringrift_core.evaluation.ratings import joint_fit as elo_fit
 from ringrift_core.evaluation.ratings.goodness_of_fit import GoodnessOfFit, check_fit
-from ringrift_core.evaluation.ratings.joint_elo_fit import AnchorConnectivity, Rating
+from ringrift_core.evaluation.ratings.joint_fit import AnchorConnectivity, Rating
+from ringrift_core.evaluation.ratings.outcomes import GameTally, tally_by_config
+from ringrift_core.evaluation.result_files import replace_unprintable
 from ringrift_core.game.config_key import ConfigKey
 
 NAME_COLUMNS_MAX = 48

@@ -9,7 +9,7 @@ from scipy.optimize import brentq
 
 from ringrift_core.evaluation.confidence_intervals import Z, design_effect
 from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT, elo_to_win_rate, win_rate_to_elo
-from ringrift_core.evaluation.matches.variant_elo_significance import count_games, count_wins
+from ringrift_core.evaluation.matches.significance import count_games, count_wins
 from ringrift_core.evaluation.ratings.estimates import EloBound, EloEstimate
 
 # Beyond 85 %, a result depends on how the weaker side loses rather than on the distance between the players.

@@ -7,12 +7,12 @@ cut into chunks, one per row of the scratch arrays `w` and `out`; a chunk is one
 import numba
 
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules.decisions import apply_action, list_legal
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
-from ringrift_core.game.rules.list_and_apply_actions import apply_action, list_legal
-from ringrift_core.game.rules.net_input_features import observe_cells, observe_globals
+from ringrift_core.game.rules.observation import observe_cells, observe_globals
 from ringrift_core.game.rules.symmetry import map_action, map_state
-from ringrift_core.game.rules.victory_and_ranking import seat_rank
+from ringrift_core.game.rules.victory import seat_rank
 
 
 @entry("g states longs states lists longs", parallel=True)

@@ -6,7 +6,7 @@ from ringrift_core.game.rules.marker_lines import has_line
 from ringrift_core.game.rules.movement import can_capture_from
 from ringrift_core.game.rules.placement import can_place_move_or_capture
 from ringrift_core.game.rules.territory import list_regions
-from ringrift_core.game.rules.victory_and_ranking import end_game, end_game_if_won, owns_ring
+from ringrift_core.game.rules.victory import end_game, end_game_if_won, owns_ring
 
 
 @kernel

@@ -1,9 +1,9 @@
 """Ring placement and its alternatives (R080-R082), and what counts as a real action (R172)."""
 
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.rules.buried_ring_recovery import can_recover
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.movement import can_move_or_capture, has_movable_stack
+from ringrift_core.game.rules.recovery import can_recover
 from ringrift_core.game.rules.stack_operations import cap_height, height, push_ring
 
 

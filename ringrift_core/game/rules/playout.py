@@ -3,8 +3,8 @@
 import numba
 
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules.decisions import apply_action, list_legal
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
-from ringrift_core.game.rules.list_and_apply_actions import apply_action, list_legal
 
 LEHMER_MODULUS = 2147483647  # the minimal standard generator: exact in 64-bit integers everywhere
 LEHMER_FACTOR = 48271

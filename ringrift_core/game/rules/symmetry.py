@@ -5,9 +5,9 @@ cell of a run, the lowest of a region), so their image needs the state.
 """
 
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.rules.buried_ring_recovery import line_after_slide
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.marker_lines import marker_run_length, next_cell_on_axis
+from ringrift_core.game.rules.recovery import line_after_slide
 from ringrift_core.game.rules.territory import queue_region_cells
 
 

@@ -13,7 +13,7 @@ from pydantic import ValidationError
 from torch.distributed import DistError, PrefixStore, TCPStore  # type: ignore[attr-defined]
 
 from ringrift_core.jobs.ddp.group_messages import GroupEndpoint, GroupGeneration, HelperHeartbeat
-from ringrift_core.jobs.ddp.trusted_interface_binding import NetworkInterface, serve_tcp_store
+from ringrift_core.jobs.ddp.trusted_interface import NetworkInterface, serve_tcp_store
 
 HEARTBEAT_S = 0.25
 LOST_S = 20.0  # without a heartbeat

@@ -1,4 +1,4 @@
 """What every job process uses at run time: stop requests and reports, GPU priority, net reloading and game recording.
 
-Open first: stop_signals_and_reports.py.
+Open first: lifecycle.py.
 """

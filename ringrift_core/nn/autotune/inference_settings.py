@@ -13,7 +13,7 @@ import torch
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game import GameBatch
-from ringrift_core.nn.autotune.precision_accuracy_check import find_accurate_dtype
+from ringrift_core.nn.autotune.accuracy import find_accurate_dtype
 from ringrift_core.nn.autotune.result_cache import load_or_measure
 from ringrift_core.nn.autotune.speed_measurement import (
     CPU_PRECISIONS,
@@ -26,7 +26,7 @@ from ringrift_core.nn.autotune.speed_measurement import (
     measure_throughput,
 )
 from ringrift_core.nn.backends import cuda_devices
-from ringrift_core.nn.backends.packed_gpu_transfer import CPU
+from ringrift_core.nn.backends.gpu_transfer import CPU
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.search.evaluator import Positions

@@ -27,7 +27,7 @@ from ringrift_core.config.environment import cache_dir
 from ringrift_core.errors import StorageError
 from ringrift_core.nn.autotune.speed_measurement import PRECISION_NAMES, TunedSettings
 from ringrift_core.nn.backends import cuda_devices
-from ringrift_core.nn.backends.packed_gpu_transfer import CPU
+from ringrift_core.nn.backends.gpu_transfer import CPU
 from ringrift_core.storage import make_folder, read_bounded, write_atomic
 
 VALID_S = 600.0  # an entry that no second measurement has confirmed

@@ -10,7 +10,7 @@ from llvmlite.binding import get_host_cpu_features, get_host_cpu_name
 from ringrift_core.config.environment import onednn_isa_max
 from ringrift_core.game.rules.jit_cache import target_cpu_signature
 from ringrift_core.nn.backends import cuda_devices
-from ringrift_core.nn.backends.packed_gpu_transfer import CPU
+from ringrift_core.nn.backends.gpu_transfer import CPU
 
 PRECISIONS = {"fp32": torch.float32, "bf16": torch.bfloat16}
 CPU_PRECISIONS = {"int8": torch.int8, **PRECISIONS}  # of evaluations; the one that is fastest on most CPUs first

@@ -20,8 +20,8 @@ import numpy.typing as npt
 import torch
 from torch import Tensor
 
-from ringrift_core.nn.backends.packed_gpu_transfer import pack_arrays, tensor_device_name, unpack_tensors
-from ringrift_core.nn.backends.torch_compiled_trunk import CompiledTrunk
+from ringrift_core.nn.backends.compiled_trunk import CompiledTrunk
+from ringrift_core.nn.backends.gpu_transfer import pack_arrays, tensor_device_name, unpack_tensors
 from ringrift_core.nn.net import Net, NetInputs
 
 NetResult = tuple[npt.NDArray[np.float32], npt.NDArray[np.float32]]
@@ -31,7 +31,7 @@ class GpuNet:
     """A copy of a net on a GPU; each batch takes one copy to the GPU and one wait."""
 
     def __init__(self, net: Net, device: torch.device, dtype: torch.dtype, *, compiled: bool = False) -> None:
-        """`compiled`: torch.compile fuses operations; the first call can take minutes (torch_compiled_trunk.py)."""
+        """`compiled`: torch.compile fuses operations; the first call can take minutes (compiled_trunk.py)."""
         self.computed_on = ""  # UUID of the GPU that held the first result
         self._device, self._pinned = device, device.type == "cuda"
         self._module: Any = torch.get_device_module(device)

@@ -21,13 +21,12 @@ from typing import Any
 import numpy as np
 import torch
 
-from ringrift_core import incompatible_data_detection as detection
+from ringrift_core import incompatible_data as detection
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.formats import checkpoint_metadata
-from ringrift_core.nn.formats import file_type_detection as file_types
+from ringrift_core.nn.formats import checkpoint_metadata, file_types
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.parameter_and_flop_counts import WEIGHT_BYTES, count_parameters
+from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 CHECKPOINT_BYTES_MAX = 1 << 30

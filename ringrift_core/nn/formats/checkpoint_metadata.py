@@ -14,7 +14,7 @@ from typing import Any
 from ringrift_core.config.net_sizes import SIZE_CHOICES, normalize_size
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.game.rules_digest import RULES_DIGEST
 
 # By net version; spelled out, so that they are known without computing the planes. tests/unit/nn/test_planes.py
 # recomputes them and prints the expected values.

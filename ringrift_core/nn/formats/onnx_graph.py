@@ -2,7 +2,7 @@
 
 The graph computes what net.py does, but for all action ids at once, so that the caller needs no lists of legal
 ids. It is built node by node: PyTorch's exporter would need further packages, and handles variable-length lists badly.
-tests/unit/nn/formats/test_onnx_safetensors_export.py compares the two.
+tests/unit/nn/formats/test_export.py compares the two.
 """
 
 from typing import Any
@@ -15,7 +15,7 @@ from torch import Tensor, nn
 
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
-from ringrift_core.game.rules.net_input_features import GLOBAL_FIELDS
+from ringrift_core.game.rules.observation import GLOBAL_FIELDS
 from ringrift_core.nn.architecture_presets import LEAKY_SLOPE, RAY_WIDTH
 from ringrift_core.nn.net import BoardGrid, Net, PolicyHead, ResidualBlock, Stem
 

@@ -1,5 +1,5 @@
 """Kernels of nets on a CPU: encoding states, the forward pass in fp32 and int8, and the gradient of the trunk.
 
 They import the rules' kernels and each other only; the cache of compiled code is keyed by the two folders.
-Open first: encode_net_inputs.py, then forward.py.
+Open first: encoding.py, then forward.py.
 """

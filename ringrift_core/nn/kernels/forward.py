@@ -1,12 +1,8 @@
 """From raw observations to logits and pooled features, for any number of positions."""
 
 from ringrift_core.game.rules.jit import Rows, Words, entry, kernel
-from ringrift_core.nn.kernels import weight_and_scratch_arrays as at
-from ringrift_core.nn.kernels.float_matmul import LANES
-from ringrift_core.nn.kernels.int8_trunk import run_int8_trunk
-from ringrift_core.nn.kernels.simd_rows import transpose
-from ringrift_core.nn.kernels.trunk import add_matmul, embed_cell, mean_max_pool, relu, run_residual_block
-from ringrift_core.nn.kernels.weight_and_scratch_arrays import (
+from ringrift_core.nn.kernels import arrays as at
+from ringrift_core.nn.kernels.arrays import (
     FloatRows,
     Floats,
     Int8Trunk,
@@ -14,6 +10,10 @@ from ringrift_core.nn.kernels.weight_and_scratch_arrays import (
     Scratch,
     TrunkWeightArrays,
 )
+from ringrift_core.nn.kernels.float_matmul import LANES
+from ringrift_core.nn.kernels.int8_trunk import run_int8_trunk
+from ringrift_core.nn.kernels.simd_rows import transpose
+from ringrift_core.nn.kernels.trunk import add_matmul, embed_cell, mean_max_pool, relu, run_residual_block
 
 VECTOR = 16  # length of the source and landing vectors of RAY ids
 SCALE = 0.25  # of their product

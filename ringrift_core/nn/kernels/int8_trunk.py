@@ -9,12 +9,8 @@ from typing import Any
 from numba import types
 
 from ringrift_core.game.rules.jit import Words, kernel
-from ringrift_core.nn.kernels import weight_and_scratch_arrays as at
-from ringrift_core.nn.kernels.float_matmul import LANES
-from ringrift_core.nn.kernels.int8_convolution_tile import BYTE_MAX, CELLS, CHANNELS, convolve_tile
-from ringrift_core.nn.kernels.simd_rows import add_rectified_row, copy_row, maximise_row, multiply_row
-from ringrift_core.nn.kernels.trunk import embed_cell
-from ringrift_core.nn.kernels.weight_and_scratch_arrays import (
+from ringrift_core.nn.kernels import arrays as at
+from ringrift_core.nn.kernels.arrays import (
     ZERO,
     FloatRows,
     Floats,
@@ -22,6 +18,10 @@ from ringrift_core.nn.kernels.weight_and_scratch_arrays import (
     Single,
     TrunkWeightArrays,
 )
+from ringrift_core.nn.kernels.float_matmul import LANES
+from ringrift_core.nn.kernels.int8_tile import BYTE_MAX, CELLS, CHANNELS, convolve_tile
+from ringrift_core.nn.kernels.simd_rows import add_rectified_row, copy_row, maximise_row, multiply_row
+from ringrift_core.nn.kernels.trunk import embed_cell
 
 Word: Any = types.int32
 HALF, TOP, NAN = Single(0.5), Single(BYTE_MAX), Single("nan")

@@ -12,8 +12,8 @@ from numba.core import cgutils
 from numba.extending import intrinsic
 
 from ringrift_core.game.rules.jit import kernel
+from ringrift_core.nn.kernels.arrays import Floats
 from ringrift_core.nn.kernels.float_matmul import FLOAT, INT, LANES, LONG, OUTPUTS, VECTOR, Value
-from ringrift_core.nn.kernels.weight_and_scratch_arrays import Floats
 
 SIDE = OUTPUTS  # of the squares that are transposed in registers; a power of two that divides LANES
 ROW, ORDER = ir.VectorType(FLOAT, SIDE), ir.VectorType(INT, SIDE)

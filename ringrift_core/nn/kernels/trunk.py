@@ -1,10 +1,10 @@
 """The residual blocks of a net, computed only for the cells of the board and the neighbours that exist."""
 
 from ringrift_core.game.rules.jit import Words, kernel
-from ringrift_core.nn.kernels import weight_and_scratch_arrays as at
+from ringrift_core.nn.kernels import arrays as at
+from ringrift_core.nn.kernels.arrays import ZERO, FloatRows, Floats, Scratch, TrunkWeightArrays
 from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS, TILE, matmul_tile
 from ringrift_core.nn.kernels.simd_rows import add_row, copy_row, maximise_row
-from ringrift_core.nn.kernels.weight_and_scratch_arrays import ZERO, FloatRows, Floats, Scratch, TrunkWeightArrays
 
 
 @kernel

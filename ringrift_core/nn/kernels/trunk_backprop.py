@@ -9,12 +9,8 @@ from typing import NamedTuple
 from numba import types
 
 from ringrift_core.game.rules.jit import ARGUMENTS, Rows, entry, kernel
-from ringrift_core.nn.kernels import weight_and_scratch_arrays as at
-from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS, TILE, matmul_tile
-from ringrift_core.nn.kernels.forward import run_stem
-from ringrift_core.nn.kernels.simd_rows import add_row, copy_row, transpose
-from ringrift_core.nn.kernels.trunk import add_matmul, convolve, mean_max_pool, relu, run_residual_block
-from ringrift_core.nn.kernels.weight_and_scratch_arrays import (
+from ringrift_core.nn.kernels import arrays as at
+from ringrift_core.nn.kernels.arrays import (
     FLOAT_ROWS,
     FLOATS,
     ONE,
@@ -24,6 +20,10 @@ from ringrift_core.nn.kernels.weight_and_scratch_arrays import (
     Scratch,
     TrunkWeightArrays,
 )
+from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS, TILE, matmul_tile
+from ringrift_core.nn.kernels.forward import run_stem
+from ringrift_core.nn.kernels.simd_rows import add_row, copy_row, transpose
+from ringrift_core.nn.kernels.trunk import add_matmul, convolve, mean_max_pool, relu, run_residual_block
 
 Activations = Sequence[Sequence[FloatRows]]
 """[group][step][cell][channel][lane]: for each block its input and what is between its convolutions, then the output.

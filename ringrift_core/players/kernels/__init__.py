@@ -1,5 +1,5 @@
 """Kernels of the players that score positions with heuristic features.
 
 They import the rules' kernels and each other only; the cache of compiled code is keyed by the two folders.
-Open first: one_ply_lookahead.py.
+Open first: lookahead.py.
 """

@@ -1,6 +1,6 @@
 """Sets of cells as the bits of an int64, for boards of up to 64 cells.
 
-`tables` is a flat array that win_in_turn_solver.py fills: the geometry, then two memos of pure functions. Cell 63 is
+`tables` is a flat array that turn_solver.py fills: the geometry, then two memos of pure functions. Cell 63 is
 the sign bit, so bits come from `bit` and sets are never subtracted: the same source then also runs on Python integers.
 """
 

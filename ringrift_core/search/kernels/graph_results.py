@@ -5,15 +5,15 @@ import math
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Words, entry, kernel
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
-from ringrift_core.search.kernels import graph_nodes_and_edges as gr
-from ringrift_core.search.kernels.graph_nodes_and_edges import (
+from ringrift_core.search.kernels import graph_arrays as gr
+from ringrift_core.search.kernels.graph_arrays import (
     ROOT,
     AllSlotGraphs,
     Graph,
     PuctParameters,
     edge_statistics,
 )
-from ringrift_core.search.kernels.puct_select_and_backup import select_final_edge, value_std_dev
+from ringrift_core.search.kernels.puct_formulas import select_final_edge, value_std_dev
 from ringrift_core.search.kernels.tree_arrays import AGENTS_MAX, FloatRows, Floats
 
 EXPONENT_MAX = 60.0  # keeps the weights within float32

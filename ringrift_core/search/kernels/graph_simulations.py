@@ -7,17 +7,17 @@ A descent ends at a new edge or a proven result, and costs a simulation only if 
 import math
 
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules.decisions import apply_action, play_forced_decisions
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.list_and_apply_actions import apply_action, play_forced_decisions
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
-from ringrift_core.search.kernels import graph_nodes_and_edges as gr
-from ringrift_core.search.kernels import graph_win_proving as proving
-from ringrift_core.search.kernels import puct_select_and_backup as puct
+from ringrift_core.search.kernels import graph_arrays as gr
+from ringrift_core.search.kernels import graph_proofs as proving
+from ringrift_core.search.kernels import puct_formulas as puct
 from ringrift_core.search.kernels import tree_arrays
 from ringrift_core.search.kernels.evaluation_cache import cache_key, find_evaluation, logits_offset
-from ringrift_core.search.kernels.graph_nodes_and_edges import ROOT, Graph, PuctParameters
-from ringrift_core.search.kernels.graph_win_proving import CrossSlotArrays, try_prove_node_win
+from ringrift_core.search.kernels.graph_arrays import ROOT, Graph, PuctParameters
+from ringrift_core.search.kernels.graph_proofs import CrossSlotArrays, try_prove_node_win
 from ringrift_core.search.kernels.tree_arrays import BUDGET, CHOICES, NODES, Floats
 
 EXCLUDED_LOGIT = -1e9  # of a root decision that must not be chosen

@@ -6,11 +6,11 @@ Every call takes the slots it applies to [k]. One thread per tree; several trees
 import math
 
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules.decisions import apply_action, list_legal, play_forced_decisions
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
-from ringrift_core.game.rules.list_and_apply_actions import apply_action, list_legal, play_forced_decisions
-from ringrift_core.search.kernels import gumbel_action_selection as gumbel
+from ringrift_core.search.kernels import gumbel_selection as gumbel
 from ringrift_core.search.kernels import tree_arrays as tree
-from ringrift_core.search.kernels import tree_top_k_actions as top_k
+from ringrift_core.search.kernels import tree_candidates as top_k
 from ringrift_core.search.kernels.evaluation_cache import cache_key, find_evaluation, logits_offset, store_evaluation
 from ringrift_core.search.kernels.tree_arrays import FloatRows, Floats, Tree
 

@@ -1,15 +1,15 @@
 """Replays recorded choices: the states at those with a policy target, the endings, and what a net sees.
 
 Nothing recorded is trusted: a choice is carried out only when it is legal, and what does not fit is reported by game
-as one of the problems below. Array bounds are the caller's responsibility (selfplay/replay_and_verify_shard.py).
+as one of the problems below. Array bounds are the caller's responsibility (selfplay/shard_replay.py).
 """
 
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules.decisions import apply_action, play_forced_decisions
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
-from ringrift_core.game.rules.list_and_apply_actions import apply_action, play_forced_decisions
-from ringrift_core.game.rules.net_input_features import observe_cells, observe_globals
-from ringrift_core.game.rules.victory_and_ranking import seat_rank
+from ringrift_core.game.rules.observation import observe_cells, observe_globals
+from ringrift_core.game.rules.victory import seat_rank
 
 FULL_FLAG = 1
 

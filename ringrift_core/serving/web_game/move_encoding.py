@@ -7,9 +7,9 @@ from msgspec.structs import replace
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.geometry import HEX_DIRS
-from ringrift_core.game.legal_ply_notation import Ids, Position, format_ply
+from ringrift_core.game.notation import Ids, Position, format_ply
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.rules import single_game_kernels
+from ringrift_core.game.rules import single_game
 from ringrift_core.game.state_vector import rings_at
 from ringrift_core.serving.web_game.request_schemas import Elimination, MarkerLine, Move, Point, Region, WebCallerKind
 
@@ -92,7 +92,7 @@ def _encode_slide(position: Position, ids: Ids) -> Move:
     )
     if position.fields[at.CODE + landing] != at.EMPTY:
         return replace(move, recovery_mode="stack_strike")
-    if not single_game_kernels.slide_forms_line(position.g, position.s, source, landing):
+    if not single_game.slide_forms_line(position.g, position.s, source, landing):
         return replace(move, recovery_mode="fallback")
     if last.kind is ActionKind.LINE_SEG:
         window = _encode_cells(board, position.line_cells(last.cell, last.number, whole=False))

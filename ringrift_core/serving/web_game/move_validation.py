@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from ringrift_core.game.legal_ply_notation import iter_legal_plies
+from ringrift_core.game.notation import iter_legal_plies
 from ringrift_core.serving.web_game.move_encoding import CELL_FREE_TYPES, encode_move
 from ringrift_core.serving.web_game.position_decoding import build_position
 from ringrift_core.serving.web_game.request_schemas import GameState, Move, Point

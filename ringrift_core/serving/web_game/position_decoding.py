@@ -10,7 +10,7 @@ from typing import Any
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import state_vector
 from ringrift_core.game.board import Board
-from ringrift_core.game.legal_ply_notation import Position
+from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.serving.web_game.request_schemas import GameState, PastMove, Point, RulesOptions
 

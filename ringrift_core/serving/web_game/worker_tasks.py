@@ -8,13 +8,13 @@ import numpy as np
 from ringrift_core.errors import RulesError
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
-from ringrift_core.serving.web_game.client_safe_move_filter import list_accepted_moves
 from ringrift_core.serving.web_game.difficulty_ladder import EVALUATION_TIER, LADDER, DifficultyTier
-from ringrift_core.serving.web_game.difficulty_tier_player import TierPlayer
 from ringrift_core.serving.web_game.move_encoding import encode_move
 from ringrift_core.serving.web_game.move_validation import find_violation
 from ringrift_core.serving.web_game.position_decoding import build_position, current_turn_moves
 from ringrift_core.serving.web_game.request_schemas import GameState
+from ringrift_core.serving.web_game.safe_moves import list_accepted_moves
+from ringrift_core.serving.web_game.tier_player import TierPlayer
 from ringrift_core.serving.web_game.worker_protocol import (
     ChooseMove,
     EvaluatePosition,

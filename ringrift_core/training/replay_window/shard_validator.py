@@ -13,10 +13,10 @@ from pathlib import Path
 import numpy as np
 
 from ringrift_core.errors import StorageError
+from ringrift_core.selfplay.shard_arrays import counts_to_offsets
 from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_io import Shard, read_shard
-from ringrift_core.selfplay.shard_npz_arrays import counts_to_offsets
-from ringrift_core.training.replay_window.lazy_manifest_scanner import ScannedShard, error_without_path
+from ringrift_core.training.replay_window.manifest_scanner import ScannedShard, error_without_path
 
 GAMES_MIN = 50  # fewer games show no pattern
 WIN_SHARE_MAX = 0.9  # of one agent

@@ -17,15 +17,15 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_valida
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
-from ringrift_core.incompatible_data_detection import reject_original_data
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.incompatible_data import reject_original_data
 from ringrift_core.selfplay.shard_io import Shard
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, GAMES_MAX, SAMPLES_MAX, STEM_DIGITS
 from ringrift_core.storage import read_bounded
-from ringrift_core.training.replay_window.lazy_manifest_scanner import ScannedShard, ShardScanner
+from ringrift_core.training.replay_window.manifest_scanner import ScannedShard, ShardScanner
 from ringrift_core.training.replay_window.shard_selector import WHOLE_WINDOW, ShardSelector
 from ringrift_core.training.replay_window.shard_validator import ShardValidator, read_first_intact_copy
-from ringrift_core.training.run_files.folder_layout_and_lock import WINDOW_BYTES_MAX
+from ringrift_core.training.run_files.run_folder import WINDOW_BYTES_MAX
 
 NET_SAMPLES_MIN = 40_000  # from nets: with this many, a window has none from the heuristic, which have less to teach
 

@@ -1,4 +1,4 @@
 """The files of a training run: its folder, saved state and loss log, and the archive that moves it to another machine.
 
-Open first: folder_layout_and_lock.py.
+Open first: run_folder.py.
 """

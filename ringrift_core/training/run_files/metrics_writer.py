@@ -9,7 +9,7 @@ from torch.utils.tensorboard import SummaryWriter
 
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, read_bounded, write_atomic
-from ringrift_core.training.run_files.folder_layout_and_lock import METRICS_BYTES_MAX, METRICS_FILE
+from ringrift_core.training.run_files.run_folder import METRICS_BYTES_MAX, METRICS_FILE
 
 
 class MetricsWriter:

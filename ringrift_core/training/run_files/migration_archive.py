@@ -16,7 +16,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import COPY_BYTES, make_folder
-from ringrift_core.training.run_files.folder_layout_and_lock import (
+from ringrift_core.training.run_files.run_folder import (
     METRICS_FILE,
     RUN_FILE,
     SAVED_FILE,

@@ -10,7 +10,7 @@ import torch
 from ringrift_core.errors import StorageError
 from ringrift_core.nn.formats.checkpoint import CHECKPOINT_BYTES_MAX, parse_torch_file
 from ringrift_core.storage import fsync_folder, read_bounded, write_atomic
-from ringrift_core.training.loading.resumable_batch_stream import StreamCursor
+from ringrift_core.training.loading.batch_stream import StreamCursor
 
 FORMAT = "ringrift.train-state/1"
 STATE_BYTES_MAX = 4 * CHECKPOINT_BYTES_MAX  # weights, their average and two moments

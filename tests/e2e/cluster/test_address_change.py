@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p.membership.addresses.own_address_monitor import OwnAddressMonitor
+from p2p.membership.addresses.monitor import OwnAddressMonitor
 from p2p.node.display import NullDisplay
 from p2p.node.running import NodeRunOptions, run_node
 from ringrift_core.config.loading import load_settings

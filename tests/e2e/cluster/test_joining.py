@@ -9,20 +9,20 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from managers.cluster.hardware_report_records import OWN_VERSIONS, PROTOCOL
+from managers.cluster.hardware_reports import OWN_VERSIONS, PROTOCOL
 from managers.machine.state_manager import StateManager
 from managers.state.commands import InitClusterId, Join
-from p2p.api.peer.join_and_reachability import join_handlers, reachability_handlers
+from p2p.api.peer.joining import join_handlers, reachability_handlers
+from p2p.api.port_security import ListenerSecurity
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, serve_on_listeners
-from p2p.api.tls_and_token_setup import ListenerSecurity
 from p2p.auth.token_credentials import Credentials, SecretToken
 from p2p.doctor.peer_probe import probe_peers
-from p2p.membership.addresses.dial_back_proofs import DialBackService
-from p2p.membership.join.found_or_join_decision import BootstrapResult, FoundOrJoin
-from p2p.membership.join.pre_join_client import KeyProofClient
+from p2p.membership.addresses.dial_back import DialBackService
+from p2p.membership.join.bootstrap import BootstrapResult, FoundOrJoin
+from p2p.membership.join.client import KeyProofClient
 from p2p.membership.join.stored_membership import load_own_addresses
-from p2p.node.consensus_and_peer_calls import wall_clock
+from p2p.node.cluster_link import wall_clock
 from p2p.node.joining import JoinContext, join_or_found_cluster
 from ringrift_core.config.node_section import NodeSettings
 from tests.support.builders.cluster_state import StateBuilder

@@ -9,7 +9,7 @@ from tests.soak.servers import HOSTS, hosts, require_hosts
 
 SERVER = """
 from aiohttp import web
-from p2p.api.dashboard_static_files import dashboard_file_handlers
+from p2p.api.dashboard_files import dashboard_file_handlers
 app = web.Application()
 app.router.add_get("/dashboard/{file}", dashboard_file_handlers()["GET /dashboard/{file}"])
 web.run_app(app, port=8770, print=lambda _: print(flush=True))

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.cluster.hardware_report_records import PROTOCOL_OLDEST
+from managers.cluster.hardware_reports import PROTOCOL_OLDEST
 from managers.machine.node_folder import NodeFolder
 from managers.report.status_records import NodeStatus
 from p2p.client.node_http import NodeHttp

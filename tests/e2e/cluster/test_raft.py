@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from p2p.consensus import voter_replica
-from p2p.consensus.process import raft_child_handle
+from p2p.consensus.process import handle
 from p2p.consensus.raft.effects import RaftRole, VoterStatus
 from ringrift_core.errors import RulesError, StorageError
 from tests.e2e.programs.blocking_calls import watched_calls
@@ -215,7 +215,7 @@ def test_a_cluster_of_one_grows_and_changes(tmp_path: Path, monkeypatch, caplog)
 
     async def live(group: RaftGroup) -> None:
         await alone(group)
-        monkeypatch.setattr(raft_child_handle, "END_S", 0.5)  # for a process that does not end by itself
+        monkeypatch.setattr(handle, "END_S", 0.5)  # for a process that does not end by itself
         await grown(group, caplog)
 
     asyncio.run(live(RaftGroup(tmp_path, "ab")))

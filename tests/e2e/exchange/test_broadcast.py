@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from p2p.api.peer.shard_copy_and_audit import chain_parent_handlers
+from p2p.api.peer.exchange import chain_parent_handlers
 from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
+from p2p.exchange.transfer.chain_download import STARVED_S
+from p2p.exchange.transfer.chain_planner import RelayChainPlanner
 from p2p.exchange.transfer.fetcher import FileFetcher
 from p2p.exchange.transfer.parallel_download import FetchError
-from p2p.exchange.transfer.relay_chain_download import STARVED_S
-from p2p.exchange.transfer.relay_parent_requests import RelayChainPlanner
 from p2p.transport.client.signed_calls import SignedClient
 from p2p.transport.server.error_responses import Handler
 from ringrift_core.blob_digest import CHUNK_BYTES
@@ -161,5 +161,5 @@ def test_a_net_that_waits_in_the_chain_holds_no_slot(tmp_path: Path, monkeypatch
         released.set()
         assert await net == NET
 
-    monkeypatch.setattr("p2p.exchange.transfer.relay_chain_download.RelayChainDownload.run", wait_for_parent)
+    monkeypatch.setattr("p2p.exchange.transfer.chain_download.RelayChainDownload.run", wait_for_parent)
     spreading(tmp_path, 1, test)

@@ -2,7 +2,7 @@
 
 from managers.state.cluster_state import snapshot_format_name
 from managers.state.commands import FinalizeUpgrade, LabelNet, SetWithdrawal
-from p2p.auth.log_command_authorization import RIGHTS
+from p2p.auth.command_authorization import RIGHTS
 from tests.e2e.programs.exchange_cluster import run
 from tests.support.builders.cluster_state import GAME, add_net_command
 

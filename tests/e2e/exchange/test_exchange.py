@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from managers.cluster.champion_download_reports import PendingNetDownload
+from managers.cluster.download_reports import PendingNetDownload
 from managers.jobs.spec_builder import build_job_spec
 from managers.state.commands import Cancel, RemoveMember
 from managers.state.ports import LaunchError
 from managers.state.records.tasks import GauntletOptions, GauntletTask, SelfplayTask
-from p2p.exchange.file_manifest_messages import ChunkDigestList
+from p2p.exchange.manifests import ChunkDigestList
 from p2p.exchange.replication import shard_replicator
 from p2p.exchange.transfer.partial_downloads import PartialFile
 from p2p.file_services import job_inputs

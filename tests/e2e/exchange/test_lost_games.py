@@ -7,7 +7,7 @@ import pytest
 from managers.deciders.decision import PAUSE_S
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.jobs.lost_games_detection import GamesLostError
+from managers.jobs.lost_games import GamesLostError
 from managers.state.commands import Fail
 from managers.state.ports import LaunchError
 from ringrift_core.config.schema import Settings

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from managers.state.commands import TakeRole
-from p2p.exchange.replication import champion_and_result_fetcher
+from p2p.exchange.replication import model_sync
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.config.settings_sections import FileExchangeSettings
 from tests.e2e.exchange.test_exchange import ExchangeCluster
@@ -16,7 +16,7 @@ from tests.support.nodes.file_holder import GAME, random_content
 
 @pytest.fixture
 def world(tmp_path: Path, monkeypatch) -> ExchangeCluster:
-    monkeypatch.setattr(champion_and_result_fetcher, "LOST_S", 0.0)
+    monkeypatch.setattr(model_sync, "LOST_S", 0.0)
     made = ExchangeCluster(tmp_path, FileExchangeSettings())
     for name in ("n1", "n2"):
         made.join(name)
@@ -39,7 +39,7 @@ def test_a_net_that_nobody_can_send_is_lost_until_its_machine_is_back(world: Exc
             assert await other.models.fetch_missing() == 0
             assert not other.lost, "only the leader looks for it"
             away.rename(path)
-            for _ in range(champion_and_result_fetcher.PAUSE_PASSES + 2):
+            for _ in range(model_sync.PAUSE_PASSES + 2):
                 await leader.models.fetch_missing()
             assert not leader.lost
             assert world["n1"].folder.net(sha256).read_bytes() == content
@@ -49,9 +49,9 @@ def test_a_net_that_nobody_can_send_is_lost_until_its_machine_is_back(world: Exc
 
 def test_a_net_is_not_lost_while_its_download_makes_progress(world: ExchangeCluster, monkeypatch):
     download = SimpleNamespace(received_fraction=0.0, at=0.0)
-    monkeypatch.setattr(champion_and_result_fetcher, "LOST_S", 60.0)
-    monkeypatch.setattr(champion_and_result_fetcher, "PAUSE_PASSES", 0)
-    monkeypatch.setattr(champion_and_result_fetcher, "monotonic", lambda: download.at)
+    monkeypatch.setattr(model_sync, "LOST_S", 60.0)
+    monkeypatch.setattr(model_sync, "PAUSE_PASSES", 0)
+    monkeypatch.setattr(model_sync, "monotonic", lambda: download.at)
 
     async def story() -> None:
         async with world.running("n1", "n2"):

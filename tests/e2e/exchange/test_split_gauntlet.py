@@ -6,8 +6,8 @@ from pathlib import Path
 
 from managers.state.commands import Assign, Cancel, Complete, Enqueue
 from managers.state.records.tasks import GauntletPartOutcome, GauntletPartTask, GauntletTask
-from ringrift_core.evaluation.gate.delegated_chunks_file import DelegatedChunk, read_delegated_chunks
-from ringrift_core.evaluation.matches.match_file_format import write_match
+from ringrift_core.evaluation.gate.offer_file import DelegatedChunk, read_delegated_chunks
+from ringrift_core.evaluation.matches.match_file import write_match
 from ringrift_core.storage import make_folder
 from tests.e2e.exchange.test_exchange import ExchangeCluster, run
 from tests.support.builders.cluster_state import digest

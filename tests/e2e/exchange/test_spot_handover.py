@@ -13,10 +13,10 @@ import psutil
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from ringrift_core.selfplay.list_shard_files import list_shard_paths
+from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.selfplay.shard_manifest import ShardManifest
-from ringrift_core.selfplay.unfinished_game_files import list_unfinished
+from ringrift_core.selfplay.unfinished_files import list_unfinished
 from tests.soak.servers import promote
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
 from tests.unit.registry.nets import saved_net

@@ -6,13 +6,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.deciders.choose_sync_strategy import AUTO_MEMBERS_MAX, resolve_auto
+from managers.deciders.sync_strategy import AUTO_MEMBERS_MAX, resolve_auto
 from managers.jobs.spec_builder import shard_writing_options
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import SetSyncStrategy, TakeRole
 from managers.state.records.members import LEADER
-from p2p.exchange import file_exchange_context
+from p2p.exchange import context
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import FileExchangeSettings
 from ringrift_core.jobs.selfplay import REPORT_EVERY_S
@@ -85,7 +85,7 @@ def test_a_failed_broadcast_falls_back_with_a_warning(tmp_path: Path, monkeypatc
         world.silent = silent
         assert await fetch(world, "n3", publish(world, "n2")) == ("hybrid", "n2")
 
-    monkeypatch.setattr(file_exchange_context, "BROADCAST_WAIT_S", 0.0)
+    monkeypatch.setattr(context, "BROADCAST_WAIT_S", 0.0)
     run(tmp_path, test, strategy="broadcast")
     assert "falling back to hybrid" in caplog.text
 

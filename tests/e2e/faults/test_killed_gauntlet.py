@@ -11,10 +11,10 @@ from typing import Any
 import numpy as np
 import pytest
 
-from ringrift_core.commands.create_show_export_net import create_net_file
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.gate.verify_stored_matches import check_gauntlet
-from ringrift_core.evaluation.matches.match_file_format import read_rated_matches
+from ringrift_core.evaluation.gate.verification import check_gauntlet
+from ringrift_core.evaluation.matches.match_file import read_rated_matches
 from ringrift_core.jobs.gauntlet import run_gauntlet
 from ringrift_core.jobs.spec import GauntletSpec
 

@@ -4,9 +4,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from ringrift_core.selfplay.list_shard_files import LEFTOVER_AGE_S
 from ringrift_core.selfplay.shard_check import FolderCheckResult, check_folder
 from ringrift_core.selfplay.shard_errors import ShardFault
+from ringrift_core.selfplay.shard_files import LEFTOVER_AGE_S
 from tests.tidy import ROOT
 
 KILLS = 20

@@ -14,20 +14,20 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.cluster.join_and_heartbeat_builders import OwnMemberFields
+from managers.cluster.self_description import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import JOB_COMMAND, LocalLauncher, WatchdogAndLogSettings
 from managers.local_node import NodeSession
-from managers.log.disk_io_layer import DiskFile, DiskFolder
+from managers.log.disk import DiskFile, DiskFolder
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import Pipeline
-from managers.runtime.monotonic_wall_clock import SteadyClock
+from managers.runtime.clock import SteadyClock
 from managers.state.commands import AddNet, HaltAll, Promote, ResumeAll
 from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job, JobStatus
-from managers.state.replicated_state_machine import StateMachine
+from managers.state.state_machine import StateMachine
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry

@@ -5,15 +5,15 @@ from dataclasses import replace
 
 import pytest
 
-from managers.deciders.audit.guest_audit_schedule import INTERVAL_S, SCREENED_GAMES, AuditRequest
+from managers.deciders.audit.schedule import INTERVAL_S, SCREENED_GAMES, AuditRequest
 from managers.state.commands import Drain, TakeRole
 from managers.state.records.members import LEADER
 from managers.state.records.tasks import SelfplayTask
-from p2p.exchange.audits import guest_shard_fetching
-from p2p.exchange.shard_reader_process import ShardReaderProcess
+from p2p.exchange.audits import shard_source
+from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.client.signed_calls import CallRefusedError
-from ringrift_core.audit.cheat_detection_tests import LAST_SAMPLES
+from ringrift_core.audit.cheat_detection import LAST_SAMPLES
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.players.names import UNIFORM_DIGEST
 from ringrift_core.search.evaluator import UniformEvaluator
@@ -25,7 +25,7 @@ from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
 from tests.support.builders.cluster_state import add_net_command, training
 from tests.support.nodes.file_holder import GAME, NOON
 from tests.support.system.waiting import DEADLINE_S
-from tests.unit.audit.test_repeat_selfplay_searches import CheatingPlayer, played
+from tests.unit.audit.test_repeated_searches import CheatingPlayer, played
 from tests.unit.selfplay.test_takeovers import NET_DIGEST
 
 OWNER = "owner"
@@ -132,7 +132,7 @@ def test_the_last_machine_hands_over_as_much_as_the_archive_takes(tmp_path, monk
         assert len(world[OWNER].shards()) == archived
         assert world.mesh.state.learner(GAME).total_data.games == 20
 
-    monkeypatch.setattr(guest_shard_fetching, "ARCHIVE_BURST_BYTES", burst * guest_shard_fetching.ARCHIVE_FILE_BYTES)
+    monkeypatch.setattr(shard_source, "ARCHIVE_BURST_BYTES", burst * shard_source.ARCHIVE_FILE_BYTES)
     run(tmp_path, test, (OWNER, A))
 
 

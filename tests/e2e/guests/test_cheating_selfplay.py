@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
-from managers.audit.unreliable_member_tracker import UnreliableMemberTracker
+from managers.audit.unreliable_members import UnreliableMemberTracker
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Drain
 from managers.state.records.tasks import SelfplayTask
-from p2p.exchange.audits import guest_game_blocklist
+from p2p.exchange.audits import blocklist
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
@@ -14,7 +14,7 @@ from ringrift_core.selfplay.shard_io import read_shard, write_shard_columns
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, only_replay, run
 from tests.support.builders.training_shards import shard
 from tests.support.nodes.file_holder import GAME
-from tests.unit.audit.test_repeat_selfplay_searches import CheatingPlayer, played
+from tests.unit.audit.test_repeated_searches import CheatingPlayer, played
 
 HONEST, LIAR = "guest.0023abcd", "guest.0089abcd"
 SHARDS = 4
@@ -64,7 +64,7 @@ def test_a_guest_whose_games_do_not_replay_is_accused_until_a_person_lets_it_go_
         write_shard_columns(world[LIAR].folder.shards(GAME), turned, made.manifest.header)
         await world.look()
         assert "winner" in accused_by(world, "n1", "n2")[LIAR]
-        monkeypatch.setattr(guest_game_blocklist, "DRAIN_S", -1.0)
+        monkeypatch.setattr(blocklist, "DRAIN_S", -1.0)
         await world.look()
         assert not accused_by(world, "n1", "n2"), "it is not draining"
 
@@ -92,7 +92,7 @@ def test_the_games_of_a_withdrawn_guest_are_deleted_on_all_nodes_and_come_back_i
         assert accused_by(world, "n1", "n2") == {LIAR: "it was removed manually, with its results"}
 
         world.silent.clear()
-        monkeypatch.setattr(guest_game_blocklist, "DRAIN_S", -1.0)
+        monkeypatch.setattr(blocklist, "DRAIN_S", -1.0)
         for _ in range(3):
             await world.look("n1", "n2")
         assert world["n1"].shards() == world["n2"].shards() == honest | doubted

@@ -9,8 +9,8 @@ import pytest
 
 from managers.files.file_ref import FileRef
 from managers.state.commands import ReportSelfplayCount
-from p2p.exchange.replication import shard_replica_placement
-from p2p.exchange.replication.shard_replica_placement import Holders
+from p2p.exchange.replication import placement
+from p2p.exchange.replication.placement import Holders
 from p2p.exchange.replication.shard_replicator import REFUSED_PASSES
 from ringrift_core.selfplay.shard_io import read_shard, write_shard_columns
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX, MergedSourceShard
@@ -150,12 +150,10 @@ def test_a_guest_that_says_it_holds_everything_keeps_nobody_from_copying(tmp_pat
 
 
 def test_the_only_other_node_is_a_guest_and_takes_copies_but_its_refusal_stops_no_counting():
-    home = shard_replica_placement.LiveNodes(
-        "home", frozenset({"home", GUEST}), spot=frozenset({GUEST}), guests=frozenset({GUEST})
-    )
+    home = placement.LiveNodes("home", frozenset({"home", GUEST}), spot=frozenset({GUEST}), guests=frozenset({GUEST}))
     sha256 = "a" * 64
     made = FileRef(kind="shard", game=GAME, sha256=sha256, size_bytes=1, chunks=sha256, at=0, own=True)
-    assert shard_replica_placement.choose_copy_targets(made, [("home", made)], home) == ("home", GUEST)
+    assert placement.choose_copy_targets(made, [("home", made)], home) == ("home", GUEST)
     assert (home.is_fully_replicated(["home"]), home.is_durable(["home"]), home.is_durable([GUEST])) == (
         False,
         True,

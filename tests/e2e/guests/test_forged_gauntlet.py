@@ -17,19 +17,19 @@ from unittest.mock import patch
 import pytest
 from aiohttp.test_utils import TestServer
 
-from managers.cluster.hardware_report_records import OWN_VERSIONS
-from managers.cluster.leader_heartbeat_table import NodeReport
+from managers.cluster.hardware_reports import OWN_VERSIONS
+from managers.cluster.heartbeat_table import NodeReport
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.commands import CommandEnvelope, CommandPayload, Complete, Join, MarkJobStarted, ReportSelfplayCount
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import GauntletOutcome, GauntletTask, TrainingOutcome
 from p2p.api.auth_middleware import AuthDependencies
-from p2p.api.peer.join_and_reachability import reachability_handlers
+from p2p.api.peer.joining import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
 from p2p.auth.browser_sessions import BrowserSessions
-from p2p.auth.member_key_lookup import MemberKeys
+from p2p.auth.member_keys import MemberKeys
 from p2p.auth.node_key import load_or_create_key
 from p2p.auth.request_signatures import RequestVerifier
 from p2p.auth.token_credentials import Credentials
@@ -43,11 +43,11 @@ from ringrift_core.evaluation.gate.gauntlet import (
     ablation_opponents,
     gauntlet_opponents,
 )
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent
+from ringrift_core.evaluation.matches.match_file import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.baselines import HeuristicPlayer, RandomPlayer
 from ringrift_core.players.factory import Agent
-from ringrift_core.players.protocol_and_baselines import HeuristicPlayer, RandomPlayer
-from ringrift_core.registry.import_user_checkpoint import admit_net
+from ringrift_core.registry.checkpoint_import import admit_net
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.builders.training_shards import shard
 from tests.support.nodes.file_holder import FileHolder

@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from managers.log.disk_io_layer import DiskFolder
+from managers.log.disk import DiskFolder
 from managers.log.durable_log import DurableLog
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import (
@@ -23,7 +23,7 @@ from managers.state.commands import (
     ReportSelfplayCount,
     encode,
 )
-from managers.state.field_plausibility_bounds import COUNT_MAX
+from managers.state.field_bounds import COUNT_MAX
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import GauntletOptions
 from tests.support.builders.cluster_state import (

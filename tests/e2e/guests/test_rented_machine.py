@@ -13,7 +13,7 @@ from time import monotonic
 
 import pytest
 
-from p2p.rental.container_launch_spec import PORT, build_launch_spec
+from p2p.rental.launch_spec import PORT, build_launch_spec
 from tests.clouds.container import Container
 from tests.soak.servers import HOSTS, ServerCluster, hosts, require_hosts, servers
 from tests.tidy import ROOT

@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
-from managers.deciders.learning.rental_traffic_budgets import estimate_net_transfer_bytes
-from managers.promotion.champion_file_installer import ModelInstaller
+from managers.deciders.learning.traffic_budgets import estimate_net_transfer_bytes
+from managers.promotion.installer import ModelInstaller
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, TakeRole
-from p2p.exchange.transfer.relay_parent_requests import ChainParentRequest
+from p2p.exchange.transfer.chain_planner import ChainParentRequest
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
 from tests.support.builders.cluster_state import GAME, selfplay
 from tests.support.builders.large_nets import RENTED, train_huge

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from managers.jobs.job_manager import ActiveJob
-from managers.jobs.local.job_env_variables import build_job_environment
+from managers.jobs.local.environment import build_job_environment
 from managers.machine.gpu_probe import GpuProbe
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import Pipeline

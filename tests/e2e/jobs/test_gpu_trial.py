@@ -17,8 +17,8 @@ from typer.testing import CliRunner
 
 from managers.machine.gpu_probe import GpuProbe
 from p2p.cli.node import app
+from p2p.doctor.gpu.benchmark import BenchmarkError, GpuBenchmarkPlan, count_ringrift_jobs_on_host
 from p2p.doctor.gpu.benchmark_verdicts import SELFPLAY_BUSY
-from p2p.doctor.gpu.selfplay_training_benchmark import BenchmarkError, GpuBenchmarkPlan, count_ringrift_jobs_on_host
 from tests.fake_gpu.driver import FOLDER
 from tests.fake_gpu.nvml import SimulatedNvml
 from tests.fake_gpu.simulated_gpu import SimulatedGpu
@@ -49,13 +49,9 @@ class Machine:
         monkeypatch.setenv("PYTHONPATH", os.getcwd(), prepend=os.pathsep)
         monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
         monkeypatch.setitem(GpuProbe.__init__.__kwdefaults__ or {}, "nvml", nvml)
-        monkeypatch.setattr("p2p.doctor.gpu.selfplay_training_benchmark.GpuBenchmarkPlan", SHORT)
-        monkeypatch.setattr(
-            "p2p.doctor.gpu.selfplay_training_benchmark.count_ringrift_jobs_on_host", lambda: 0
-        )  # of other tests
-        monkeypatch.setattr(
-            "p2p.doctor.gpu.selfplay_training_benchmark.GAMES", 32
-        )  # these cards do not learn from them
+        monkeypatch.setattr("p2p.doctor.gpu.benchmark.GpuBenchmarkPlan", SHORT)
+        monkeypatch.setattr("p2p.doctor.gpu.benchmark.count_ringrift_jobs_on_host", lambda: 0)  # of other tests
+        monkeypatch.setattr("p2p.doctor.gpu.benchmark.GAMES", 32)  # these cards do not learn from them
 
     def examine(self, planted: str = "", *options: str) -> tuple[int, dict[str, Any]]:
         """The exit code and the JSON of the command."""
@@ -106,7 +102,7 @@ def test_each_planted_fault_is_named(machine: Machine):
 def test_preparations_that_fail_are_one_error(machine: Machine, monkeypatch: pytest.MonkeyPatch):
     failing = (sys.executable, "-c", "import sys; sys.exit('error: no space is left')")
     monkeypatch.setattr(
-        "p2p.doctor.gpu.selfplay_training_benchmark.GpuBenchmarkPlan",
+        "p2p.doctor.gpu.benchmark.GpuBenchmarkPlan",
         partial(GpuBenchmarkPlan, job_command=failing, net_command=failing),
     )
     done = CliRunner().invoke(app, ["doctor", "--gpu"])
@@ -115,7 +111,7 @@ def test_preparations_that_fail_are_one_error(machine: Machine, monkeypatch: pyt
 
 
 def test_jobs_of_a_node_are_paused_first(machine: Machine, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("p2p.doctor.gpu.selfplay_training_benchmark.count_ringrift_jobs_on_host", lambda: 3)
+    monkeypatch.setattr("p2p.doctor.gpu.benchmark.count_ringrift_jobs_on_host", lambda: 3)
     done = CliRunner().invoke(app, ["doctor", "--gpu"])
     assert str(done.exception).startswith(
         "RingRift is running 3 jobs on this machine, which would distort the measurement;"

@@ -12,7 +12,7 @@ __all__ = ["two_gpus"]  # a fixture: their driver says that they never compute
 
 
 def test_idle_gpus_and_fallbacks_of_jobs_are_conditions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("managers.machine.gpu_problem_detector.PERIOD_S", 3.0)
+    monkeypatch.setattr("managers.machine.gpu_problems.PERIOD_S", 3.0)
     monkeypatch.setenv("RINGRIFT_PLANTED", "fallback")
 
     async def run() -> None:

@@ -15,9 +15,9 @@ from typing import Any
 import psutil
 import pytest
 
-from managers.jobs.local.child_process_handle import LocalJobProcess
+from managers.jobs.local.job_process import LocalJobProcess
 from managers.jobs.local.launcher import LocalLauncher, WatchdogAndLogSettings
-from managers.jobs.local.orphan_process_killer import RECORD_FILE, SPEC_FILE
+from managers.jobs.local.orphans import RECORD_FILE, SPEC_FILE
 from managers.jobs.local.process_group import OomKillDetector
 from managers.state.ports import ExitCause, JobExit, JobMessage, JobProcess, Launcher, LaunchError, LaunchRequest
 from ringrift_core.errors import InvariantError, RulesError, StorageError

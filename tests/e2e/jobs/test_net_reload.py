@@ -17,14 +17,14 @@ from typing import Any
 import pytest
 
 from managers.jobs.local.launcher import JOB_COMMAND, SLURM_COMMAND
-from managers.jobs.selfplay_net_updater import repoint_symlink
-from ringrift_core.commands.create_show_export_net import create_net_file
+from managers.jobs.net_updater import repoint_symlink
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.selfplay.list_shard_files import list_shard_paths
-from ringrift_core.selfplay.save_and_resume_games import claim_unfinished
 from ringrift_core.selfplay.shard_check import check_folder
+from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import Shard, read_shard
+from ringrift_core.selfplay.unfinished_games import claim_unfinished
 from tests.support.system.slurm import SlurmCluster
 
 GAME = "hex8_2p"

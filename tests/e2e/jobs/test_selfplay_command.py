@@ -13,8 +13,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from ringrift_core.selfplay.list_shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_check import check_folder
+from ringrift_core.selfplay.shard_files import list_shard_paths
 from tests.support.system.cli_runner import run_cli
 from tests.support.system.waiting import wait_until
 

@@ -69,7 +69,7 @@ def test_a_job_runs_through_slurm_and_ends_when_it_is_told_to(tmp_path: Path):
         assert run_command("squeue", "-h", "--me", "-t", "RUNNING,PENDING") == ""
 
         impatient = (
-            "from managers.jobs import slurm_shared_file_channel as files, slurm_job as it\n"
+            "from managers.jobs import slurm_channel as files, slurm_job as it\n"
             "it.QUERY_S = files.WATCH_S = 1; files.ORPHAN_MINUTES = 0.1; it.main()"
         )
         spec = spec_of(tmp_path / "slurm", 0)

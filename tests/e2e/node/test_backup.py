@@ -11,13 +11,13 @@ import pytest
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.records.jobs import JobStatus
-from p2p.backup import external_drive_scheduler
+from p2p.backup import external_sync
 from p2p.backup.header import read_backup_header
 from p2p.backup.restore import restore
 from p2p.backup.verify import verify_backup
-from p2p.consensus.nonvoter.state_backup_file import write_state_copy
+from p2p.consensus.nonvoter.state_backup import write_state_copy
 from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery, recover_as_new_cluster
-from p2p.membership.repair.stopped_node_folder import NON_VOTER_FACT, write_node_facts
+from p2p.membership.repair.stopped_node import NON_VOTER_FACT, write_node_facts
 from p2p.node.running import run_embedded_node
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
@@ -65,7 +65,7 @@ def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Pa
 
     old_state = json.loads((backup / "state.json").read_text())
     os.utime(backup / "backup.json", (0, 0))  # so that the next automatic backup is due
-    monkeypatch.setattr(external_drive_scheduler, "POLL_S", 3.0)
+    monkeypatch.setattr(external_sync, "POLL_S", 3.0)
 
     async def run() -> None:
         node = NodeSettings(node_id="other", data_dir=new, disable_local_tasks=True, disk_floor_gb=0)

@@ -16,11 +16,11 @@ from pathlib import Path
 import pytest
 
 from managers.report.status_cache import StatusCache
+from p2p.api.port_security import ListenerSecurity
 from p2p.api.routes import ROUTES
-from p2p.api.tls_and_token_setup import ListenerSecurity
 from p2p.auth.token_credentials import Credentials
 from p2p.node.display import NullDisplay
-from p2p.node.node_http_server import NodeHttpServer
+from p2p.node.http_server import NodeHttpServer
 from p2p.node.orchestrator import run_node_without_http
 from p2p.node.running import NodeRunOptions, serve_until_stopped
 from p2p.node.shutdown_signals import ShutdownState

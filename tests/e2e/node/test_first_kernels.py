@@ -19,8 +19,8 @@ spec = SelfplaySpec(game="hex8_2p", model="heuristic", sims=2, games=2, out=Path
 run_selfplay(spec, lambda report: None, lambda: False)
 print(*(name for name, entry in jit.ENTRIES.items() if entry.compiled.signatures))
 
-from ringrift_core.play.game_list_filter import GamesQuery
-from ringrift_core.play.stored_game_browser import GameFolders, GameArchive
+from ringrift_core.play.game_filter import GamesQuery
+from ringrift_core.play.game_archive import GameFolders, GameArchive
 
 folder = Path(sys.argv[1]).parent
 folders = GameFolders("here", folder / "games", folder / "results", folder, folder / "fetched")

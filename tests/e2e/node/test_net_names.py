@@ -12,17 +12,17 @@ from typer.testing import CliRunner
 
 from managers.state.commands import ReportSelfplayCount
 from managers.state.records.learners import SelfplayCount
-from p2p.cli.choose_and_call_node import NodeTarget, call_node
 from p2p.cli.cluster_lookup import ClusterLookup
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
+from p2p.cli.target_node import NodeTarget, call_node
 from p2p.node.running import run_embedded_node
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.registry.import_user_checkpoint import admit_net
+from ringrift_core.registry.checkpoint_import import admit_net
 from ringrift_core.registry.model_files import file_sha256
 from tests.unit.registry.nets import saved_net
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from p2p.cli.choose_and_call_node import NodeTarget, call_node
 from p2p.cli.node import main
+from p2p.cli.target_node import NodeTarget, call_node
 from ringrift_core.errors import RingriftError
 from tests.support.system.cli_runner import run_cli
 from tests.support.system.ports import free_port

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from managers.log.disk_io_layer import FolderInUseError
-from p2p.node.data_folder_startup import open_stopped_node_state
+from managers.log.disk import FolderInUseError
+from p2p.node.data_folder import open_stopped_node_state
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.tidy import ROOT
@@ -22,7 +22,7 @@ import asyncio, subprocess, sys
 from pathlib import Path
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.node_section import NodeSettings
-from p2p.node.data_folder_startup import open_stopped_node_state
+from p2p.node.data_folder import open_stopped_node_state
 
 async def main():
     async with open_stopped_node_state(Settings(node=NodeSettings(data_dir=Path(sys.argv[1])))):

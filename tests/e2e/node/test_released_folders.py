@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from managers.state.cluster_state import ClusterState
-from p2p.cli.report.html_report_command import report
+from p2p.cli.report.command import report
 from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.registry.model_files import file_sha256

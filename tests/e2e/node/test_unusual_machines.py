@@ -13,9 +13,9 @@ import pytest
 from p2p.auth.node_key import load_or_create_key
 from p2p.doctor.machine_probe import probe_disk
 from p2p.rollout.ssh import SshCommandError, run_as_root
-from p2p.transport.unix_socket_location import make_socket_path
+from p2p.transport.socket_path import make_socket_path
 from ringrift_core.config.environment import ensure_temporary_folder
-from ringrift_core.config.readers.ssh_hosts_file import SshHost
+from ringrift_core.config.readers.hosts_file import SshHost
 from ringrift_core.errors import StorageError
 from tests.support.nodes.process_cluster import WAIT_S, ProcessCluster, is_converged
 from tests.support.system.ports import free_ports

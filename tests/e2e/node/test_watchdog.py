@@ -9,12 +9,12 @@ from time import monotonic, sleep
 
 import psutil
 
-from p2p.transport.unix_socket_location import find_running_pid
+from p2p.transport.socket_path import find_running_pid
 
 GUARD = """
 import asyncio, os, sys
-from p2p.cli.node_commands.keep_node_running import LinePrinter
-from p2p.local_cluster.node_restart_watchdog import WatchdogTimeouts, run_with_watchdog
+from p2p.cli.node_commands.guard import LinePrinter
+from p2p.local_cluster.watchdog import WatchdogTimeouts, run_with_watchdog
 timeouts = WatchdogTimeouts(start_s=120, silent_s=6, grace_s=60)
 sys.exit(asyncio.run(run_with_watchdog(sys.argv[1:], os.environ, LinePrinter(), timeouts)))
 """

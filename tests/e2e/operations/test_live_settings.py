@@ -7,9 +7,9 @@ import weakref
 
 import pytest
 
-from managers.promotion.champion_file_installer import ModelInstaller
+from managers.promotion.installer import ModelInstaller
 from managers.state.commands import ChangeSettings
-from managers.state.records.cluster_settings_revisions import SettingsChangeSource
+from managers.state.records.settings import SettingsChangeSource
 from p2p.node.running import run_embedded_node
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.schema import Settings

@@ -9,15 +9,15 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from managers.audit.guest_shard_acceptance import SelfplayJobMatcher
+from managers.audit.shard_acceptance import SelfplayJobMatcher
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duties import DutyRegistry
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.overdue_duty_monitor import DutyRegistry
 from managers.state.commands import ReportSelfplayCount
 from p2p.api.peer.distributed_training import checkpoint_copy_handlers
-from p2p.api.peer.shard_copy_and_audit import chain_parent_handlers, guest_audit_handlers, shard_copy_handlers
-from p2p.exchange.file_exchange_context import current_leader
+from p2p.api.peer.exchange import chain_parent_handlers, guest_audit_handlers, shard_copy_handlers
+from p2p.exchange.context import current_leader
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.server.json_io import Handlers
 from ringrift_core.config.node_section import NodeSettings

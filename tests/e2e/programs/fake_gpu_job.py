@@ -19,7 +19,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves, tree_map_only
 from torch.utils.backend_registration import _setup_privateuseone_for_python_backend
 
-from ringrift_core.compute_fallback_reports import ComputeFallback
+from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.jobs.__main__ import main
 from ringrift_core.jobs.ddp import process_group
 from ringrift_core.nn.autotune import inference_settings

@@ -7,18 +7,18 @@ The rest is the shipped node.
 import os
 import sys
 
-from managers.cluster import hardware_report_records
+from managers.cluster import hardware_reports
 from p2p.cli.node import main
 
 if __name__ == "__main__":
     changes = {
         "rules": os.environ.get("ODD_RULES"),
-        "protocol": int(os.environ.get("ODD_PROTOCOL", hardware_report_records.PROTOCOL)),
+        "protocol": int(os.environ.get("ODD_PROTOCOL", hardware_reports.PROTOCOL)),
     }
-    odd = hardware_report_records.OWN_VERSIONS.model_copy(
+    odd = hardware_reports.OWN_VERSIONS.model_copy(
         update={name: value for name, value in changes.items() if value is not None}
     )
-    true = hardware_report_records.OWN_VERSIONS
+    true = hardware_reports.OWN_VERSIONS
     for module in list(sys.modules.values()):  # all that import it tell the same
         if getattr(module, "OWN_VERSIONS", None) is true:
             setattr(module, "OWN_VERSIONS", odd)  # noqa: B010 - mypy knows no such attribute

@@ -16,7 +16,7 @@ from ringrift_core.jobs.__main__ import main
 from ringrift_core.nn.autotune import inference_settings
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.backends.gpu_net import GpuNet
-from ringrift_core.selfplay import adaptive_game_concurrency
+from ringrift_core.selfplay import concurrency
 from tests.fake_gpu import fake_torch
 from tests.fake_gpu.gpu_job import plug_in
 
@@ -32,9 +32,7 @@ if __name__ == "__main__":
     fake_torch.LOADING_S = 0.0  # the tuner has tests of its own
     bare_net.MEASURE_S = 0.2  # these GPUs always have the same speed
     selfplay.REPORT_EVERY_S = training.REPORT_EVERY_S = 0.5
-    adaptive_game_concurrency.GAMES_MIN = (
-        1 << 20
-    )  # batches that still grow after the short wait of a test would look like a leak
+    concurrency.GAMES_MIN = 1 << 20  # batches that still grow after the short wait of a test would look like a leak
     training.LOG_EVERY = 10
     if "no-cuda" not in PLANTED:
         plug_in(program, exact_max=bare_net.COMPARED if program == "net" else 0)  # the doctor compares with the CPU

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from managers.jobs.local import launcher
 from ringrift_core.jobs import torchrun
-from ringrift_core.jobs.ddp import step_rate_reporter
+from ringrift_core.jobs.ddp import step_rate
 from ringrift_core.jobs.diloco_coordinator import DilocoCoordinator
 from ringrift_core.jobs.training import TrainingSession
 from ringrift_core.storage import write_atomic
@@ -61,7 +61,7 @@ def await_helpers(rounds, after_step=DilocoCoordinator.after_step):
 if __name__ == "__main__":
     TrainingSession.train_to_end = train_with_holds
     DilocoCoordinator.after_step = await_helpers
-    step_rate_reporter.REPORT_EVERY_S = 0.0  # a run admits helpers only once it knows its speed
+    step_rate.REPORT_EVERY_S = 0.0  # a run admits helpers only once it knows its speed
     torchrun.PYTHON_M = (sys.executable, *HELD)
     launcher.JOB_COMMAND = (*torchrun.PYTHON_M, "ringrift_core.jobs")
     module = sys.argv.pop(1)

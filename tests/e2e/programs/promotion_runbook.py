@@ -18,7 +18,7 @@ from pathlib import Path
 from time import sleep
 
 from managers.machine.node_folder import NodeFolder
-from p2p.transport.unix_socket_location import read_socket_record
+from p2p.transport.socket_path import read_socket_record
 from tests.support.nodes.process_cluster import ProcessCluster, is_converged
 from tests.unit.registry.nets import saved_net
 

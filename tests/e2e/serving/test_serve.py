@@ -22,7 +22,7 @@ from pydantic import BaseModel
 from benchmarks.serve_process import ServeProcess
 from p2p.api.schemas.published_names import published_schema_name
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.play.http_api_models import BoardShape, LegalPly
+from ringrift_core.play.schemas import BoardShape, LegalPly
 from ringrift_core.players.difficulty_levels import LevelName
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.serving import schemas

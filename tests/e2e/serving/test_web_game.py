@@ -12,10 +12,10 @@ import pytest
 
 from benchmarks.serve_process import ServeProcess
 from benchmarks.web_game_requests import WebGame
-from ringrift_core.commands.create_show_export_net import create_net_file
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.play.http_api_models import PlayerRating
+from ringrift_core.play.schemas import PlayerRating
 from ringrift_core.players.names import NEWEST_EXPERT, expert_net_path
 from ringrift_core.serving.ratings_file import RATINGS_FILE, encode_ratings
 from ringrift_core.serving.web_game.request_schemas import BODY_BYTES_MAX

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p.api.tls_and_token_setup import load_listener_security
+from p2p.api.port_security import load_listener_security
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 from tests.support.nodes.guarded_node import ADMIN_TOKEN, bearer_header, build_credentials, guarded_node
@@ -61,7 +61,7 @@ def test_the_block_of_the_guide_lets_a_visitor_sign_in(tmp_path: Path, name: str
 @pytest.mark.parametrize("directive", ["", 'proxy_set_header Connection "";'])
 def test_only_http_1_0_reveals_an_nginx_whose_process_is_hidden(tmp_path: Path, monkeypatch, directive: str):
     """As in a container or on macOS. With the directive, its request is the same as that of a local client."""
-    monkeypatch.setattr("p2p.transport.server.local_proxy_detector.PROGRAMS", frozenset())
+    monkeypatch.setattr("p2p.transport.server.local_proxy.PROGRAMS", frozenset())
     block = SHORTEST["nginx"].replace("1.1;", f"1.0; {directive}")
 
     async def run() -> None:

@@ -6,15 +6,15 @@ import json
 import pytest
 
 from managers.state.ports import LaunchError
-from p2p.training import helper_round_coordinator, multi_node_run_coordinator
+from p2p.training import helper_team, shared_runs
 from p2p.training.ddp_invitation import fetch_invitation
 from tests.e2e.training.test_run_helpers import OTHERS, Team, until
 
 
 @pytest.fixture
 def with_group(tmp_path, monkeypatch):
-    monkeypatch.setattr(helper_round_coordinator, "POLL_S", 0.01)
-    monkeypatch.setattr(multi_node_run_coordinator, "CHECK_S", 0.01)
+    monkeypatch.setattr(helper_team, "POLL_S", 0.01)
+    monkeypatch.setattr(shared_runs, "CHECK_S", 0.01)
 
     def run(test, machines=2, address="127.0.0.1"):
         team = Team(tmp_path, machines=machines, trusted_network="127.0.0.0/8")

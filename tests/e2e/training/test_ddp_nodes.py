@@ -4,7 +4,7 @@ import pytest
 
 from ringrift_core.jobs.diloco_coordinator import TIMED_STEPS
 from ringrift_core.jobs.spec import read_spec
-from ringrift_core.training.run_files.folder_layout_and_lock import read_saved_step
+from ringrift_core.training.run_files.run_folder import read_saved_step
 from tests.e2e.programs.held_training import HELD, Hold
 from tests.soak.ddp_nodes import SMALL, await_success, join_helper, trusted_cluster
 from tests.soak.servers import require_hosts

@@ -10,8 +10,8 @@ import psutil
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from ringrift_core.training.run_files.folder_layout_and_lock import read_saved_step
 from ringrift_core.training.run_files.migration_archive import read_archive_header
+from ringrift_core.training.run_files.run_folder import read_saved_step
 from tests.e2e.programs.held_training import HELD, Hold
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
 from tests.support.system.waiting import wait_until

@@ -5,17 +5,17 @@ from pathlib import Path
 
 import pytest
 
-from managers.deciders.learning import rental_traffic_budgets
+from managers.deciders.learning import traffic_budgets
 from managers.jobs.spec_builder import build_job_spec
 from managers.state.commands import Cancel, RequeueJob, TakeRole
 from managers.state.records.jobs import Job
 from p2p.api.peer.distributed_training import checkpoint_copy_handlers
-from p2p.exchange.file_manifest_messages import RunCopyRef
+from p2p.exchange.manifests import RunCopyRef
 from p2p.transport.client.signed_calls import CallRefusedError
 from ringrift_core.blob_digest import BlobRef
 from ringrift_core.storage import make_folder
-from ringrift_core.training.run_files.folder_layout_and_lock import read_saved_step
 from ringrift_core.training.run_files.migration_archive import RunArchiveHeader, pack_run, read_archive_header
+from ringrift_core.training.run_files.run_folder import read_saved_step
 from tests.e2e.exchange.test_exchange import GAME, NAMES, ExchangeCluster, ExchangeNode, run
 from tests.e2e.programs import exchange_cluster
 from tests.support.builders.cluster_state import training
@@ -117,7 +117,7 @@ def test_nodes_of_a_version_without_copies_are_passed_over(tmp_path: Path, monke
 
 
 def test_large_states_are_copied_less_often(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(rental_traffic_budgets, "RUN_COPY_BYTES_S_MAX", 1)
+    monkeypatch.setattr(traffic_budgets, "RUN_COPY_BYTES_S_MAX", 1)
 
     async def test(world: ExchangeCluster) -> None:
         cluster, name = world.mesh.cluster, queued(world)

@@ -8,20 +8,20 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.deciders.scheduling.distributed_training_planner import decide_helper_jobs
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_groups import decide_helper_jobs
 from managers.runtime.condition import ConditionRegistry
-from managers.runtime.overdue_duty_monitor import DutyRegistry
+from managers.runtime.duties import DutyRegistry
 from managers.state.commands import Cancel, HaltAll, TakeRole
 from managers.state.ports import ExitCause, LaunchError
-from managers.state.retrying_command_proposer import Proposer
+from managers.state.proposer import Proposer
 from p2p.api.peer.distributed_training import ddp_rendezvous_handlers, diloco_helper_handlers
 from p2p.file_services.file_exchange import PeerFileExchange
-from p2p.training import helper_round_coordinator
-from p2p.training.weight_exchange_protocol import WeightsRef
+from p2p.training import helper_team
+from p2p.training.protocol import WeightsRef
 from p2p.transport.client.signed_calls import CallRefusedError
-from ringrift_core.training.diloco_round_files import CLOSED_FILE, DELTA_FILE, START_FILE, RoundDeliveries, RoundHeader
+from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, RoundDeliveries, RoundHeader
 from tests.support.builders.cluster_state import training
 from tests.support.nodes.file_holder import advancing_clock, fake_net_admitter
 from tests.support.nodes.in_process_mesh import InProcessMesh
@@ -138,7 +138,7 @@ class Team:
 
 @pytest.fixture
 def team(tmp_path, monkeypatch):
-    monkeypatch.setattr(helper_round_coordinator, "POLL_S", 0.01)
+    monkeypatch.setattr(helper_team, "POLL_S", 0.01)
     return Team(tmp_path)
 
 
@@ -165,7 +165,7 @@ def test_nodes_that_cannot_help_are_passed_over(team, name, why, tmp_path):
 
 @pytest.mark.parametrize("fault", ["hangs", "crashes"])
 def test_a_round_ends_without_a_helper_that_fails_and_another_is_asked(team, monkeypatch, fault):
-    monkeypatch.setattr(helper_round_coordinator, "LATE_S", 0.1)
+    monkeypatch.setattr(helper_team, "LATE_S", 0.1)
 
     async def test():
         good, bad = await team.begin()
@@ -199,7 +199,7 @@ def test_only_the_node_that_has_the_job_gets_help(team):
 
 
 def test_a_helper_that_never_gets_ready_is_replaced(team, monkeypatch):
-    monkeypatch.setattr(helper_round_coordinator, "READY_S", 0.01)
+    monkeypatch.setattr(helper_team, "READY_S", 0.01)
 
     async def test():
         team.emit("pace", size="nano", alone_s=500.0)

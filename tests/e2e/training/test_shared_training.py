@@ -8,7 +8,7 @@ import pytest
 
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.jobs.diloco_coordinator import TIMED_STEPS
-from ringrift_core.training.diloco_round_files import CLOSED_FILE
+from ringrift_core.training.diloco_files import CLOSED_FILE
 from tests.e2e.programs.held_training import HELD, Hold
 from tests.e2e.training.test_moved_training import COMPUTES, TRAINS, journal, lose
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster

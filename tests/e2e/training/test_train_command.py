@@ -14,7 +14,7 @@ import psutil
 import pytest
 import torch
 
-from ringrift_core.commands.create_show_export_net import create_net_file
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.formats.checkpoint import load_checkpoint

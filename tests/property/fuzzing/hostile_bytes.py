@@ -23,7 +23,7 @@ from p2p.auth.request_signatures import (
 )
 from p2p.auth.token_credentials import parse_bearer_token
 from p2p.transport.request_source import is_loopback, rate_limit_key
-from p2p.transport.server.cross_site_detection import HOST, PageOriginKind, classify_page_origin, parse_host_header
+from p2p.transport.server.cross_site import HOST, PageOriginKind, classify_page_origin, parse_host_header
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import DEPTH_MAX, is_nested_too_deep, require_valid_json
 from tests.support.nodes.guarded_node import CLUSTER, NODE, WALL, WORKER, FakeMembers, node_key

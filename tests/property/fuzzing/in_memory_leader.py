@@ -11,42 +11,42 @@ from contextlib import asynccontextmanager
 from types import FrameType, SimpleNamespace
 from typing import Any
 
-from managers.cluster.last_contact_tracker import NoGossip
-from managers.cluster.leader_heartbeat_table import reported_capacities
-from managers.cluster.live_member_view import Membership
+from managers.cluster.contacts import NoGossip
+from managers.cluster.heartbeat_table import reported_capacities
+from managers.cluster.membership import Membership
 from managers.deciders.decision import Decision
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.promotion_controller import PromotionController
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.raft_voter_selection import VoterPolicy, describe_voter_shortage
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, curriculum_weights
+from managers.deciders.voter_policy import VoterPolicy, describe_voter_shortage
 from managers.events.event_router import EventRouter
 from managers.events.publishers import NodeEventPublisher
 from managers.events.transition_text import describe_transitions
 from managers.jobs.job_manager import NodeIdentity
-from managers.report.node_status_builder import StatusInputs, build_node_status
+from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import encode_status
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandEnvelope, CommandPayload, InitClusterId, Join, TakeRole, encode
 from managers.state.records.members import LEADER
-from managers.state.replicated_state_machine import StateMachine
 from managers.state.schema import SCHEMA_NEWEST
+from managers.state.state_machine import StateMachine
 from p2p.api.auth_middleware import SENDER
-from p2p.api.peer.heartbeat_and_gossip import gossip_handlers, heartbeat_handlers
-from p2p.api.peer.state_watch_and_propose import watch_and_propose_handlers
+from p2p.api.peer.consensus import watch_and_propose_handlers
+from p2p.api.peer.liveness import gossip_handlers, heartbeat_handlers
 from p2p.api.prometheus_collector import NodeMetricsCollector
 from p2p.api.request_metrics import NO_REQUESTS
 from p2p.api.routes import find_route
 from p2p.membership.join.admission import JoinAdmission, JoinRefusedError, sign_join_request
+from p2p.membership.liveness.event_broadcast import EventBroadcaster
 from p2p.membership.liveness.event_signing import EventSigner
 from p2p.membership.liveness.heartbeat_sender import Clocks
-from p2p.membership.liveness.user_event_broadcast import EventBroadcaster
 from p2p.transport.client.signed_calls import UnreachableError
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.node_section import NodeSettings

@@ -10,7 +10,7 @@ import msgpack
 import numpy as np
 from pydantic import BaseModel, ValidationError
 
-from managers.cluster.hardware_report_records import (
+from managers.cluster.hardware_reports import (
     OWN_VERSIONS,
     PROTOCOL,
     GpuReport,
@@ -19,17 +19,17 @@ from managers.cluster.hardware_report_records import (
     NodeGpus,
     NodeResources,
 )
-from managers.cluster.leader_heartbeat_table import NodeReport, ReportedRunningJob
-from managers.deciders.scheduling.gauntlet_chunk_queries import PendingChunk
+from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
+from managers.deciders.scheduling.gauntlet_parts import PendingChunk
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics, RunTimeEstimate
 from managers.state import commands as asked
-from managers.state.field_plausibility_bounds import BOUNDS, COUNT_MAX
+from managers.state.field_bounds import BOUNDS, COUNT_MAX
 from managers.state.records.jobs import Job, SoloTrainingTime
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import RENTER, NodeTrustOrigin
 from managers.state.records.tasks import GauntletPartOutcome, JobOutcome, TrainingOutcome
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.membership.liveness.user_event_broadcast import BroadcastEvent
+from p2p.membership.liveness.event_broadcast import BroadcastEvent
 from tests.property.fuzzing.in_memory_leader import GAME, SESSION, STEP_S, InMemoryLeader
 from tests.support.builders.cluster_state import canary_outcome, digest, gauntlet_outcome, rating, selfplay_outcome
 from tests.support.nodes.in_process_mesh import node_key

@@ -10,10 +10,10 @@ import numpy as np
 
 from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.rules import jit
-from ringrift_core.game.rules.list_and_apply_actions import list_legal
+from ringrift_core.game.rules.decisions import list_legal
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
-from ringrift_core.search.immediate_win_finder import solve_positions, winning_decision_mask
 from ringrift_core.search.kernels import tree_simulations
+from ringrift_core.search.win_finder import solve_positions, winning_decision_mask
 from tests.property.programs.random_games import guard_kernels
 from tests.unit.search.fake_evaluators import HashEvaluator, late_states, middle_states
 from tests.unit.search.test_puct import make_batch, run

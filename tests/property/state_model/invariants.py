@@ -7,8 +7,8 @@ from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
 from managers.state.records.learners import Learner, NetStatus
-from managers.state.replicated_state_machine import StateMachine
-from managers.state.schema1 import canary_node_migration
+from managers.state.schema1 import canaries
+from managers.state.state_machine import StateMachine
 
 ENDED = {JobStatus.SUCCEEDED, JobStatus.FAILED, JobStatus.CANCELLED, JobStatus.LOST}
 
@@ -157,7 +157,7 @@ def check_round_trip(state: ClusterState) -> None:
     dump = machine.dump(state)
     loaded = machine.load(dump)
     if state.schema_version == 1:  # it does not keep the players of all canary games
-        assert canary_node_migration.downgrade_state(loaded) == canary_node_migration.downgrade_state(state)
+        assert canaries.downgrade_state(loaded) == canaries.downgrade_state(state)
     else:
         assert loaded == state
     assert machine.dump(loaded) == dump

@@ -613,7 +613,7 @@ def view_of(state: ClusterState) -> Plain:
     learners = {}
     for game in GAMES:
         learner = plain(state.learner(game))
-        learner.pop("history", None)  # no command depends on it; see learning/test_training_curves_and_export.py
+        learner.pop("history", None)  # no command depends on it; see learning/test_training_curves.py
         learners[game] = {**learner, "nets": list(learner["nets"].items()), "blocked": list(learner["blocked"])}
     jobs, answered = plain(state.jobs), state.answered.items()
     return {

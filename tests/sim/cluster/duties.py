@@ -5,12 +5,12 @@ Running gauntlets count as active. Training runs report no steps, so each must e
 
 from collections import Counter
 
-from managers.cluster.learning_loop_watchdog import LearningWatchdog, LearningWatchdogInputs
+from managers.cluster.learning_watchdog import LearningWatchdog, LearningWatchdogInputs
 from managers.jobs.progress_summary import JobProgress
-from managers.rental.due_machine_actions import explain_runaway_cost_risk
+from managers.rental.actions import explain_runaway_cost_risk
 from managers.runtime.condition import ConditionRegistry
-from managers.runtime.overdue_duty_monitor import POLL_GAP_MAX_S, DutyRegistry
-from p2p.rental.renter_role_services import RENTAL, STEP_S
+from managers.runtime.duties import POLL_GAP_MAX_S, DutyRegistry
+from p2p.rental.service import RENTAL, STEP_S
 from tests.sim.cluster.fleet import SimulatedFleet
 
 

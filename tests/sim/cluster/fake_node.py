@@ -8,12 +8,12 @@ from itertools import takewhile
 from math import inf
 from typing import TYPE_CHECKING
 
-from managers.cluster.hardware_report_records import OWN_VERSIONS
-from managers.cluster.leader_heartbeat_table import NodeReport, ReportedRunningJob
-from managers.deciders.audit import job_trust_and_quarantine
-from managers.deciders.scheduling.job_gpu_and_memory_needs import GB, job_memory_bytes, jobs_per_gpu_max, uses_gpu
-from managers.deciders.scheduling.node_free_capacity import ReportedCapacity
-from managers.jobs.game_count_reporter import report_interval_s
+from managers.cluster.hardware_reports import OWN_VERSIONS
+from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
+from managers.deciders.audit import trust
+from managers.deciders.scheduling.free_capacity import ReportedCapacity
+from managers.deciders.scheduling.job_resources import GB, job_memory_bytes, jobs_per_gpu_max, uses_gpu
+from managers.jobs.game_counts import report_interval_s
 from managers.jobs.gpu.allocator import GpuAllocator
 from managers.jobs.outcome_parser import fit_to_schema
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
@@ -44,7 +44,7 @@ from managers.state.records.tasks import (
     required_nets,
 )
 from p2p.exchange.retention.shard_retention import SPARE_GB
-from ringrift_core.selfplay.pack_spooled_shards import PACK_S
+from ringrift_core.selfplay.spool import PACK_S
 from tests.sim.cluster.gpu_sharing import GpuSharing
 from tests.sim.cluster.machine_speeds import UniformMachines, mean_sims
 from tests.sim.cluster.resources import DiskSpace, InternetLink
@@ -133,8 +133,8 @@ class FakeNode:
         self.session += 1
         self.up, self.joined = True, False
         self._counter, self._report, settings = self._client("COUNTER"), None, self.sim.settings
-        self.is_audited = job_trust_and_quarantine.is_guest_audited_later(
-            self.sim.state, self.name, job_trust_and_quarantine.TrustPolicy.from_settings(settings).trained_by
+        self.is_audited = trust.is_guest_audited_later(
+            self.sim.state, self.name, trust.TrustPolicy.from_settings(settings).trained_by
         )
         self.grants = GpuAllocator(lambda count: jobs_per_gpu_max(self.cores, count, settings), lambda: self.sim.t)
         self.grants.devices = lambda: tuple(map(Gpu, range(self.gpus)))

@@ -10,18 +10,18 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
 
-from managers.cluster import rented_gpu_waste_meter
+from managers.cluster import gpu_efficiency
 from managers.rental.cluster_view import ClusterView
-from managers.rental.cluster_view_builder import RenterObservations, build_cluster_view
 from managers.rental.cost_report import is_all_destroyed
+from managers.rental.ledger import Ledger, machine_node_name
 from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
 from managers.rental.provider import MachineLaunchSpec
-from managers.rental.rented_machine_ledger import Ledger, machine_node_name
 from managers.rental.traffic_costs import GB, INSTALL_GB, READING_S, TrafficReading
+from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import CommandPayload, Drain, Invite, RemoveMember
 from managers.state.records.members import NodeTrustOrigin
 from p2p.exchange.retention.net_retention import ENDED_RUNS_BYTES
-from p2p.rental.rent_and_destroy_machines import POLL_S, Renter
+from p2p.rental.renter import POLL_S, Renter
 from ringrift_core.config.rental_section import MachineRequest
 from tests.clouds.account import Account
 from tests.clouds.market import HOUR, Market, RentedMachine, State
@@ -60,7 +60,7 @@ class SimulatedFleet:
         self.settings = sim.settings.rental
         self.disks = LedgerDisks()
         self.renter: Renter | None = None  # of the process that runs now
-        self.estimator = rented_gpu_waste_meter.RentedGpuEfficiencyMeter()
+        self.estimator = gpu_efficiency.RentedGpuEfficiencyMeter()
         self.killed_share = 0.0  # of the orders during which the process is killed
         self.drain_delay_s = 0.0  # of the response to a drain request, at most
         self.nodes: dict[str, FakeNode] = {}  # by machine, until it is destroyed
@@ -70,7 +70,7 @@ class SimulatedFleet:
         self._readings: dict[str, TrafficReading] = {}
         self._control_bytes = sim.load.node_bytes
         sim.every(MARKET_S * sim.plan.coarseness, self._follow_market)
-        sim.every(min(rented_gpu_waste_meter.GAP_MAX_S, METER_S * sim.plan.coarseness), self._poll_meter)
+        sim.every(min(gpu_efficiency.GAP_MAX_S, METER_S * sim.plan.coarseness), self._poll_meter)
         sim.every(READING_S, self._read_traffic)
 
     # -- the cluster, as the renter sees it (RenterClusterProtocol)
@@ -171,7 +171,7 @@ class SimulatedFleet:
     def _poll_meter(self) -> None:
         sim = self.sim
         reports = {node.name: node.report() for node in self.nodes.values() if node.up}
-        with sim.load.measure("GPU_EFFICIENCY", rented_gpu_waste_meter.POLL_S):
+        with sim.load.measure("GPU_EFFICIENCY", gpu_efficiency.POLL_S):
             self.estimator.record(sim.t, sim.state, reports, sim.control.silent, sim.verification.withdrawn)
 
     # -- processes that rent

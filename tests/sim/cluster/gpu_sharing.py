@@ -1,4 +1,4 @@
-"""How the jobs of a simulated node share its GPUs, by the rules of ringrift_core/jobs/runtime/training_gpu_priority.py.
+"""How the jobs of a simulated node share its GPUs, by the rules of ringrift_core/jobs/runtime/gpu_priority.py.
 
 A run on one GPU leaves selfplay a tenth of it; the ranks of a larger one leave nothing. A match runs part of the time
 beside training, and is one more process beside selfplay. That selfplay also fills the gaps of a run that waits for its
@@ -8,8 +8,8 @@ core is not modelled.
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from ringrift_core.jobs.runtime.selfplay_quota_during_training import SPEED_TARGET
-from ringrift_core.jobs.runtime.training_gpu_priority import REST_RATIO
+from ringrift_core.jobs.runtime.gpu_priority import REST_RATIO
+from ringrift_core.jobs.runtime.selfplay_quota import SPEED_TARGET
 
 if TYPE_CHECKING:
     from tests.sim.cluster.fake_node import FakeNode, JobAttempt

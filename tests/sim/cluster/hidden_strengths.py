@@ -24,7 +24,8 @@ from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
 from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GauntletSettings, build_matchup_result, explain_verdict
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
 from ringrift_core.evaluation.gate.gauntlet_result import MatchupResult as StoredRow
-from ringrift_core.evaluation.gate.required_win_rates import (
+from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import (
     ABLATIONS,
     BETA,
     GateThresholds,
@@ -32,8 +33,7 @@ from ringrift_core.evaluation.gate.required_win_rates import (
     alpha_for_nth_candidate,
     matchup_rules,
 )
-from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent, OpeningBookRef
+from ringrift_core.evaluation.matches.match_file import MatchAgent, OpeningBookRef
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS, UNIFORM_DIGEST
 from tests.support.builders.cluster_state import rating_outcome

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from managers.deciders.scheduling.job_gpu_and_memory_needs import job_memory_bytes
+from managers.deciders.scheduling.job_resources import job_memory_bytes
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.commands import Assign, CommandEnvelope, CommandPayload, Complete, Enqueue, Promote, RollBack

@@ -7,14 +7,14 @@ from itertools import count
 import numpy as np
 
 from benchmarks.scaling_law import ScalingLaw
-from managers.jobs.gpu.memory_admission_ledger import FULL_PERCENT, SELFPLAY_MIN
+from managers.jobs.gpu.memory_ledger import FULL_PERCENT, SELFPLAY_MIN
 from managers.state.records.tasks import SelfplayTask, Task, TrainingTask
-from ringrift_core.evaluation.matches.equal_time_net_comparison import SHORT_GAMES, SHORT_SIMS
-from ringrift_core.jobs.larger_net_training_contest import MATCH_GAMES_MAX
+from ringrift_core.evaluation.matches.size_comparison import SHORT_GAMES, SHORT_SIMS
+from ringrift_core.jobs.contest import MATCH_GAMES_MAX
 from ringrift_core.jobs.spec import resolve_playout_cap
-from ringrift_core.nn.parameter_and_flop_counts import inference_multiplications
+from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.players.names import NET_SIMS
-from ringrift_core.selfplay.adaptive_game_concurrency import GAME_S, GAMES_MIN
+from ringrift_core.selfplay.concurrency import GAME_S, GAMES_MIN
 from tests.fake_gpu import cost_model
 from tests.sim.cluster.hidden_strengths import HiddenStrengths
 from tests.sim.cluster.sized_strengths import FITTED, SizedStrengths

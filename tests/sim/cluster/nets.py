@@ -8,15 +8,15 @@ from functools import partial
 from math import ceil
 from typing import TYPE_CHECKING
 
-from managers.deciders.learning.rental_traffic_budgets import (
+from managers.deciders.learning.traffic_budgets import (
     estimate_net_transfer_bytes,
     run_backup_interval_s,
     should_install_champions,
 )
-from p2p.exchange.file_manifest_messages import NET_CHUNK_BYTES
+from p2p.exchange.manifests import NET_CHUNK_BYTES
 from p2p.exchange.retention.net_eviction import choose_evicted_nets
 from p2p.exchange.retention.shard_retention import GB
-from p2p.exchange.transfer.relay_chain_topology import RelayChain
+from p2p.exchange.transfer.relay_chain import RelayChain
 
 if TYPE_CHECKING:
     from tests.sim.cluster.fake_node import FakeNode

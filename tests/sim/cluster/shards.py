@@ -12,13 +12,13 @@ from math import ceil
 from random import Random
 from typing import TYPE_CHECKING
 
-from managers.audit.guest_shard_acceptance import replay_window_start
+from managers.audit.shard_acceptance import replay_window_start
 from managers.state.records.tasks import TrainingTask
-from p2p.exchange.audits.guest_shard_fetching import ARCHIVE_BYTES_S, ARCHIVE_FILE_BYTES
-from p2p.exchange.replication.shard_replica_placement import choose_copy_targets
+from p2p.exchange.audits.shard_source import ARCHIVE_BYTES_S, ARCHIVE_FILE_BYTES
+from p2p.exchange.replication.placement import choose_copy_targets
 from p2p.exchange.retention.shard_retention import choose_guest_evictions, find_expired_shards
 from p2p.file_services.job_inputs import AT_ONCE
-from ringrift_core.selfplay.shard_merge_policy import MERGED_SAMPLES_MAX
+from ringrift_core.selfplay.merge_policy import MERGED_SAMPLES_MAX
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
 
 if TYPE_CHECKING:

@@ -17,8 +17,8 @@ from functools import partial
 
 import numpy as np
 
-from managers.audit.unreliable_member_tracker import UnreliableMemberTracker
-from managers.cluster.last_contact_tracker import ContactTracker, NoGossip
+from managers.audit.unreliable_members import UnreliableMemberTracker
+from managers.cluster.contacts import ContactTracker, NoGossip
 from managers.deciders.decision import Decision
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.promotion_controller import PromotionController
@@ -26,13 +26,13 @@ from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.scheduling.distributed_training_planner import decide_helper_jobs
-from managers.deciders.scheduling.helper_and_rival_placement import decide_rival_training
+from managers.deciders.scheduling.child_jobs import decide_rival_training
+from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.job_reaper import expire_silent_leases
-from managers.deciders.scheduling.node_free_capacity import ReportedCapacity
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_groups import decide_helper_jobs
 from managers.pipeline import PASS_S, ROLLBACK_S
 from managers.runtime.condition import Condition
 from managers.runtime.live_settings import LiveSettings
@@ -50,9 +50,9 @@ from managers.state.commands import (
 )
 from managers.state.records.learners import NetStatus
 from managers.state.reducers.apply_command import apply
-from managers.state.replicated_state_machine import StateMachine
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.exchange.replication.shard_replica_placement import LiveNodes
+from managers.state.state_machine import StateMachine
+from p2p.exchange.replication.placement import LiveNodes
 from ringrift_core.config.schema import Settings
 from tests.sim.cluster.fake_node import FakeNode
 from tests.sim.cluster.invariants import InvariantChecker

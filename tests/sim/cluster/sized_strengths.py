@@ -12,10 +12,10 @@ from pathlib import Path
 from benchmarks.scaling_law import ScalingLaw
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
-from ringrift_core.evaluation.matches.equal_time_net_comparison import significant_win_rate
+from ringrift_core.evaluation.matches.size_comparison import significant_win_rate
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.larger_net_training_contest import MATCH_GAMES_MAX
-from ringrift_core.nn.parameter_and_flop_counts import WEIGHT_BYTES, count_parameters
+from ringrift_core.jobs.contest import MATCH_GAMES_MAX
+from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
 from tests.sim.cluster.hidden_strengths import HiddenStrengths
 
 REPORT = json.loads((Path(__file__).parents[3] / "docs/learning/hex8_2p-scaling.json").read_text())

@@ -4,13 +4,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from managers.deciders.learning.rental_traffic_budgets import helper_traffic_bytes
-from managers.deciders.scheduling.ddp_group_eligibility import gpus_used_for_batch
+from managers.deciders.learning.traffic_budgets import helper_traffic_bytes
+from managers.deciders.scheduling.ddp_groups import gpus_used_for_batch
 from managers.state.commands import Fail, ReportSoloTrainingTime
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, SoloTrainingTime, assigned_helpers
 from managers.state.records.tasks import TrainingTask
-from ringrift_core.nn.parameter_and_flop_counts import WEIGHT_BYTES, count_parameters
-from ringrift_core.training.diloco_round_files import DILOCO_ROUNDS
+from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
+from ringrift_core.training.diloco_files import DILOCO_ROUNDS
 from tests.sim.cluster.resources import MBIT
 from tests.sim.cluster.shards import Shard
 

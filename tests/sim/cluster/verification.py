@@ -5,14 +5,14 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from managers.audit.guest_gauntlet_verifier import VERIFYING
-from managers.audit.verification_time_budget import new_verification_budget, verification_time_limit_s
-from managers.deciders.audit.guest_audit_schedule import AuditAssignment, AuditResult, AuditSchedule
+from managers.audit.gauntlet_verifier import VERIFYING
+from managers.audit.time_budget import new_verification_budget, verification_time_limit_s
+from managers.deciders.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
-from ringrift_core.audit import verify_guest_gauntlet
-from ringrift_core.audit.cheat_detection_tests import AuditCounts, CheatingTest
+from ringrift_core.audit import gauntlet
+from ringrift_core.audit.cheat_detection import AuditCounts, CheatingTest
 from ringrift_core.players.names import NET_SIMS
 from tests.sim.cluster.shards import Shard
 
@@ -82,10 +82,7 @@ class Verification:
         if self._is_verifying or not self._gauntlets or not self._budget.fill_fraction(sim.t):
             return
         task, outcome = self._gauntlets.pop(next(iter(self._gauntlets)))
-        games = sum(
-            max(verify_guest_gauntlet.GAMES_MIN, verify_guest_gauntlet.AUDITED_SHARE * row.games)
-            for row in outcome.rows
-        )
+        games = sum(max(gauntlet.GAMES_MIN, gauntlet.AUDITED_SHARE * row.games) for row in outcome.rows)
         search_s = games * self._cpu_s_per_game(task.candidate, NET_SIMS) / AUDITED_SHARE
         cpu_s = EVIDENCE_START_S + min(search_s, verification_time_limit_s(len(sim.settings.games)))
 

@@ -6,17 +6,17 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 
-from managers.log.disk_io_layer import DiskFolder
+from managers.log.disk import DiskFolder
 from managers.log.durable_log import DurableLog
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import JobStatus
-from managers.state.replicated_state_machine import StateMachine
+from managers.state.state_machine import StateMachine
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
-from ringrift_core.selfplay.lifetime_sample_count_db import ShardIndex
 from ringrift_core.selfplay.shard_check import check_folder
+from ringrift_core.selfplay.shard_index import ShardIndex
 from tests.e2e.programs.loop_process import GAME, NODE, Fact
 
 UNENDED = {JobStatus.QUEUED, JobStatus.LEASED, JobStatus.RUNNING}

@@ -21,7 +21,7 @@ from typing import Self
 import psutil
 
 from managers.rental.cost_report import CostReport
-from managers.rental.rented_machine_ledger import RentalPhase
+from managers.rental.ledger import RentalPhase
 from ringrift_core.config.environment import copy_environment
 from tests.clouds.market import Host, Market, MarketTimings, RentedMachine
 from tests.clouds.provider_server import KEY

@@ -30,13 +30,13 @@ from statistics import median
 
 from aiohttp import web
 
-from p2p.api.peer.shard_copy_and_audit import chain_parent_handlers
+from p2p.api.peer.exchange import chain_parent_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
 from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
+from p2p.exchange.transfer.chain_planner import RelayChainPlanner
 from p2p.exchange.transfer.fetcher import FileFetcher
 from p2p.exchange.transfer.parallel_download import DownloadTimeouts
-from p2p.exchange.transfer.relay_parent_requests import RelayChainPlanner
 from tests.soak.servers import HOSTS, PORT, hosts
 from tests.support.nodes.file_holder import GAME, FileHolder, fake_net_admitter
 from tests.support.nodes.in_process_mesh import InProcessMesh

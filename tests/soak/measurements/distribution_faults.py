@@ -17,10 +17,10 @@ from time import monotonic, sleep
 
 from benchmarks.many_shards import ShardMaker
 from managers.machine.node_folder import NodeFolder
-from ringrift_core.commands.create_show_export_net import create_net_file
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.registry.model_files import file_sha256
-from ringrift_core.selfplay.list_shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_errors import ShardError
+from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_shard
 from tests.soak.servers import GAME, ServerCluster, hindered, is_converged, promote, servers
 

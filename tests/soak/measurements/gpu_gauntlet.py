@@ -38,7 +38,7 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
     """Yield the name of each finished stage, with the batches and positions so far."""
     plug_in("gauntlet")  # before the imports, which take time
     from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GameGauntlet, GauntletSettings, gauntlet_opponents
-    from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries
+    from ringrift_core.evaluation.matches.series import MatchSeries
     from ringrift_core.evaluation.openings import OpeningBook
     from ringrift_core.nn.autotune import inference_settings
     from ringrift_core.nn.autotune.speed_measurement import TunedSettings

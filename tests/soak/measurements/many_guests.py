@@ -26,23 +26,23 @@ from time import monotonic
 import aiohttp
 
 from benchmarks.node_process import NodeProcess, running_node
-from managers.cluster.hardware_report_records import OWN_VERSIONS, GpuReport, MachineReport, NodeGpus, NodeResources
-from managers.cluster.leader_heartbeat_table import NodeReport, ReportedRunningJob
-from managers.jobs.game_count_reporter import report_interval_s
+from managers.cluster.hardware_reports import OWN_VERSIONS, GpuReport, MachineReport, NodeGpus, NodeResources
+from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
+from managers.jobs.game_counts import report_interval_s
 from managers.jobs.progress_summary import ProgressMetrics, build_job_progress
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandEnvelope, Complete, Join, MarkJobStarted, ReportSelfplayCount, encode
 from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import NodeTrustOrigin
-from managers.state.replicated_state_machine import StateMachine
 from managers.state.schema import SCHEMA_NEWEST
+from managers.state.state_machine import StateMachine
 from p2p.auth.node_key import NodeKey, decode_base64url
 from p2p.auth.request_signatures import ENVELOPE_HEADER, Recipient, SignedRequestParts, sign_request
 from p2p.consensus.nonvoter.polling_replica import NonVoterConsensus, NonVoterTiming
 from p2p.membership.join.guest_tokens import JoinTokenContent
 from p2p.membership.liveness.heartbeat_sender import BEATS_PER_LEASE, Clocks, HeartbeatSender
-from p2p.node.consensus_and_peer_calls import wall_clock
+from p2p.node.cluster_link import wall_clock
 from p2p.transport.client.http_client import HEADERS
 from p2p.transport.client.signed_calls import CallError
 from tests.support.builders.cluster_state import GAME, A, selfplay_outcome

@@ -16,14 +16,14 @@ from statistics import median
 from time import monotonic, sleep, time
 
 from benchmarks.node_process import NodeProcess, load_of_machine, running_node
-from managers.log.disk_io_layer import DiskFolder
+from managers.log.disk import DiskFolder
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LogWriteLimits
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import CommandEnvelope, ReportSelfplayCount, encode
 from managers.state.records.learners import SelfplayCount
-from managers.state.replicated_state_machine import StateMachine
-from p2p.transport.client.unix_socket_client import request_json
+from managers.state.state_machine import StateMachine
+from p2p.transport.client.unix_socket import request_json
 from tests.sim.month_state import month_state
 from tests.support.builders.cluster_state import GAME
 

@@ -13,7 +13,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from managers.state.reason_code_messages import describe_job_end_reason
+from managers.state.reason_messages import describe_job_end_reason
 from managers.state.records.jobs import JobStatus
 from ringrift_core.config.loading import parse_override
 from ringrift_core.config.readers.strict_yaml import Plain

@@ -44,7 +44,7 @@ def lie(how: str) -> None:
     """Let the selfplay of this process lie."""
     match how:
         case "random":
-            from tests.unit.audit.test_repeat_selfplay_searches import CheatingPlayer
+            from tests.unit.audit.test_repeated_searches import CheatingPlayer
 
             setattr(selfplay, "Selfplay", CheatingPlayer)  # noqa: B010 - mypy refuses to assign to a class
         case "winners":

@@ -14,7 +14,7 @@ from pathlib import Path
 from managers.jobs.local.launcher import LocalLauncher
 from p2p.cli.node import main as node_main
 from ringrift_core.jobs import __main__ as job
-from ringrift_core.jobs.runtime.stop_signals_and_reports import JobControl
+from ringrift_core.jobs.runtime.lifecycle import JobControl
 
 COUNTS = "RINGRIFT_COUNTS"
 JOB = "--job"

@@ -11,8 +11,8 @@ from managers.deciders.learning import feedback_loop_controller, training_coordi
 from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.state.records.tasks import GauntletOptions
 from ringrift_core.config.schema import Settings
-from ringrift_core.evaluation.gate import required_win_rates
-from ringrift_core.evaluation.gate.required_win_rates import ABLATIONS, MatchupTestSpec, OpponentRole, PassRule
+from ringrift_core.evaluation.gate import thresholds
+from ringrift_core.evaluation.gate.thresholds import ABLATIONS, MatchupTestSpec, OpponentRole, PassRule
 from ringrift_core.jobs.spec import CanarySpec, GauntletSpec
 from ringrift_core.registry import promotion_policy
 
@@ -25,9 +25,9 @@ SIMS = 8
 
 def ease() -> None:
     """Let this process have such a gate."""
-    rows = tuple(easy(row) if row.needs is PassRule.PROOF else row for row in required_win_rates.TWO_PLAYER_RULES)
-    setattr(required_win_rates, "TWO_PLAYER_RULES", rows)  # noqa: B010 - mypy refuses to assign to a Final
-    setattr(required_win_rates.alpha_for_nth_candidate, "__defaults__", (ALPHA,))  # noqa: B010
+    rows = tuple(easy(row) if row.needs is PassRule.PROOF else row for row in thresholds.TWO_PLAYER_RULES)
+    setattr(thresholds, "TWO_PLAYER_RULES", rows)  # noqa: B010 - mypy refuses to assign to a Final
+    setattr(thresholds.alpha_for_nth_candidate, "__defaults__", (ALPHA,))  # noqa: B010
     setattr(promotion_policy, "NET_SIMS", SIMS)  # noqa: B010
     for spec in (GauntletSpec, CanarySpec):
         spec.model_fields["sims"].default = SIMS

@@ -16,16 +16,16 @@ from typing import Any
 from managers.deciders.learning.promotion_controller import PromotionController
 from managers.machine import resource_monitor
 from managers.state.cluster_state import CommandResult
-from managers.state.command_refusal_codes import CommandRefused, RefusalCode
 from managers.state.commands import CommandPayload, Complete
 from managers.state.leadership_claim import Leadership
+from managers.state.proposer import Proposer
 from managers.state.records import jobs as queue
 from managers.state.records.jobs import Job, JobTable
 from managers.state.records.members import LEADER
-from managers.state.retrying_command_proposer import Proposer
+from managers.state.refusals import CommandRefused, RefusalCode
 from p2p.cli.node import main
 from p2p.node import orchestrator
-from ringrift_core.system.usable_cpu_memory import UsableMemory
+from ringrift_core.system.resources import UsableMemory
 from tests.soak.programs.easy_gate import ease
 from tests.soak.programs.easy_gate_job import PLANTED
 

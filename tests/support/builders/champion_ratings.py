@@ -1,6 +1,6 @@
 """Rates the champions of a StateBuilder on the ladder, and builds its status."""
 
-from managers.report.node_status_builder import StatusInputs, build_node_status
+from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.state.cluster_state import CommandResult
 from managers.state.records.ladder_ratings import RatingTask

@@ -11,12 +11,11 @@ from typing import Any
 from managers.deciders.decision import Decision
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, CommandResult, snapshot_format_name
-from managers.state.records.cluster_settings_revisions import SettingsChangeSource
-from managers.state.records.invitations_and_access_tokens import GUEST_NAME
 from managers.state.records.jobs import Job
 from managers.state.records.ladder_ratings import RatingOutcome
 from managers.state.records.learners import Learner, SelfplayCount
 from managers.state.records.members import NodeTrustOrigin
+from managers.state.records.settings import SettingsChangeSource
 from managers.state.records.tasks import (
     AgentRating,
     CanaryBlocks,
@@ -33,8 +32,9 @@ from managers.state.records.tasks import (
     TrainingOutcome,
     TrainingTask,
 )
-from managers.state.replicated_state_machine import StateMachine
+from managers.state.records.tokens import GUEST_NAME
 from managers.state.schema import SCHEMA_NEWEST
+from managers.state.state_machine import StateMachine
 from managers.state.versioned_codec import encode_command
 from ringrift_core.evaluation.confidence_intervals import clopper_pearson
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult

@@ -1,10 +1,10 @@
 """Rented machines that play, count and train through real commands, while an RentedGpuEfficiencyMeter polls them."""
 
-from managers.cluster.hardware_report_records import OWN_VERSIONS, GpuReport, NodeGpus
-from managers.cluster.leader_heartbeat_table import NodeReport, ReportedRunningJob
-from managers.cluster.rented_gpu_waste_meter import POLL_S, GpuEfficiency, RentedGpuEfficiencyMeter
+from managers.cluster.gpu_efficiency import POLL_S, GpuEfficiency, RentedGpuEfficiencyMeter
+from managers.cluster.hardware_reports import OWN_VERSIONS, GpuReport, NodeGpus
+from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
-from managers.report.node_status_builder import StatusInputs, build_node_status
+from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.state.commands import ReportSelfplayCount
 from managers.state.records.learners import SelfplayCount

@@ -3,10 +3,10 @@
 from functools import cache
 
 from managers.rental.spending_history import SpendingHistory
-from managers.report.learning.training_curves_and_export import build_learning_curves
+from managers.report.learning.training_curves import build_learning_curves
 from managers.state.commands import Complete
+from managers.state.records.run_history import LossSample
 from managers.state.records.tasks import AgentRating, GauntletOptions
-from managers.state.records.training_run_history import LossSample
 from tests.support.builders.cluster_state import (
     GAME,
     StateBuilder,

@@ -1,6 +1,6 @@
 """Builds cluster statuses without a cluster."""
 
-from managers.report.node_status_builder import StatusInputs, build_node_status
+from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import ChampionStatus, GameStatus, NodeRow, NodeStatus
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings

@@ -3,15 +3,15 @@
 import hashlib
 from itertools import count
 
-from managers.files.guest_shard_accounting import GuestShardLog
-from managers.log.disk_io_layer import DiskFolder
+from managers.files.guest_shards import GuestShardLog
+from managers.log.disk import DiskFolder
 from managers.log.log_recovery import read_log_folder
 from managers.machine.node_folder import NodeFolder
+from managers.rental.ledger import Ledger, Rental
 from managers.rental.ledger_storage import write_ledger
 from managers.rental.ledger_updates import accrue_running_costs
-from managers.rental.rented_machine_ledger import Ledger, Rental
 from managers.state.commands import InitClusterId, LabelNet, RemoveMember, SetWithdrawal, TakeRole
-from managers.state.exclusive_role_lease import LEASE_S
+from managers.state.exclusive_role import LEASE_S
 from managers.state.records.members import RENTER
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.backup.restore import restore

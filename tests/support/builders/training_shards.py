@@ -14,7 +14,7 @@ from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.jobs.training import run_training
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard_io import read_manifest, write_shard
-from ringrift_core.training.loading.resumable_batch_stream import SampleStream, TrainingSamples
+from ringrift_core.training.loading.batch_stream import SampleStream, TrainingSamples
 from ringrift_core.training.replay_window.window_builder import ReplayWindow, ShardReader, build_replay_window
 from tests.support.builders.played_games import played_games, shard_metadata
 

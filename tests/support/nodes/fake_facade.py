@@ -10,36 +10,36 @@ from types import SimpleNamespace
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from managers.cluster.leader_heartbeat_table import EMPTY_SNAPSHOT, NodesSnapshot
-from managers.deciders.scheduling.node_free_capacity import ReportedCapacity
+from managers.cluster.heartbeat_table import EMPTY_SNAPSHOT, NodesSnapshot
+from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
 from managers.files.file_ref import FileKind, FileRef
-from managers.jobs.log_tail_store import LogTailStore
+from managers.jobs.log_tails import LogTailStore
 from managers.machine.node_folder import NodeFolder
-from managers.report.node_status_builder import JobActivity, StatusInputs, build_node_status
+from managers.report.node_status import JobActivity, StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus, encode_status
 from managers.runtime.condition import Condition
 from managers.runtime.health import Health
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.command_refusal_codes import CommandRefusal, RefusalCode
 from managers.state.commands import CommandPayload, HaltAll, ResumeAll
-from p2p.api.admin.halt_and_daemons import halt_and_daemon_handlers
-from p2p.api.peer_query_forwarder import PeerQueryForwarder
-from p2p.api.public.elo_and_config import elo_and_config_handlers
-from p2p.api.public.event_feed_and_publish import event_handlers
-from p2p.api.public.health_status_advice import advice_handlers, status_handlers
-from p2p.api.public.job_and_node_logs import LogsApi
+from managers.state.refusals import CommandRefusal, RefusalCode
+from p2p.api.admin.run_control import halt_and_daemon_handlers
+from p2p.api.port_security import ListenerSecurity
+from p2p.api.public.events import event_handlers
 from p2p.api.public.jobs import job_handlers
 from p2p.api.public.learning_curves import curves_handlers
 from p2p.api.public.login_sessions import login_session_handlers
-from p2p.api.public.net_list_and_lineage import model_handlers
-from p2p.api.public.node_list_and_usage import NodeRowCache, node_list_handlers
+from p2p.api.public.logs import LogsApi
+from p2p.api.public.nets import model_handlers
+from p2p.api.public.nodes import NodeRowCache, node_list_handlers
+from p2p.api.public.ratings import elo_and_config_handlers
+from p2p.api.public.status import advice_handlers, status_handlers
+from p2p.api.query_forwarder import PeerQueryForwarder
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, build_node_app, openapi_handlers
 from p2p.api.sse_streams import EventStreams
-from p2p.api.tls_and_token_setup import ListenerSecurity
 from p2p.auth.token_credentials import Credentials
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from p2p.transport.server.json_io import Handlers

@@ -11,7 +11,7 @@ from pathlib import Path
 from aiohttp import web
 
 from managers.files.file_ref import FileRef
-from managers.files.local_shard_inventory import ShardTable
+from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
 from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
@@ -24,8 +24,8 @@ from p2p.transport.client.signed_calls import SignedClient
 from p2p.transport.server.error_responses import Handler
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
-from ringrift_core.registry.import_user_checkpoint import AdmittedNet
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.registry.checkpoint_import import AdmittedNet
 from ringrift_core.registry.record_types import ModelVersion, Stage
 from ringrift_core.selfplay.shard_manifest import (
     ARRAYS_SUFFIX,

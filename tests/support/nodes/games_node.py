@@ -11,11 +11,11 @@ from typing import Any
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
+from p2p.api.port_security import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
-from p2p.api.tls_and_token_setup import load_listener_security
 from p2p.auth.token_credentials import ADMIN_VARIABLE
-from p2p.node.node_http_server import NodeHttpServer
+from p2p.node.http_server import NodeHttpServer
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.nodes.unstarted_node import unstarted_node

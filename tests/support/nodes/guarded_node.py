@@ -13,10 +13,11 @@ from dataclasses import dataclass, field
 from aiohttp import web
 
 from p2p.api.auth_middleware import PRINCIPAL, SENDER, AuthDependencies, auth_middleware
+from p2p.api.port_security import list_allowed_hosts
 from p2p.api.public.login_sessions import login_session_handlers
 from p2p.api.schemas.requests import EmptyBody
 from p2p.api.server import build_route_defs
-from p2p.api.tls_and_token_setup import list_allowed_hosts
+from p2p.auth.access_tokens import ClusterTokenVerifier
 from p2p.auth.browser_sessions import BrowserSessions
 from p2p.auth.node_key import NodeKey
 from p2p.auth.principals import Principal
@@ -30,7 +31,6 @@ from p2p.auth.request_signatures import (
     sign_request,
 )
 from p2p.auth.token_credentials import Credentials, SecretToken
-from p2p.auth.view_and_admin_tokens import ClusterTokenVerifier
 from p2p.transport.server.connection_acceptor import ConnectionAcceptor, ConnectionHandler, create_limited_runner
 from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.error_responses import error_middleware, parse_request_body

@@ -16,7 +16,7 @@ from p2p.api.auth_middleware import AuthDependencies
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
 from p2p.auth.browser_sessions import BrowserSessions
-from p2p.auth.member_key_lookup import MemberKeys
+from p2p.auth.member_keys import MemberKeys
 from p2p.auth.node_key import NodeKey
 from p2p.auth.request_signatures import RequestVerifier
 from p2p.auth.token_credentials import Credentials

@@ -3,16 +3,16 @@
 from types import SimpleNamespace
 from typing import Any
 
-from managers.cluster.last_contact_tracker import NoGossip
-from managers.files.local_shard_inventory import ShardTable
-from managers.jobs.game_count_reporter import GameCountReporter
+from managers.cluster.contacts import NoGossip
+from managers.files.shard_table import ShardTable
+from managers.jobs.game_counts import GameCountReporter
 from managers.local_node import LocalNode, NodeSession
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duties import DutyRegistry
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.overdue_duty_monitor import DutyRegistry
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandPayload
 from managers.state.ports import NO_INPUTS, Launcher, LeaderAwareConsensus

@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from pathlib import Path
 
-from managers.log.consensus_base_class import Listener
+from managers.log.base import Listener
 from p2p.auth.node_key import NodeKey, encode_key_file
 from p2p.consensus.process.pipe_messages import RaftPeer
 from p2p.consensus.voter_replica import RaftConsensus, VoterConfig

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from managers.cluster.join_and_heartbeat_builders import OwnMemberFields
+from managers.cluster.self_description import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import LocalLauncher
 from managers.local_node import NodeSession
@@ -12,10 +12,10 @@ from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
 from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.live_settings import LiveSettings
-from managers.state.replicated_state_machine import StateMachine
+from managers.state.state_machine import StateMachine
 from p2p.auth.node_key import NodeKey
-from p2p.node.consensus_and_peer_calls import ClusterLink, wall_clock
-from p2p.node.data_folder_startup import NodeStartupContext
+from p2p.node.cluster_link import ClusterLink, wall_clock
+from p2p.node.data_folder import NodeStartupContext
 from p2p.node.orchestrator import Node
 from ringrift_core.config.schema import Settings
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import psutil
 import torch
 
-from ringrift_core.training.run_files.folder_layout_and_lock import RUN_FILE, STATE_FILE, WINDOW_FILE, read_saved_step
+from ringrift_core.training.run_files.run_folder import RUN_FILE, STATE_FILE, WINDOW_FILE, read_saved_step
 from ringrift_core.training.run_files.train_state import read_train_state
 from tests.support.builders.training_shards import train
 from tests.support.system.waiting import wait_until

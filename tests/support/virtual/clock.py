@@ -10,7 +10,7 @@ import time
 from functools import cache
 from types import FunctionType
 
-from managers.runtime.monotonic_wall_clock import BOOT_CLOCK
+from managers.runtime.clock import BOOT_CLOCK
 
 PACKAGES = ("p2p.", "managers.", "ringrift_core.system.", "ringrift_core.config.", "tests.")
 

@@ -12,15 +12,15 @@ from datetime import UTC, datetime
 from itertools import count
 from pathlib import Path
 
-from managers.jobs.multiprocess_selfplay_job import PROCESS_SEPARATOR
-from managers.jobs.stdout_report_parsing import ReportQueue
+from managers.jobs.multiprocess_selfplay import PROCESS_SEPARATOR
+from managers.jobs.reports import ReportQueue
 from managers.state.ports import ExitCause, JobExit, JobUsage
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
-from ringrift_core.evaluation.matches.match_file_format import StoredGame, StoredMatch, write_match
+from ringrift_core.evaluation.matches.match_file import StoredGame, StoredMatch, write_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats import checkpoint_metadata as checkpoints
-from ringrift_core.registry.import_user_checkpoint import register_verified_net
+from ringrift_core.registry.checkpoint_import import register_verified_net
 from ringrift_core.storage import make_folder, write_atomic
 from tests.sim.cluster.hidden_strengths import FIRST_ELO, HiddenStrengths
 from tests.support.nodes.file_holder import NOON, write_fake_shard

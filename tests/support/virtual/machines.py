@@ -13,17 +13,17 @@ from dataclasses import dataclass, field
 from functools import partial
 from types import SimpleNamespace
 
-from managers.log.disk_io_layer import DiskFile
+from managers.log.disk import DiskFile
 from managers.machine import state_manager
-from managers.machine.cpu_and_boot_id import CpuAndBootInfo, read_cpu_and_boot_id
 from managers.machine.gpu_probe import GpuProbe, GpuSnapshot
-from p2p.consensus.process import raft_child_handle
-from p2p.consensus.process.raft_process_loop import run_raft_process
-from p2p.exchange.shard_reader_process import ShardReaderProcess
-from p2p.transport.tcp_options_and_timing import read_round_trip_s
+from managers.machine.hardware import CpuAndBootInfo, read_cpu_and_boot_id
+from p2p.consensus.process import handle
+from p2p.consensus.process.main_loop import run_raft_process
+from p2p.exchange.shard_reader import ShardReaderProcess
+from p2p.transport.tcp import read_round_trip_s
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.system.cgroups import read_cgroups
-from ringrift_core.system.usable_cpu_memory import CpuUtilizationMeter, UsableMemory, usable_cores, usable_memory
+from ringrift_core.system.resources import CpuUtilizationMeter, UsableMemory, usable_cores, usable_memory
 from tests.support.virtual.clock import rebind
 from tests.support.virtual.scheduler import WouldBlock
 
@@ -116,10 +116,10 @@ def install_machines(patch, scheduler):
     rebind(patch, replacements)
     patch.setattr(socket.socket, "__init__", open_owned_socket)
     patch.setattr("p2p.node.orchestrator.StateManager", InlineStateManager)
-    patch.setattr("p2p.transport.server.local_proxy_detector._find_running_proxies", lambda *_: ())
+    patch.setattr("p2p.transport.server.local_proxy._find_running_proxies", lambda *_: ())
     patch.setattr(CpuUtilizationMeter, "busy_percent", lambda _: 50.0)
     patch.setattr(GpuProbe, "look", lambda _: machines[current_name()].gpus)
-    patch.setattr(raft_child_handle, "_spawn_raft_process", RaftPopen)
+    patch.setattr(handle, "_spawn_raft_process", RaftPopen)
     patch.setattr(ShardReaderProcess, "_send_query", read_shards_inline)
     _install_disks(patch, lambda: machines[current_name()].is_disk_full)
     return machines

@@ -19,6 +19,6 @@ def open_market(cluster, hosts=1):
     price = TrafficPrice(**dict.fromkeys(TrafficPrice.model_fields, 0.001))
     market = Market([Host(f"host-{number}", traffic_price=price) for number in range(hosts)], time.time, timings)
     account = nullcontext(Account(market))
-    cluster.patch.setattr("p2p.rental.renter_role_services.open_provider_client", lambda *_: account)
+    cluster.patch.setattr("p2p.rental.service.open_provider_client", lambda *_: account)
     cluster.settings += (f"rental.vast_url={UNUSED_URL}", f"rental.source={UNUSED_URL}/source.tar")
     return market

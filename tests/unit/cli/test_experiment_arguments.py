@@ -3,7 +3,7 @@
 import pytest
 import typer
 
-from p2p.cli.experiment.request_from_options import build_request, expand_variants
+from p2p.cli.experiment.request import build_request, expand_variants
 
 
 def test_each_combination_of_values_is_a_variant():

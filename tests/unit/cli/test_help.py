@@ -5,7 +5,7 @@ import typer
 from typer.testing import CliRunner
 
 from p2p.cli import main, node
-from p2p.cli.custom_typer_groups import HELP_PANELS
+from p2p.cli.command_groups import HELP_PANELS
 
 
 @pytest.mark.parametrize("app", [main.app, node.app])

@@ -8,10 +8,10 @@ import pytest
 from pydantic import BaseModel
 from typer.testing import CliRunner
 
-from managers.cluster.hardware_report_records import GpuReport, NodeVersions
-from managers.report.conditions_as_status_lists import SlowdownCause
-from managers.report.learning.model_and_elo_listings import ModelRow
-from managers.report.node_status_builder import StatusInputs, build_node_status
+from managers.cluster.hardware_reports import GpuReport, NodeVersions
+from managers.report.learning.listings import ModelRow
+from managers.report.node_status import StatusInputs, build_node_status
+from managers.report.status_lists import SlowdownCause
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, encode_status
 from p2p.api.schemas.responses import (
     ConfigResponse,
@@ -24,7 +24,7 @@ from p2p.api.schemas.responses import (
 from p2p.cli.main import app as ringrift
 from p2p.cli.node import app
 from p2p.cli.node import main as node_main
-from p2p.cli.node_commands.status_and_probe import watch_status
+from p2p.cli.node_commands.status import watch_status
 from p2p.cli.shared_options import parse_peers_option
 from p2p.cli.views.settings import format_settings
 from p2p.membership.addresses.advertised import exclude_own_addresses, own_address_aliases
@@ -355,6 +355,6 @@ def test_watching_into_a_pipe_prints_each_status_as_it_comes(monkeypatch, capsys
             raise KeyboardInterrupt
         return str(len(printed)).encode()
 
-    monkeypatch.setattr("p2p.cli.node_commands.status_and_probe.call_node", answer)
+    monkeypatch.setattr("p2p.cli.node_commands.status.call_node", answer)
     watch_status(None, bytes.decode, 0.0, as_json=False)
     assert printed == ["", "1", "2"]

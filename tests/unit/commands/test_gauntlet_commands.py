@@ -8,12 +8,12 @@ import pytest
 
 from ringrift_core.commands.gauntlet import GauntletArguments, build_gauntlet_settings, run_gauntlet_command
 from ringrift_core.commands.show_position import show_position
-from ringrift_core.commands.verify.replay_match_results import check_results
+from ringrift_core.commands.verify.results import check_results
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletSettings
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.gate.required_win_rates import GateThresholds
-from ringrift_core.evaluation.matches.match_file_format import read_match, write_match
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
+from ringrift_core.evaluation.matches.match_file import read_match, write_match
 from ringrift_core.game import Game
 from tests.unit.evaluation.match_fixtures import stored_match
 

@@ -11,8 +11,8 @@ from ringrift_core.commands.bench import selfplay as selfplay_bench
 from ringrift_core.commands.bench.search import bench_search
 from ringrift_core.commands.bench.search import format_search_report as search_text
 from ringrift_core.commands.bench.selfplay import bench_selfplay, format_selfplay_report
-from ringrift_core.commands.create_show_export_net import create_net_file, describe_checkpoint
 from ringrift_core.commands.match import run_match_command
+from ringrift_core.commands.net import create_net_file, describe_checkpoint
 from ringrift_core.commands.play import play_in_terminal
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game

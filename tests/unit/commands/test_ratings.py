@@ -6,8 +6,8 @@ from xml.etree import ElementTree
 
 import pytest
 
-from ringrift_core.commands.create_show_export_net import create_net_file
 from ringrift_core.commands.learning_curve import show_learning_curve
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.commands.tournament import (
     TournamentArguments,
     champion_and_newest_nets,
@@ -15,7 +15,7 @@ from ringrift_core.commands.tournament import (
     run_tournament_command,
 )
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.matches.match_file_format import write_match
+from ringrift_core.evaluation.matches.match_file import write_match
 from ringrift_core.registry import ModelRegistry
 from tests.unit.evaluation.simulated_matches import HEURISTIC, net, stored
 from tests.unit.registry.nets import KEY, NOW, saved_net

@@ -7,9 +7,9 @@ import pytest
 
 from ringrift_core.commands.show_position import parse_position_target, show_position
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.play.recorded_game_file import game_file_path, write_game
+from ringrift_core.play.recorded_game import game_file_path, write_game
 from tests.support.builders.played_games import played_games
-from tests.unit.play.test_stored_game_browser import form
+from tests.unit.play.test_game_archive import form
 
 PARITY = Path(__file__).parents[2] / "conformance" / "parity" / "hex8-2p.jsonl.gz"
 

@@ -21,7 +21,7 @@ from ringrift_core.config.settings_sections import (
     TrainingSettings,
 )
 from ringrift_core.evaluation.gate.gauntlet import GauntletSettings
-from ringrift_core.evaluation.gate.required_win_rates import DEFAULT_THRESHOLDS
+from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.geometry import BOARD_TYPES as BOARDS
 from ringrift_core.jobs.spec import SelfplaySpec, TrainingSpec

@@ -6,14 +6,14 @@ from functools import cache
 
 import numpy as np
 
-from ringrift_core.evaluation.matches.batched_match_runner import play_match, to_stored_match
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent, StoredMatch
+from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredMatch
+from ringrift_core.evaluation.matches.runner import play_match, to_stored_match
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.baselines import HeuristicPlayer, Player, RandomPlayer
 from ringrift_core.players.factory import Agent, load_agent
-from ringrift_core.players.protocol_and_baselines import HeuristicPlayer, Player, RandomPlayer
 
 NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
 

@@ -8,9 +8,9 @@ from itertools import count
 import numpy as np
 
 from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent, StoredGame, StoredMatch
-from ringrift_core.evaluation.ratings.game_outcome_counts import FinishOrder, GameTally
-from ringrift_core.evaluation.ratings.joint_elo_fit import ANCHOR
+from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredGame, StoredMatch
+from ringrift_core.evaluation.ratings.joint_fit import ANCHOR
+from ringrift_core.evaluation.ratings.outcomes import FinishOrder, GameTally
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 

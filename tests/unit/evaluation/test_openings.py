@@ -21,7 +21,7 @@ from ringrift_core.evaluation.openings import Opening, OpeningBook, choose_openi
 from ringrift_core.game import GameBatch
 from ringrift_core.game.actions import ActionKind, GameAction, SkipSwapOrNoAction
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.search.immediate_win_finder import winning_decision_mask
+from ringrift_core.search.win_finder import winning_decision_mask
 
 
 @pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)

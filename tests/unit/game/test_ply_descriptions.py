@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from ringrift_core.game import Game
-from ringrift_core.game.illegal_ply_reasons import PLY_MEANINGS
+from ringrift_core.game.illegal_plies import PLY_MEANINGS
 from ringrift_core.game.ply_descriptions import describe_gains, describe_ply, turn_prompt
 from tests.support.builders.positions import position
 

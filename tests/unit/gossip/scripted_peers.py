@@ -13,10 +13,7 @@ from p2p.gossip.events import (
     SendFrame,
     TimerTick,
 )
-from p2p.gossip.member_table import MemberState, MemberTable
-from p2p.gossip.messages import MemberUpdate, Message, UpdateBatch, decode_frame, encode_updates
-from p2p.gossip.protocol import GossipProtocol, RecordSignerVerifier
-from p2p.gossip.signed_member_record import (
+from p2p.gossip.member_record import (
     Dialability,
     MemberStatus,
     NodeMetadata,
@@ -24,6 +21,9 @@ from p2p.gossip.signed_member_record import (
     SignedRecord,
     sign_record,
 )
+from p2p.gossip.member_table import MemberState, MemberTable
+from p2p.gossip.messages import MemberUpdate, Message, UpdateBatch, decode_frame, encode_updates
+from p2p.gossip.protocol import GossipProtocol, RecordSignerVerifier
 from p2p.gossip.timing_profile import LAN
 
 

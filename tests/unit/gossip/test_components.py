@@ -2,9 +2,9 @@
 
 import pytest
 
+from p2p.gossip.member_record import Dialability, MemberStatus
 from p2p.gossip.member_table import MemberState, MemberTable
 from p2p.gossip.neighbour_rings import ANCHORS, RINGS, HashRings
-from p2p.gossip.signed_member_record import Dialability, MemberStatus
 from p2p.gossip.suspicion_timer import SuspicionTimer
 from p2p.gossip.timer_queue import TimerQueue
 from tests.unit.gossip.scripted_peers import record

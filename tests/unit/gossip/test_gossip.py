@@ -14,8 +14,8 @@ from p2p.gossip.events import (
     PeerDisconnected,
     TimerTick,
 )
+from p2p.gossip.member_record import Dialability, MemberHealth, MemberStatus, NodeMetadata, RecordVersion
 from p2p.gossip.messages import Ack, Ping, PingReq, PingReqResult, encode_flat_message
-from p2p.gossip.signed_member_record import Dialability, MemberHealth, MemberStatus, NodeMetadata, RecordVersion
 from p2p.gossip.timing_profile import LAN
 from tests.unit.gossip.scripted_peers import GossipHarness, changes, record, rumour, sent, told
 

@@ -9,11 +9,11 @@ import pytest
 from pydantic import ValidationError
 
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.gate.verify_stored_matches import check_match
-from ringrift_core.evaluation.matches.match_file_format import read_match, read_rated_matches
+from ringrift_core.evaluation.gate.verification import check_match
+from ringrift_core.evaluation.matches.match_file import read_match, read_rated_matches
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.production_canary_matches import draw_fresh_openings, run_canary_matches
+from ringrift_core.jobs.canary import draw_fresh_openings, run_canary_matches
 from ringrift_core.jobs.spec import CanarySpec
 from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST
 from ringrift_core.registry.canary_observations import Baseline, CanaryBlock, Observations

@@ -3,9 +3,9 @@
 import pytest
 import torch
 
-from ringrift_core.jobs.runtime import actual_device_reporter
-from ringrift_core.jobs.runtime.actual_device_reporter import COMPILE_AFTER_S, COMPILE_EVERY_S, DeviceReporter
-from ringrift_core.nn.autotune import compile_if_faster, result_cache
+from ringrift_core.jobs.runtime import device_reporter
+from ringrift_core.jobs.runtime.device_reporter import COMPILE_AFTER_S, COMPILE_EVERY_S, DeviceReporter
+from ringrift_core.nn.autotune import compilation, result_cache
 from ringrift_core.nn.autotune.inference_settings import make_evaluator, random_positions
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.net_evaluator import NetEvaluator
@@ -19,7 +19,7 @@ class Job:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, device: torch.device, *, deterministic: bool) -> None:
         self.now, self.reports, self.ends = 0.0, [], False
-        monkeypatch.setattr(actual_device_reporter, "monotonic", lambda: self.now)
+        monkeypatch.setattr(device_reporter, "monotonic", lambda: self.now)
         self.evaluator: NetEvaluator = make_evaluator(random_net("hex8_2p"), device, deterministic=deterministic)
         judge = NamedEvaluator("net", "0" * 64, self.evaluator, 64)
         self.stopped = DeviceReporter(lambda: self.ends, self.reports.append, [None, judge])
@@ -53,9 +53,7 @@ def test_a_job_learns_later_what_another_one_has_measured(monkeypatch):
     job = Job(monkeypatch, CARD, deterministic=False)
     job.work(COMPILE_AFTER_S)
     assert not job.evaluator.compiled
-    monkeypatch.setattr(
-        compile_if_faster, "load_or_measure", lambda *_, **__: TunedSettings("bf16", 256, 1.0, compiled=True)
-    )
+    monkeypatch.setattr(compilation, "load_or_measure", lambda *_, **__: TunedSettings("bf16", 256, 1.0, compiled=True))
     job.work(COMPILE_EVERY_S - 1)
     assert not job.evaluator.compiled
     job.work(1.0)

@@ -17,16 +17,16 @@ import pytest
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gate import gauntlet
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.gate.required_win_rates import GateThresholds
-from ringrift_core.evaluation.gate.verify_stored_matches import check_gauntlet, check_match
-from ringrift_core.evaluation.matches import batched_match_runner as match
-from ringrift_core.evaluation.matches.crash_recovery_journal import ChunkJournal
-from ringrift_core.evaluation.matches.match_file_format import StoredMatch, read_match, read_rated_matches
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
+from ringrift_core.evaluation.gate.verification import check_gauntlet, check_match
+from ringrift_core.evaluation.matches import runner as match
+from ringrift_core.evaluation.matches.journal import ChunkJournal
+from ringrift_core.evaluation.matches.match_file import StoredMatch, read_match, read_rated_matches
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.jobs import gauntlet as job
 from ringrift_core.jobs.gauntlet import run_gauntlet
 from ringrift_core.jobs.spec import GauntletSpec, RequiredWinRates, read_spec
-from ringrift_core.play.recorded_game_file import read_game
+from ringrift_core.play.recorded_game import read_game
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 
 NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)

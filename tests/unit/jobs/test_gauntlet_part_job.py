@@ -8,16 +8,16 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.gate import gauntlet
-from ringrift_core.evaluation.gate.delegated_chunks_file import (
+from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
+from ringrift_core.evaluation.gate.offer_file import (
     DelegatedChunk,
     DelegatedChunkList,
     write_delegated_chunks,
 )
-from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.gate.verify_stored_matches import check_gauntlet
-from ringrift_core.evaluation.matches.match_file_format import read_match
+from ringrift_core.evaluation.gate.verification import check_gauntlet
+from ringrift_core.evaluation.matches.match_file import read_match
 from ringrift_core.jobs import gauntlet as job
-from ringrift_core.jobs.gauntlet_helper_chunks import run_gauntlet_part
+from ringrift_core.jobs.gauntlet_part import run_gauntlet_part
 from ringrift_core.jobs.spec import GauntletPartSpec
 from ringrift_core.players.factory import NamedEvaluator
 from tests.unit.jobs.test_gauntlet_job import games_of, outcome, play, spec

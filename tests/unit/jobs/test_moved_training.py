@@ -9,8 +9,8 @@ import torch
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.moved_training import restore_run_archive
 from ringrift_core.jobs.spec import TrainingSpec
-from ringrift_core.training.run_files.folder_layout_and_lock import read_saved_step
 from ringrift_core.training.run_files.migration_archive import RunArchiveHeader, pack_run
+from ringrift_core.training.run_files.run_folder import read_saved_step
 from tests.support.builders.training_shards import games, shard, spec, train
 from tests.unit.jobs.test_training_job import events, same_weights
 

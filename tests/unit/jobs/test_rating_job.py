@@ -9,8 +9,8 @@ from managers.jobs.spec_builder import build_job_spec
 from managers.machine.node_folder import NodeFolder
 from managers.state.records.ladder_ratings import RatingLink, RatingTask
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.gate.verify_stored_matches import check_match
-from ringrift_core.evaluation.matches.match_file_format import read_rated_matches
+from ringrift_core.evaluation.gate.verification import check_match
+from ringrift_core.evaluation.matches.match_file import read_rated_matches
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import rating
 from ringrift_core.players.ladder import REFERENCE, ladder_rungs

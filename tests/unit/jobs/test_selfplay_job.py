@@ -9,16 +9,16 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from ringrift_core.commands.create_show_export_net import create_net_file
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.jobs import selfplay as job
 from ringrift_core.jobs.selfplay import run_selfplay, selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec, read_spec
-from ringrift_core.play.recorded_game_file import read_game
-from ringrift_core.selfplay.list_shard_files import list_shard_paths
+from ringrift_core.play.recorded_game import read_game
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
 from ringrift_core.selfplay.shard_check import check_folder
+from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import Shard, read_shard
 
 

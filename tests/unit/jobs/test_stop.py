@@ -12,9 +12,9 @@ from types import SimpleNamespace
 import pytest
 
 from ringrift_core.jobs import __main__ as entry
-from ringrift_core.jobs.runtime import stop_signals_and_reports
-from ringrift_core.jobs.runtime import stop_signals_and_reports as stop
-from ringrift_core.jobs.runtime.stop_signals_and_reports import JobControl, JobStopped, make_raise_if_stopped
+from ringrift_core.jobs.runtime import lifecycle
+from ringrift_core.jobs.runtime import lifecycle as stop
+from ringrift_core.jobs.runtime.lifecycle import JobControl, JobStopped, make_raise_if_stopped
 from tests.support.system.waiting import DEADLINE_S
 
 
@@ -85,7 +85,7 @@ def test_a_job_without_a_reader_stops(monkeypatch):
 
 READER = """
 import os, time
-from ringrift_core.jobs.runtime.stop_signals_and_reports import is_stdout_closed
+from ringrift_core.jobs.runtime.lifecycle import is_stdout_closed
 print(is_stdout_closed(), flush=True)
 while not is_stdout_closed(): time.sleep(0.01)
 os._exit(7)
@@ -113,7 +113,7 @@ sys.stdin.read()
 """
 CHILD = """
 import os, signal, sys, time
-from ringrift_core.jobs.runtime.stop_signals_and_reports import exit_with_parent
+from ringrift_core.jobs.runtime.lifecycle import exit_with_parent
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 assert exit_with_parent(lambda: None)
 sys.stdout = sys.stderr
@@ -141,7 +141,7 @@ def test_a_parent_that_ends_while_the_kernel_is_asked_is_noticed(monkeypatch):
     monkeypatch.setattr(os, "getppid", lambda: next(parents))
     monkeypatch.setattr(ctypes, "CDLL", lambda *_, **__: type("Library", (), {"prctl": lambda *_: 0})())
     asked = []
-    assert stop_signals_and_reports.exit_with_parent(lambda: asked.append(True))
+    assert lifecycle.exit_with_parent(lambda: asked.append(True))
     assert asked == [True]
 
 

@@ -14,16 +14,16 @@ import pytest
 import torch
 from pydantic import ValidationError
 
-from ringrift_core.commands.create_show_export_net import create_net_file
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError, StorageError, TrainingError
 from ringrift_core.jobs import training as job
 from ringrift_core.jobs.spec import TrainingSpec, read_spec
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
 from ringrift_core.nn.net import Net
-from ringrift_core.training import precision_thread_autotune
-from ringrift_core.training.loading.device_tensor_builder import BatchTensorBuilder
-from ringrift_core.training.precision_thread_autotune import TrainingStepBenchmark, TuningOptions
+from ringrift_core.training import autotune
+from ringrift_core.training.autotune import TrainingStepBenchmark, TuningOptions
+from ringrift_core.training.loading.tensors import BatchTensorBuilder
 from ringrift_core.training.replay_window.window_builder import read_window
 from ringrift_core.training.run_files.train_state import read_train_state, write_train_state
 from ringrift_core.training.trainer import Trainer
@@ -401,7 +401,7 @@ def measured(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[TunedSetti
         found.append(TunedSettings("fp32" if found else "bf16", steps.batch, 1.0, 2))
         return found[-1]
 
-    monkeypatch.setattr(precision_thread_autotune, "benchmark_training", fake)
+    monkeypatch.setattr(autotune, "benchmark_training", fake)
     return found
 
 
@@ -416,7 +416,7 @@ def test_a_run_keeps_its_precision_when_it_goes_on_and_another_machine_measures_
     shutil.rmtree(tmp_path / "cache")
     train(asked, stop_at=1)
     assert [it.precision for it in measured] == ["bf16"]
-    monkeypatch.setattr(precision_thread_autotune, "describe_hardware", lambda _device: "another machine")
+    monkeypatch.setattr(autotune, "describe_hardware", lambda _device: "another machine")
     assert events(train(asked))[-1] == "done"
     assert [it.precision for it in measured] == ["bf16", "fp32"]
 

@@ -4,11 +4,11 @@ import numpy as np
 import torch
 
 from benchmarks.audited_players import evaluator_in
-from ringrift_core.audit.recompute_match_moves import make_search_checker
+from ringrift_core.audit.match_moves import make_search_checker
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs import guest_gauntlet_verification
-from ringrift_core.jobs.guest_gauntlet_verification import make_decision_checker
+from ringrift_core.jobs import verification
+from ringrift_core.jobs.verification import make_decision_checker
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
@@ -46,7 +46,7 @@ def test_close_decisions_that_a_gpu_rounds_the_other_way_are_not_odd(monkeypatch
     net, batch = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net, positions(600).copy(CLOSE)
     made = made_by(evaluator_in("limit", net), batch)
     odd = make_decision_checker(net, SIMS, 1)(batch, made).sum()
-    monkeypatch.setattr(guest_gauntlet_verification, "NOISY_SEARCHES", 0)
+    monkeypatch.setattr(verification, "NOISY_SEARCHES", 0)
     assert odd < make_decision_checker(net, SIMS, 1)(batch, made).sum()
 
 

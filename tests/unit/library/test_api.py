@@ -8,7 +8,7 @@ import pytest
 
 import ringrift
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.players.protocol_and_baselines import to_evaluator_input
+from ringrift_core.players.baselines import to_evaluator_input
 
 
 def test_every_public_name_is_documented():

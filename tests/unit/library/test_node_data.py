@@ -8,9 +8,9 @@ import pytest
 
 import ringrift
 from managers.machine.node_folder import NodeFolder
-from ringrift_core.commands.hardlink_training_shards import SNAPSHOT, hardlink_shards
+from ringrift_core.commands.shard_links import SNAPSHOT, hardlink_shards
 from ringrift_core.selfplay.shard_io import read_shard
-from ringrift_core.training.run_files.folder_layout_and_lock import WINDOW_FILE
+from ringrift_core.training.run_files.run_folder import WINDOW_FILE
 from tests.support.builders.training_shards import build_window, count_samples, games, shard
 from tests.support.system.cli_runner import run_cli
 

@@ -1,6 +1,6 @@
 """A commanded state and the events that its transitions are told as."""
 
-from managers.events.event_base_classes import Event
+from managers.events.base import Event
 from managers.events.transition_events import derive_events
 from managers.state import commands as asked
 from managers.state.cluster_state import CommandResult, TransitionKind

@@ -1,7 +1,7 @@
 """A cluster whose node a judges a candidate while others could help."""
 
-from managers.cluster.hardware_report_records import PROTOCOL
-from managers.deciders.scheduling.gauntlet_chunk_queries import PendingChunk
+from managers.cluster.hardware_reports import PROTOCOL
+from managers.deciders.scheduling.gauntlet_parts import PendingChunk
 from managers.state.commands import Enqueue, Join
 from managers.state.records.tasks import GauntletPartOutcome, GauntletPartTask, GauntletTask
 from tests.support.builders.cluster_state import A, StateBuilder, origin_from_name

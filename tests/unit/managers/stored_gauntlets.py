@@ -7,22 +7,22 @@ from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.log.local_consensus import LocalConsensus
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Assign, CommandPayload, Complete, Join, QueueGauntlet
+from managers.state.proposer import Proposer
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import GauntletOptions, GauntletOutcome, GauntletTask
-from managers.state.retrying_command_proposer import Proposer
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet import build_matchup_result, explain_verdict
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
-from ringrift_core.evaluation.gate.required_win_rates import (
+from ringrift_core.evaluation.gate.sprt import Sprt
+from ringrift_core.evaluation.gate.thresholds import (
     ABLATIONS,
     GateThresholds,
     OpponentRole,
     alpha_for_nth_candidate,
     matchup_rules,
 )
-from ringrift_core.evaluation.gate.sprt import Sprt
-from ringrift_core.evaluation.matches.match_file_format import OpeningBookRef
+from ringrift_core.evaluation.matches.match_file import OpeningBookRef
 from ringrift_core.players.factory import load_agent
 from ringrift_core.players.names import UNIFORM_DIGEST
 from tests.sim.cluster.hidden_strengths import net_agent, told_row

@@ -3,17 +3,17 @@
 import asyncio
 from pathlib import Path
 
-from managers.cluster.hardware_report_records import OWN_VERSIONS
-from managers.cluster.join_and_heartbeat_builders import OwnMemberFields, summarize_resources
-from managers.cluster.leader_heartbeat_table import NodeReport
+from managers.cluster.hardware_reports import OWN_VERSIONS
+from managers.cluster.heartbeat_table import NodeReport
+from managers.cluster.self_description import OwnMemberFields, summarize_resources
 from managers.events.event_router import EventRouter
 from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.pipeline import Pipeline
-from managers.promotion.champion_file_installer import champion_file_condition
-from managers.state.replicated_state_machine import StateMachine
+from managers.promotion.installer import champion_file_condition
+from managers.state.state_machine import StateMachine
 from tests.support.builders.cluster_state import GAME, StateBuilder
 from tests.support.builders.settings import build_settings
 from tests.support.nodes.lone_node import lone_pipeline

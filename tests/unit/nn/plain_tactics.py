@@ -2,7 +2,7 @@
 
 from itertools import takewhile
 
-from ringrift_core.game.rules.net_input_features import CELL_FIELDS, GLOBAL_FIELDS
+from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
 
 
 class PlainTactics:

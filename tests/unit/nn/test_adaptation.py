@@ -6,7 +6,7 @@ from torch import nn
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules.net_input_features import CELL_FIELDS
+from ringrift_core.game.rules.observation import CELL_FIELDS
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.weight_transfer import adapt_net_to_game

@@ -10,7 +10,7 @@ import torch
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.rules import net_input_features
+from ringrift_core.game.rules import observation
 from ringrift_core.nn import input_features
 from ringrift_core.nn.formats.checkpoint_metadata import ENCODER_DIGESTS
 from ringrift_core.nn.net import Stem
@@ -73,7 +73,7 @@ def test_the_globals_by_name(key):
         "stacks": 8,
     }
     for i, row in enumerate(values):
-        by_name = dict(zip(net_input_features.GLOBAL_FIELDS, row.tolist(), strict=True))
+        by_name = dict(zip(observation.GLOBAL_FIELDS, row.tolist(), strict=True))
         expected = [
             float(by_name[name.split("=")[0]] == int(name.split("=")[1])) for name in input_features.GLOBAL_NAMES
         ]
@@ -99,10 +99,10 @@ def test_small_heights_and_caps_differ_by_a_whole_plane():
 
 
 def vectors(fields: list[dict[str, int]]) -> np.ndarray:
-    values = np.zeros((len(fields), len(net_input_features.GLOBAL_FIELDS)), np.int16)
+    values = np.zeros((len(fields), len(observation.GLOBAL_FIELDS)), np.int16)
     for row, given in zip(values, fields, strict=True):
         for name, value in given.items():
-            row[net_input_features.GLOBAL_FIELDS.index(name)] = value
+            row[observation.GLOBAL_FIELDS.index(name)] = value
     return Stem(4, [1.0] * len(input_features.COUNT_FIELDS), INPUTS).encode_globals(torch.from_numpy(values)).numpy()
 
 
@@ -129,7 +129,7 @@ def test_every_value_of_a_global_field_looks_different(field, values):
 def test_what_differs_in_observation_differs_in_features(key):
     """But for the turn number, which is left out, and for what is clipped."""
     seen: dict[bytes, bytes] = {}
-    turn = net_input_features.GLOBAL_FIELDS.index("turn")
+    turn = observation.GLOBAL_FIELDS.index("turn")
     net = random_net(key)
     for plies in (1, 2, 3, 10, 40, 41, 42, 43, 100, 160):
         positions = random_positions(key, 24, plies, seed=plies)
@@ -175,7 +175,7 @@ def test_the_open_decision_of_a_slide_is_seen():
     inputs = encoded(positions)
     assert (inputs.cells[0] == inputs.cells[1]).all()
     assert not (inputs.globals[0] == inputs.globals[1]).all()
-    role = inputs.cells[0, net_input_features.CELL_FIELDS.index("role")]
+    role = inputs.cells[0, observation.CELL_FIELDS.index("role")]
     assert role[positions.board.parse_cell("4,4")] == 4
     assert role[positions.board.parse_cell("3,3")] == 8
 

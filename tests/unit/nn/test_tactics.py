@@ -7,9 +7,9 @@ from benchmarks.onnx_export import played_positions
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.rules.net_input_features import CELL_FIELDS
+from ringrift_core.game.rules.observation import CELL_FIELDS
 from ringrift_core.nn.position_encoder import PositionEncoder
-from ringrift_core.nn.tactics.kernels.cell_flag_constants import TACTICAL_FIELDS
+from ringrift_core.nn.tactics.kernels.cell_flags import TACTICAL_FIELDS
 from tests.unit.nn.plain_tactics import PlainTactics
 from tests.unit.nn.positions import random_positions
 

@@ -9,11 +9,11 @@ import torch
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import NetImporter, require_readable_net
 from managers.state.schema import NotFinalizedError
-from ringrift_core.commands.create_show_export_net import create_net_file, export_net_file
+from ringrift_core.commands.net import create_net_file, export_net_file
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
-from ringrift_core.nn.formats.file_type_detection import read_net_version
+from ringrift_core.nn.formats.file_types import read_net_version
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.weight_transfer import grow_net, upgrade_net_version
 from ringrift_core.players.names import EXPERT_V1, expert_net_path

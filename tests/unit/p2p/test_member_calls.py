@@ -12,15 +12,15 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from managers.state.commands import CommandPayload, InitClusterId, Join, RemoveMember, SetVoters, TakeRole
 from managers.state.records.members import LEADER
+from p2p.api.port_security import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
-from p2p.api.tls_and_token_setup import load_listener_security
-from p2p.auth.member_key_lookup import MemberKeys
+from p2p.auth.member_keys import MemberKeys
 from p2p.auth.node_key import NodeKey
 from p2p.auth.principals import Principal
 from p2p.auth.request_signatures import ENVELOPE_HEADER, NONCE_BYTES, Recipient, SignedRequestParts, sign_request
-from p2p.node.consensus_and_peer_calls import wall_clock
-from p2p.node.node_http_server import NodeHttpServer
+from p2p.node.cluster_link import wall_clock
+from p2p.node.http_server import NodeHttpServer
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import StateBuilder

@@ -4,7 +4,7 @@ import asyncio
 import time
 from pathlib import Path
 
-from managers.cluster.join_and_heartbeat_builders import OwnMemberFields
+from managers.cluster.self_description import OwnMemberFields
 from managers.events.event_journal import LAST
 from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import LocalLauncher
@@ -13,12 +13,12 @@ from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.state.commands import Assign, Drain, Enqueue, Join
-from managers.state.replicated_state_machine import StateMachine
-from managers.state.retrying_command_proposer import Proposer
+from managers.state.proposer import Proposer
+from managers.state.state_machine import StateMachine
+from p2p.api.port_security import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
-from p2p.api.tls_and_token_setup import load_listener_security
-from p2p.node.node_http_server import NodeHttpServer
+from p2p.node.http_server import NodeHttpServer
 from p2p.node.running import infer_setting_sources
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings

@@ -3,9 +3,9 @@
 import numpy as np
 
 from ringrift_core.game import Game
-from ringrift_core.game.legal_ply_notation import Position
+from ringrift_core.game.notation import Position
 from ringrift_core.play.annotated_replay import GameReplay, most_visited_plies
-from ringrift_core.play.recorded_game_file import SearchSummary
+from ringrift_core.play.recorded_game import SearchSummary
 
 
 def slide(seed: int) -> tuple[GameReplay, list[int]]:

@@ -6,7 +6,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
-from ringrift_core.game.illegal_ply_reasons import PLY_MEANINGS
+from ringrift_core.game.illegal_plies import PLY_MEANINGS
 from ringrift_core.game.ply_descriptions import PASSES
 from ringrift_core.play.lesson_attempt import LessonAttempt, replay_lesson_attempt
 from ringrift_core.play.lessons import LESSONS, Lesson, find_lesson, lessons_for_plies

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.play.annotated_replay import GameReplay, describe_planned_turn
-from ringrift_core.play.http_api_models import SeatInfo
+from ringrift_core.play.game_archive import GameArchive, GameFolders
 from ringrift_core.play.play_sessions import PERSON, GameStateError, PlaySessions, SessionPlayer
-from ringrift_core.play.stored_game_browser import GameArchive, GameFolders
+from ringrift_core.play.schemas import SeatInfo
 from tests.browser.fake_game_routes import RandomSearcher
 
 SEATS = [

@@ -7,19 +7,19 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.elo_conversion import to_multiplayer_win_rate
-from ringrift_core.evaluation.matches.batched_match_runner import play_match
+from ringrift_core.evaluation.matches.runner import play_match
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.weight_transfer import adapt_net_to_game
+from ringrift_core.players.baselines import ArgmaxPolicyPlayer
 from ringrift_core.players.difficulty_levels import LEVELS
 from ringrift_core.players.factory import build_player, load_agent
 from ringrift_core.players.ladder import EXPERT_ELOS
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.players.policy_sampling_player import sample_plausible
-from ringrift_core.players.protocol_and_baselines import ArgmaxPolicyPlayer
+from ringrift_core.players.policy_player import sample_plausible
 
 KEY = ConfigKey.parse("hex8_2p")
 

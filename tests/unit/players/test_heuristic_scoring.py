@@ -8,6 +8,7 @@ import pytest
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.players.baselines import to_evaluator_input
 from ringrift_core.players.heuristic_scoring import (
     GREEDY,
     HEURISTIC_V1,
@@ -16,9 +17,8 @@ from ringrift_core.players.heuristic_scoring import (
     HeuristicScores,
     score_positions,
 )
-from ringrift_core.players.kernels.heuristic_position_score import CUT_NEXT, WON
+from ringrift_core.players.kernels.position_score import CUT_NEXT, WON
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
-from ringrift_core.players.protocol_and_baselines import to_evaluator_input
 from ringrift_core.search.evaluator import Positions
 from tests.property.programs.random_games import random_batch
 from tests.support.builders.positions import position

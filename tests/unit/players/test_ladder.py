@@ -6,7 +6,7 @@ import pytest
 
 from benchmarks.ladder import RESULTS_FILE, fit_distances, plan_matches, play_missing, play_pair
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.matches.variant_elo_significance import count_wins
+from ringrift_core.evaluation.matches.significance import count_wins
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.factory import load_agent
 from ringrift_core.players.ladder import RATED_PLAYERS, REFERENCE, TABLE_FILE, ladder_rungs

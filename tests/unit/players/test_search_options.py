@@ -3,7 +3,7 @@
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent
+from ringrift_core.evaluation.matches.match_file import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent
 from ringrift_core.players.names import parse_player

@@ -7,22 +7,22 @@ import pytest
 import torch
 
 import ringrift
-from managers.experiments.cost_and_size_planner import plan_experiment
-from managers.experiments.request_and_report_models import ExperimentRequest
+from managers.experiments.planner import plan_experiment
+from managers.experiments.schemas import ExperimentRequest
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import resolve_model_path
 from managers.state.schema import NotFinalizedError
-from p2p.api.public.human_play_and_lessons import HumanPlayApi
+from p2p.api.public.play import HumanPlayApi
 from p2p.api.schemas.requests import SeatPlayerSpec
 from p2p.node.manual_promotion import resolve_model_argument
-from ringrift_core.commands.create_show_export_net import export_net_file
+from ringrift_core.commands.net import export_net_file
 from ringrift_core.config.schema import Settings
-from ringrift_core.evaluation.matches.match_file_format import fits_v1_format
+from ringrift_core.evaluation.matches.match_file import fits_v1_format
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.factory import load_agent
 from ringrift_core.players.names import EXPERTS, NEWEST_EXPERT, VERSIONED_EXPERTS, expert_net_path
 from ringrift_core.registry.model_files import file_sha256
-from ringrift_core.serving.resolve_move_request import resolve_move_spec
+from ringrift_core.serving.move_request import resolve_move_spec
 from ringrift_core.serving.schemas import MoveRequest
 from tests.support.builders.cluster_state import GAME, StateBuilder
 

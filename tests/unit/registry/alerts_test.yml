@@ -1,4 +1,4 @@
-# promtool test rules: when each alert fires and when it is silent; test_prometheus_rollback_alerts.py puts rollback.yml beside it
+# promtool test rules: when each alert fires and when it is silent; test_rollback_alerts.py puts rollback.yml beside it
 rule_files: [rollback.yml]
 evaluation_interval: 5m
 tests:

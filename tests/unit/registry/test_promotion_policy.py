@@ -19,15 +19,15 @@ from ringrift_core.evaluation.gate.gauntlet_result import (
     SearchParameters,
     overall_verdict,
 )
-from ringrift_core.evaluation.gate.required_win_rates import (
+from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import (
     GateThresholds,
     OpponentRole,
     PassRule,
     alpha_for_nth_candidate,
     matchup_rules,
 )
-from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent, OpeningBookRef
+from ringrift_core.evaluation.matches.match_file import MatchAgent, OpeningBookRef
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent

@@ -9,7 +9,7 @@ from benchmarks import rollback_statistics as simulation
 from benchmarks.rollback_statistics import ANCHORS, EDGE, SOUND, StrengthDrop, failure_hours, simulate, trigger_hours
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import rollback_policy
-from ringrift_core.registry.anytime_valid_mean_bounds import mean_lower_bound
+from ringrift_core.registry.betting_bounds import mean_lower_bound
 from ringrift_core.registry.canary_observations import Baseline, CanaryBlock, JobReport, Observations
 from ringrift_core.registry.rollback_policy import ALPHA_BASELINES, RollbackPolicy
 from tests.unit.registry.nets import HOUR, NOW

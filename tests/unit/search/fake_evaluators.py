@@ -7,7 +7,7 @@ import numpy as np
 
 from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.batch import Int16Array
-from ringrift_core.game.rules import jit, single_game_kernels
+from ringrift_core.game.rules import jit, single_game
 from ringrift_core.search.evaluator import Evaluation, Float32Array, Positions
 
 LOGIT_STEPS = 1 << 18  # logits are whole numbers of these parts, so that float32 holds them
@@ -26,9 +26,7 @@ def random_judgement(state_hash: int, count: int, players: int) -> tuple[Float32
 
 def hash_of(board: Board, row: Int16Array) -> int:
     """State hash of a row."""
-    return int(
-        single_game_kernels.hash_state(jit.as_kernel_arg(board.flat), jit.as_kernel_arg(np.ascontiguousarray(row)))
-    )
+    return int(single_game.hash_state(jit.as_kernel_arg(board.flat), jit.as_kernel_arg(np.ascontiguousarray(row))))
 
 
 @dataclass

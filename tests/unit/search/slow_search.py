@@ -12,7 +12,7 @@ import numpy as np
 from ringrift_core.game import Board
 from ringrift_core.game.batch import Int16Array
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.rules import jit, single_game_kernels
+from ringrift_core.game.rules import jit, single_game
 from ringrift_core.game.state_vector import scratch_length
 from tests.unit.search.fake_evaluators import Judgement
 
@@ -166,7 +166,7 @@ class SlowSearch:
             self.apply(row, legal[0])
             legal = self.legal(row)
         g = jit.as_kernel_arg(self.board.flat)
-        node = Node(row, int(single_game_kernels.hash_state(g, jit.as_kernel_arg(row))), legal)
+        node = Node(row, int(single_game.hash_state(g, jit.as_kernel_arg(row))), legal)
         agents = [int(row[at.AGENT + seat]) for seat in range(1, self.players + 1)]
         self.nodes.append(node)
         if not legal:
@@ -182,7 +182,7 @@ class SlowSearch:
 
     def legal(self, row: Int16Array) -> list[int]:
         w, out = self.scratch()
-        count = single_game_kernels.legal_decisions(
+        count = single_game.legal_decisions(
             jit.as_kernel_arg(self.board.flat), jit.as_kernel_arg(row), jit.as_kernel_arg(w), jit.as_kernel_arg(out)
         )
         ids: list[int] = out[:count].tolist()
@@ -190,7 +190,7 @@ class SlowSearch:
 
     def apply(self, row: Int16Array, action: int) -> None:
         w, out = self.scratch()
-        single_game_kernels.apply_decision(
+        single_game.apply_decision(
             jit.as_kernel_arg(self.board.flat),
             jit.as_kernel_arg(row),
             jit.as_kernel_arg(w),

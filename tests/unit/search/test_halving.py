@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from ringrift_core.game.rules import jit
-from ringrift_core.search.kernels.gumbel_action_selection import plan_sequential_halving
+from ringrift_core.search.kernels.gumbel_selection import plan_sequential_halving
 from tests.unit.search.slow_search import considered_visits
 
 

@@ -11,10 +11,10 @@ from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.search import puct
 from ringrift_core.search.evaluator import UniformEvaluator
-from ringrift_core.search.immediate_win_finder import can_win_this_turn
-from ringrift_core.search.kernels import graph_nodes_and_edges as gr
+from ringrift_core.search.kernels import graph_arrays as gr
 from ringrift_core.search.puct import PuctSearch
 from ringrift_core.search.settings import PuctSettings, default_settings
+from ringrift_core.search.win_finder import can_win_this_turn
 from tests.property.test_turn_solver import sample_positions
 from tests.support.builders.forced_wins import expand, winners
 from tests.unit.search.fake_evaluators import HashEvaluator, choices_of, late_states, middle_states

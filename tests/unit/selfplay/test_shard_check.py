@@ -11,11 +11,11 @@ import numpy as np
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay import replay_and_verify_shard
-from ringrift_core.selfplay.list_shard_files import LEFTOVER_AGE_S, list_abandoned_files
+from ringrift_core.selfplay import shard_replay
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard_check import check_folder, check_shard, quarantine_shard
 from ringrift_core.selfplay.shard_errors import ShardFault
+from ringrift_core.selfplay.shard_files import LEFTOVER_AGE_S, list_abandoned_files
 from ringrift_core.selfplay.shard_io import read_shard, write_shard
 from ringrift_core.storage import TEMP_PREFIX
 from tests.support.builders.played_games import (
@@ -146,7 +146,7 @@ def test_games_cut_otherwise_are_found(path, tmp_path):
 
 def test_the_game_that_does_not_replay_is_named(path, tmp_path, monkeypatch):
     columns = read_shard(path).columns
-    monkeypatch.setattr(replay_and_verify_shard, "CHUNK_GAMES", 2)
+    monkeypatch.setattr(shard_replay, "CHUNK_GAMES", 2)
     choices = put(columns.choices, 2026)
     where = f"game 3 does not replay at choice {columns.counts[3] - 1}"
     refused(tamper_shard(tmp_path / "a", path, choices=choices), ShardFault.REPLAY, where)
@@ -266,12 +266,12 @@ def test_the_same_games_in_another_shard_are_found(tmp_path):
 
 
 def test_few_rows_at_a_time_are_as_good_as_many(path, tmp_path, monkeypatch):
-    monkeypatch.setattr(replay_and_verify_shard, "CHUNK_SAMPLES", 30)  # one game has about 20
+    monkeypatch.setattr(shard_replay, "CHUNK_SAMPLES", 30)  # one game has about 20
     assert check_shard(path).fault is None
     hashes = read_shard(path).columns.hashes.copy()
     for game in range(4):
         refused(tamper_shard(tmp_path / "a", path, hashes=np.where(np.arange(4) == game, 1, hashes)), ShardFault.REPLAY)
-    monkeypatch.setattr(replay_and_verify_shard, "CHUNK_SAMPLES", 0)
+    monkeypatch.setattr(shard_replay, "CHUNK_SAMPLES", 0)
     assert check_shard(path).fault is None
 
 

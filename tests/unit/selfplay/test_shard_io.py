@@ -9,11 +9,11 @@ import pytest
 
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef
 from ringrift_core.errors import InvariantError, StorageError
-from ringrift_core.selfplay.list_shard_files import list_shard_paths
 from ringrift_core.selfplay.played_game import FULL
+from ringrift_core.selfplay.shard_arrays import dequantize_policy, quantize_policy
 from ringrift_core.selfplay.shard_check import check_folder
+from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_shard, write_shard
-from ringrift_core.selfplay.shard_npz_arrays import dequantize_policy, quantize_policy
 from tests.support.builders.played_games import played_games, random_target, shard_metadata
 from tests.support.system.full_disk import full_disk_at
 

@@ -8,13 +8,13 @@ import pytest
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
-from ringrift_core.selfplay import shard_merge, shard_merge_policy
-from ringrift_core.selfplay.lifetime_sample_count_db import ShardIndex
+from ringrift_core.selfplay import merge_policy, shard_merge
+from ringrift_core.selfplay.merge_policy import is_merge_due
 from ringrift_core.selfplay.shard_check import check_folder
+from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.selfplay.shard_io import read_shard
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX, ShardPlayer
 from ringrift_core.selfplay.shard_merge import group_for_merging, merge_folder
-from ringrift_core.selfplay.shard_merge_policy import is_merge_due
 from ringrift_core.training.replay_window.window_builder import ShardReader, build_replay_window
 from tests.support.builders.manifests import NOON, manifest
 from tests.support.builders.training_shards import games, shard
@@ -121,9 +121,9 @@ def test_large_shards_wait_until_a_day_of_games_has_followed_them():
 def test_only_shards_that_are_due_are_merged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """All are large here, and made in five consecutive hours."""
     paths = written(tmp_path)
-    monkeypatch.setattr(shard_merge_policy, "LARGE_SAMPLES", 10)
+    monkeypatch.setattr(merge_policy, "LARGE_SAMPLES", 10)
     assert merge_folder(tmp_path, NOON + timedelta(days=1)) == []
-    monkeypatch.setattr(shard_merge_policy, "LARGE_AGE_S", 3599.0)
+    monkeypatch.setattr(merge_policy, "LARGE_AGE_S", 3599.0)
     shard(tmp_path, games(count=3, seed=7), hour=4)
     (path,) = merge_folder(tmp_path, NOON + timedelta(days=1))
     assert [it.stem for it in read_shard(path).manifest.parts] == [it.stem for it in paths[:3]]

@@ -7,19 +7,19 @@ from itertools import islice
 import numpy as np
 import pytest
 
-from ringrift_core.audit.cheat_detection_tests import COVERAGE_GAMES, LAST_SAMPLES, CheatingTest, LowCoverageDetector
-from ringrift_core.audit.repeat_selfplay_searches import SIMS_MAX, count_auditable_samples
+from ringrift_core.audit.cheat_detection import COVERAGE_GAMES, LAST_SAMPLES, CheatingTest, LowCoverageDetector
+from ringrift_core.audit.repeated_searches import SIMS_MAX, count_auditable_samples
 from ringrift_core.errors import StorageError
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
-from ringrift_core.selfplay.pack_spooled_shards import pack_spool
 from ringrift_core.selfplay.reader import handle_request
-from ringrift_core.selfplay.save_and_resume_games import claim_unfinished, write_unfinished
+from ringrift_core.selfplay.reader_messages import ShardCheckRequest
 from ringrift_core.selfplay.shard_io import read_manifest, read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import KEYS, ShardManifest, ShardPlayer
-from ringrift_core.selfplay.shard_reader_messages import ShardCheckRequest
-from tests.unit.audit.test_repeat_selfplay_searches import HEAD, KEY, CheatingPlayer
+from ringrift_core.selfplay.spool import pack_spool
+from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
+from tests.unit.audit.test_repeated_searches import HEAD, KEY, CheatingPlayer
 
 NET_DIGEST = "ab" * 32  # the heuristic stands in for this net
 SETTINGS = SelfplaySettings(sims=2, cheap_sims=1, full_share=0.5)

@@ -14,13 +14,13 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.record_reader import extract_plies, read_records
 from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.play.move_search_engine import PlayEngine, PositionSnapshot, compute_hint
+from ringrift_core.play.engine import PlayEngine, PositionSnapshot, compute_hint
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.search.immediate_win_finder import can_win_this_turn
+from ringrift_core.search.win_finder import can_win_this_turn
 from ringrift_core.serving import search_scheduler
 from ringrift_core.serving.__main__ import WARM_UP_REQUEST, MoveWorker
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
-from ringrift_core.serving.resolve_move_request import resolve_move_spec
+from ringrift_core.serving.move_request import resolve_move_spec
 from ringrift_core.serving.schemas import MoveRequest, ServedPlayer
 from tests.tidy import ROOT
 from tests.unit.nn.cpu_as_gpu import CpuAsGpu

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from managers.jobs.local.process_group import JOB_MARK_VAR, ProcessGroup
-from managers.serving.socket_stdio_subprocess import open_socket_process
+from managers.serving.socket_process import open_socket_process
 from ringrift_core.system.cpu_priority import AUTOGROUP
 
 LOWER = (

@@ -11,8 +11,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.net import Net
-from ringrift_core.training.loading.device_tensor_builder import BatchTensorBuilder
-from ringrift_core.training.loading.resumable_batch_stream import TrainingSamples
+from ringrift_core.training.loading.batch_stream import TrainingSamples
+from ringrift_core.training.loading.tensors import BatchTensorBuilder
 from ringrift_core.training.losses import Losses
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 from tests.support.builders.training_shards import KEY, all_samples

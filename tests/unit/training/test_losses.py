@@ -10,7 +10,7 @@ from torch import Tensor
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
-from ringrift_core.training.loading.device_tensor_builder import BatchTensorBuilder, TrainingTargets
+from ringrift_core.training.loading.tensors import BatchTensorBuilder, TrainingTargets
 from ringrift_core.training.losses import compute_losses, policy_loss
 from tests.support.builders.training_shards import KEY, all_samples, games, shard
 

@@ -7,8 +7,8 @@ import torch.distributed as dist
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net
-from ringrift_core.training.loading.device_tensor_builder import BatchTensorBuilder
-from ringrift_core.training.loading.resumable_batch_stream import StreamCursor
+from ringrift_core.training.loading.batch_stream import StreamCursor
+from ringrift_core.training.loading.tensors import BatchTensorBuilder
 from ringrift_core.training.run_files.train_state import TrainState, read_train_state, write_train_state
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 from tests.support.builders.training_shards import KEY, all_samples, games, shard

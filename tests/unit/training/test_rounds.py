@@ -10,13 +10,13 @@ import pytest
 import torch
 
 from ringrift_core.jobs.diloco_coordinator import ROUND_STEPS_MIN, TIMED_STEPS
-from ringrift_core.jobs.remote_training_worker import run_diloco_helper
 from ringrift_core.jobs.training import run_training
+from ringrift_core.jobs.training_helper import run_diloco_helper
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
-from ringrift_core.nn.parameter_and_flop_counts import count_parameters
+from ringrift_core.nn.net_cost import count_parameters
 from ringrift_core.storage import write_atomic
-from ringrift_core.training.diloco_delta_merging import DeltaMerger, WeightDelta, read_weights, write_weights
-from ringrift_core.training.diloco_round_files import CLOSED_FILE, DELTA_FILE, START_FILE, RoundDeliveries, RoundHeader
+from ringrift_core.training.diloco_deltas import DeltaMerger, WeightDelta, read_weights, write_weights
+from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, RoundDeliveries, RoundHeader
 from ringrift_core.training.trainer import warmup_cosine_factor
 from tests.e2e.programs.held_training import HELD, Hold
 from tests.support.builders.training_shards import KEY, games, shard, spec, train

@@ -15,8 +15,8 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from ringrift_core.training import trainer as module
-from ringrift_core.training.loading.augmented_batch_encoder import sample_offsets
-from ringrift_core.training.loading.device_tensor_builder import BatchTensorBuilder, TrainingTargets
+from ringrift_core.training.loading.batch_encoder import sample_offsets
+from ringrift_core.training.loading.tensors import BatchTensorBuilder, TrainingTargets
 from ringrift_core.training.trainer import (
     GRAD_NORM_MAX,
     Trainer,
@@ -106,7 +106,7 @@ import torch
 import torch.distributed as dist
 from pathlib import Path
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from ringrift_core.training.loading.device_tensor_builder import BatchTensorBuilder
+from ringrift_core.training.loading.tensors import BatchTensorBuilder
 from tests.support.builders.training_shards import *
 from tests.unit.training.test_trainer import CPU, FullNet, new_net
 

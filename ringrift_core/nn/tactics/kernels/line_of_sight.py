@@ -6,7 +6,7 @@ each into one integer, so that a sweep has no branches. Direction 2 * axis leads
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, kernel
-from ringrift_core.nn.tactics.kernels import cell_flag_constants as f
+from ringrift_core.nn.tactics.kernels import cell_flags as f
 
 BYTE = 0xFF
 FREE = 1  # cells without a stack that are not collapsed

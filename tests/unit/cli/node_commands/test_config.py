@@ -11,9 +11,9 @@ from managers.state.commands import ChangeSettings
 from p2p.cli.node import main
 from p2p.node.orchestrator import run_node_without_http
 from p2p.node.running import run_embedded_node
-from p2p.transport.client.unix_socket_client import fetch_blocking
-from ringrift_core.config.cluster_settings_patch import effective_values
+from p2p.transport.client.unix_socket import fetch_blocking
 from ringrift_core.config.loading import load_settings
+from ringrift_core.config.settings_patch import effective_values
 from ringrift_core.errors import RingriftError
 from tests.support.system.cli_runner import run_cli
 

@@ -7,15 +7,15 @@ from pathlib import Path
 
 from rich.console import Console
 
-from managers.cluster.games_per_hour import NodeThroughput
-from managers.cluster.leader_heartbeat_table import NodesSnapshot
+from managers.cluster.game_rates import NodeThroughput
+from managers.cluster.heartbeat_table import NodesSnapshot
 from managers.events.transition_text import ActivityLine, describe_transitions
-from managers.report.node_status_builder import StatusInputs, build_node_status
+from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import CandidateStage, JobStatusRow, NetInstallStatus, NodeStatus
 from managers.state.commands import Join
-from p2p.cli.views.live_plain_json_displays import BackgroundWriter, PlainTextDisplay
+from p2p.cli.views.displays import BackgroundWriter, PlainTextDisplay
 from p2p.cli.views.local_cluster import CLUSTER_RENDERER, ClusterJsonLinesDisplay, render_cluster
-from p2p.local_cluster.node_launch_plan import plan_nodes
+from p2p.local_cluster.launch_plan import plan_nodes
 from p2p.local_cluster.status_snapshot import (
     ActivityLineDeduplicator,
     LocalClusterSnapshot,

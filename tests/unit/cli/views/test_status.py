@@ -9,12 +9,12 @@ from rich.console import Console
 from managers.deciders.decision import wait_condition
 from managers.events.transition_text import ActivityLine
 from managers.jobs.progress_summary import JobProgress
-from managers.promotion.champion_file_installer import champion_file_condition
-from managers.report.node_status_builder import JobActivity, StatusInputs, build_node_status
+from managers.promotion.installer import champion_file_condition
+from managers.report.node_status import JobActivity, StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.state.commands import HaltAll
 from managers.state.ports import JobUsage
-from p2p.cli.views.live_plain_json_displays import (
+from p2p.cli.views.displays import (
     WAITING_MAX,
     BackgroundWriter,
     JsonLinesDisplay,
@@ -181,7 +181,7 @@ class Gone(io.StringIO):
 
 
 def test_the_loop_goes_on_when_its_reader_has_gone(monkeypatch):
-    monkeypatch.setattr("p2p.cli.views.live_plain_json_displays.redirect_to_devnull", lambda _out: None)
+    monkeypatch.setattr("p2p.cli.views.displays.redirect_to_devnull", lambda _out: None)
     with BackgroundWriter() as writer:
         screen = PlainTextDisplay(writer, Gone(), LOOP_RENDERER)
         screen.show_message("one")

@@ -8,13 +8,13 @@ import pytest
 from typer.testing import CliRunner
 
 from p2p.cli.node import app
-from ringrift_core.config.cluster_settings_patch import read_cluster_file
 from ringrift_core.config.compat import env_translation, yaml_translation
 from ringrift_core.config.environment import VARIABLES, ConfigError
 from ringrift_core.config.loading import load_settings
-from ringrift_core.config.readers.node_env_file import read_node_conf
-from ringrift_core.config.readers.ssh_hosts_file import read_hosts
+from ringrift_core.config.readers.env_file import read_node_conf
+from ringrift_core.config.readers.hosts_file import read_hosts
 from ringrift_core.config.settings_catalog import all_settings
+from ringrift_core.config.settings_patch import read_cluster_file
 from tests.tidy import ROOT
 
 LOOP = """

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.commands import ci_strength_gate as command
+from ringrift_core.commands import gate as command
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gate import ci_regression
 from ringrift_core.evaluation.gate.ci_regression import (
@@ -19,7 +19,7 @@ from ringrift_core.evaluation.gate.ci_regression import (
     model_match_specs,
     run_gate,
 )
-from ringrift_core.evaluation.gate.required_win_rates import GateThresholds
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.factory import load_agent
 

@@ -17,8 +17,8 @@ from ringrift_core.evaluation.gate.distributed_matchup import (
     MatchupRunner,
     choose_next_chunk,
 )
-from ringrift_core.evaluation.matches.batched_match_runner import MatchGameRecord
-from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries, SeriesHooks
+from ringrift_core.evaluation.matches.runner import MatchGameRecord
+from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game.config_key import ConfigKey
 from tests.unit.evaluation.match_fixtures import weak

@@ -16,10 +16,10 @@ from ringrift_core.evaluation.gate.gauntlet import (
     gauntlet_opponents,
 )
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet
-from ringrift_core.evaluation.gate.required_win_rates import GateThresholds, OpponentRole
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
-from ringrift_core.evaluation.gate.verify_stored_matches import check_gauntlet
-from ringrift_core.evaluation.matches.match_file_format import read_match, read_rated_matches
+from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole
+from ringrift_core.evaluation.gate.verification import check_gauntlet
+from ringrift_core.evaluation.matches.match_file import read_match, read_rated_matches
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent

@@ -7,12 +7,12 @@ from threading import get_ident
 import numpy as np
 import pytest
 
-from ringrift_core.audit.verify_guest_gauntlet import verify_gauntlet
+from ringrift_core.audit.gauntlet import verify_gauntlet
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.gate import gauntlet as gauntlets
 from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, join_chunks
-from ringrift_core.evaluation.matches.batched_match_runner import play_match
-from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries
+from ringrift_core.evaluation.matches.runner import play_match
+from ringrift_core.evaluation.matches.series import MatchSeries
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.players.factory import Agent, NamedEvaluator
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
@@ -20,7 +20,7 @@ from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search import puct
 from ringrift_core.search.evaluator import Evaluation, Positions
 from ringrift_core.search.settings import GumbelSettings
-from tests.unit.audit.test_verify_guest_gauntlet import KEY, WANTED, played, read_all
+from tests.unit.audit.test_gauntlet import KEY, WANTED, played, read_all
 from tests.unit.evaluation.match_fixtures import strong, weak
 
 

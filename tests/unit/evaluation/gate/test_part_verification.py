@@ -6,15 +6,15 @@ from typing import Any
 
 import pytest
 
-from ringrift_core.evaluation.gate.delegated_chunks_file import (
+from ringrift_core.evaluation.gate.distributed_matchup import FileChunkSource
+from ringrift_core.evaluation.gate.offer_file import (
     DelegatedChunk,
     DelegatedChunkList,
     read_delegated_chunks,
     write_delegated_chunks,
 )
-from ringrift_core.evaluation.gate.distributed_matchup import FileChunkSource
-from ringrift_core.evaluation.matches.chunked_match_series import MatchSeries
-from ringrift_core.evaluation.matches.match_file_format import StoredMatch, write_match
+from ringrift_core.evaluation.matches.match_file import StoredMatch, write_match
+from ringrift_core.evaluation.matches.series import MatchSeries
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game.config_key import ConfigKey
 from tests.unit.evaluation.match_fixtures import NOW, strong, weak

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.matches.match_file_format import StoredMatch, read_rated_matches, write_match
+from ringrift_core.evaluation.matches.match_file import StoredMatch, read_rated_matches, write_match
 from ringrift_core.evaluation.matches.tournament import TournamentSpec, play_tournament
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from ringrift_core.evaluation.ratings.game_outcome_counts import FinishOrder
 from ringrift_core.evaluation.ratings.goodness_of_fit import check_fit
-from ringrift_core.evaluation.ratings.joint_elo_fit import fit_ratings
+from ringrift_core.evaluation.ratings.joint_fit import fit_ratings
+from ringrift_core.evaluation.ratings.outcomes import FinishOrder
 from tests.unit.evaluation.simulated_matches import name, round_robin, simulate, tally
 
 

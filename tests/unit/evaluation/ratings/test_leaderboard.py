@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.matches.match_file_format import StoredMatch, write_match
-from ringrift_core.evaluation.ratings.game_outcome_counts import GameTally, tally_one_config
+from ringrift_core.evaluation.matches.match_file import StoredMatch, write_match
 from ringrift_core.evaluation.ratings.leaderboard import (
     build_leaderboard,
     format_leaderboard,
     leaderboard_to_json,
     tally_match_files,
 )
+from ringrift_core.evaluation.ratings.outcomes import GameTally, tally_one_config
 from ringrift_core.game.config_key import ConfigKey
 from tests.unit.evaluation.simulated_matches import HEURISTIC, net, stored
 

@@ -9,10 +9,9 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
-from ringrift_core.evaluation.matches.match_file_format import MatchAgent, StoredMatch
+from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredMatch
 from ringrift_core.evaluation.ratings.curve_svg import render_curve_svg
-from ringrift_core.evaluation.ratings.game_outcome_counts import tally_one_config
-from ringrift_core.evaluation.ratings.joint_elo_fit import AnchorConnectivity
+from ringrift_core.evaluation.ratings.joint_fit import AnchorConnectivity
 from ringrift_core.evaluation.ratings.learning_curve import (
     RANDOM,
     CurveXAxis,
@@ -22,6 +21,7 @@ from ringrift_core.evaluation.ratings.learning_curve import (
     curve_to_json,
     format_curve_table,
 )
+from ringrift_core.evaluation.ratings.outcomes import tally_one_config
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent
 from tests.unit.evaluation.simulated_matches import HEURISTIC, net, stored

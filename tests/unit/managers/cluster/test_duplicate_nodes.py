@@ -1,6 +1,6 @@
 """Two processes with one key are noticed by their heartbeats."""
 
-from managers.cluster.leader_heartbeat_table import FORGET_S, LATE_S, DuplicateNodeDetector
+from managers.cluster.heartbeat_table import FORGET_S, LATE_S, DuplicateNodeDetector
 from managers.state.commands import Join
 from tests.support.builders.cluster_state import StateBuilder
 

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.cluster.last_contact_tracker import GossipObservation
+from managers.cluster.contacts import GossipObservation
 from managers.cluster.reachable_members import Reachability
 from tests.support.builders.cluster_state import StateBuilder
 

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 import numpy as np
 import pytest
 
-from managers.deciders import raft_voter_selection
-from managers.deciders.raft_voter_selection import VoterPolicy
+from managers.deciders import voter_policy
+from managers.deciders.voter_policy import VoterPolicy
 from managers.state.commands import Join, TakeRole
 from managers.state.records.members import LEADER
 from tests.support.builders.cluster_state import StateBuilder
@@ -59,7 +59,7 @@ class Churn:
             self.cluster.do(body)
         if wanted := {*self.cluster.state.voters}:
             before = self.group or frozenset({self.leader})
-            self.group = frozenset(raft_voter_selection.next_single_voter_change(before, wanted, self.up, self.leader))
+            self.group = frozenset(voter_policy.next_single_voter_change(before, wanted, self.up, self.leader))
             self.check(before)
             if self.leader not in self.group:
                 self.leader = min(self.group & self.up)
@@ -99,7 +99,7 @@ def test_the_simulation_finds_a_successor_that_comes_before_its_predecessor_has_
         ready, extra = sorted(wanted - voters & heard), sorted(voters - wanted)
         return voters | {*ready[:1]} if wanted - voters else voters - {*extra[:1]}
 
-    monkeypatch.setattr(raft_voter_selection, "next_single_voter_change", added_first)
+    monkeypatch.setattr(voter_policy, "next_single_voter_change", added_first)
     with pytest.raises(AssertionError, match="->"):
         random_run(0)
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from managers.events.builtin_event_classes import make_event_by_name
-from managers.events.event_base_classes import DataEventType
+from managers.events.base import DataEventType
+from managers.events.catalog import make_event_by_name
 from managers.events.event_journal import (
     BEGINNING,
     LAST,

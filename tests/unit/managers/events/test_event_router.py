@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from managers.events import event_router, isolated_handler_delivery
-from managers.events.builtin_event_classes import EloUpdated, LoopResumed, TrainingCompleted
-from managers.events.event_base_classes import DataEventType, Event
+from managers.events import delivery, event_router
+from managers.events.base import DataEventType, Event
+from managers.events.catalog import EloUpdated, LoopResumed, TrainingCompleted
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
 from ringrift_core.errors import RulesError
@@ -245,7 +245,7 @@ def test_one_that_goes_on_when_it_is_cancelled_is_disabled_until_it_ends():
 
 
 def test_a_full_queue_drops_the_oldest_of_that_subscriber_only(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(isolated_handler_delivery, "QUEUE_MAX", 3)
+    monkeypatch.setattr(delivery, "QUEUE_MAX", 3)
     seen: list[str] = []
     late: list[int | None] = []
 
@@ -268,7 +268,7 @@ def test_a_full_queue_drops_the_oldest_of_that_subscriber_only(monkeypatch: pyte
 
 
 def test_a_handler_that_publishes_what_it_gets_is_stopped_and_the_others_get_theirs(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(isolated_handler_delivery, "PUBLISHES_MAX", 50)
+    monkeypatch.setattr(delivery, "PUBLISHES_MAX", 50)
     seen: list[str] = []
 
     async def body(ours: EventRouter) -> None:

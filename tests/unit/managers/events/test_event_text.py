@@ -6,8 +6,8 @@ import pytest
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from managers.events.builtin_event_classes import EVENTS, make_event_by_name
-from managers.events.event_base_classes import DataEventType, Event
+from managers.events.base import DataEventType, Event
+from managers.events.catalog import EVENTS, make_event_by_name
 from managers.events.event_journal import EventFilter
 from managers.events.event_text import describe_event, event_importance
 from managers.events.transition_text import Importance

@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from managers.events import event_journal
-from managers.events.builtin_event_classes import INCIDENT_TYPES, ConditionCleared, ConditionRaised, LeaderChanged
+from managers.events.catalog import INCIDENT_TYPES, ConditionCleared, ConditionRaised, LeaderChanged
 from managers.events.event_journal import BEGINNING, EventFilter, EventJournal
 from managers.events.event_router import EventRouter
 from managers.events.incident_persistence import IncidentHistory

@@ -5,14 +5,14 @@ from collections.abc import Callable
 
 import pytest
 
-from managers.events.builtin_event_classes import INCIDENT_TYPES
-from managers.events.event_base_classes import DataEventType
+from managers.events.base import DataEventType
+from managers.events.catalog import INCIDENT_TYPES
 from managers.events.event_router import EventRouter
 from managers.events.publishers import PROGRESS_S, NodeEventPublisher, ServiceEventPublisher
 from managers.machine.resource_monitor import ResourceSnapshot
-from managers.promotion.champion_file_installer import champion_file_condition
-from managers.runtime.node_unschedulable_reasons import DISK_PRESSURE
+from managers.promotion.installer import champion_file_condition
 from managers.runtime.service import ServiceState, ServiceStatus
+from managers.runtime.unschedulable_reasons import DISK_PRESSURE
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import JobMessage

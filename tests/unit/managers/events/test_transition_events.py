@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.events.builtin_event_classes import EVENTS
+from managers.events.catalog import EVENTS
 from managers.events.transition_events import GAME_EVENTS, JOB_EVENTS, NO_REASON
 from managers.state import commands as asked
 from managers.state.cluster_state import TransitionKind

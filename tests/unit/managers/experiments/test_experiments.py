@@ -2,13 +2,13 @@
 
 import pytest
 
-from managers.audit.guest_shard_acceptance import replay_window_start
-from managers.deciders.scheduling.experiment_trial_scheduler import decide_experiments
+from managers.audit.shard_acceptance import replay_window_start
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.experiments.cost_and_size_planner import plan_experiment
+from managers.deciders.scheduling.trial_scheduler import decide_experiments
+from managers.experiments.planner import plan_experiment
 from managers.experiments.report_builder import build_report
-from managers.experiments.request_and_report_models import AdoptRequest, ExperimentRequest
+from managers.experiments.schemas import AdoptRequest, ExperimentRequest
 from managers.runtime.live_settings import resolve_settings
 from managers.state import commands
 from managers.state.records.experiments import EXPERIMENTS_MAX, RUNNING_MAX

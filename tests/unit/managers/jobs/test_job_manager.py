@@ -39,10 +39,10 @@ from managers.state.ports import (
     LeftoverJob,
     NoOpInputFetcher,
 )
+from managers.state.proposer import Proposer
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import CanaryTask
-from managers.state.replicated_state_machine import StateMachine
-from managers.state.retrying_command_proposer import Proposer
+from managers.state.state_machine import StateMachine
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import GAME, A, B, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings

@@ -5,7 +5,7 @@ import pytest
 from managers.jobs import memory_budget as under_test
 from managers.jobs.memory_budget import GIB, PLANNED_SHARE, job_memory_budget
 from managers.machine.resource_monitor import SLURM_CORE_BYTES
-from ringrift_core.system.usable_cpu_memory import UsableMemory
+from ringrift_core.system.resources import UsableMemory
 from tests.support.builders.cluster_state import GAME
 from tests.support.builders.settings import build_settings
 

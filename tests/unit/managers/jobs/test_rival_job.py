@@ -5,9 +5,9 @@ import json
 
 import pytest
 
-from managers.deciders.learning.net_size_growth_policy import RivalNet, find_rival_net_to_train
+from managers.deciders.learning.growth import RivalNet, find_rival_net_to_train
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.scheduling.helper_and_rival_placement import decide_rival_training
+from managers.deciders.scheduling.child_jobs import decide_rival_training
 from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Cancel, Complete
 from managers.state.ports import ExitCause

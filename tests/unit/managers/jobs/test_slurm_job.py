@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from managers.jobs import slurm_job
-from managers.jobs.slurm_shared_file_channel import SlurmSharedFiles
+from managers.jobs.slurm_channel import SlurmSharedFiles
 from ringrift_core.registry import ModelRegistry
 from tests.unit.registry.nets import saved_net
 

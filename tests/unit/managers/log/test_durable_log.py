@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.log.disk_io_layer import DiskFolder, FolderInUseError
+from managers.log.disk import DiskFolder, FolderInUseError
 from managers.log.durable_log import FILES_MAX, DurableLog
 from managers.log.log_format import FRAME_BYTES_MAX, FRAME_MAGIC, RECORD_BYTES_MAX
 from ringrift_core.errors import RulesError, StorageError

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from managers.log import local_consensus
-from managers.log.disk_io_layer import DiskFolder
+from managers.log.disk import DiskFolder
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus, LogWriteLimits
 from managers.log.log_format import RECORD_BYTES_MAX

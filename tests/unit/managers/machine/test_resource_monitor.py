@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from managers.cluster.join_and_heartbeat_builders import OwnMemberFields, build_join_command
+from managers.cluster.self_description import OwnMemberFields, build_join_command
 from managers.machine.resource_monitor import ResourceMonitor, explain_low_memory
-from ringrift_core.system.usable_cpu_memory import UsableMemory
+from ringrift_core.system.resources import UsableMemory
 from tests.support.builders.settings import build_settings
 
 Disk = namedtuple("Disk", "total used free")
@@ -66,7 +66,7 @@ def test_too_little_memory_is_refused_with_what_to_do(wanted, memory, disabled, 
     ("node", "cores"), [({}, 8), ({"cores": 12}, 12), ({"cores": 12, "disable_local_tasks": True}, 0)]
 )
 def test_a_node_offers_the_cores_that_it_may_use_unless_its_user_chooses(monkeypatch, tmp_path, node, cores):
-    monkeypatch.setattr("managers.cluster.join_and_heartbeat_builders.usable_cores", lambda: 8)
+    monkeypatch.setattr("managers.cluster.self_description.usable_cores", lambda: 8)
     monkeypatch.setattr(
         "managers.machine.resource_monitor.usable_memory", lambda: UsableMemory(2 * 10**9, 10**9, limited=True)
     )

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from managers.machine import local_sqlite_store, state_manager
+from managers.machine import node_store, state_manager
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
-from managers.machine.local_sqlite_store import (
+from managers.machine.node_store import (
     AHEAD_S,
     CODES_MAX,
     FACTS_MAX,
@@ -267,14 +267,14 @@ def test_a_newer_or_foreign_file_is_refused_and_left_alone(path: Path, statement
 def test_an_older_file_is_brought_up_to_date_and_keeps_what_it_has(path: Path, monkeypatch: pytest.MonkeyPatch):
     during(path, lambda state: state.save_state({"a": 1}))
     steps = (
-        *local_sqlite_store.MIGRATIONS,
+        *node_store.MIGRATIONS,
         ("CREATE TABLE more (x)",),
         ("ALTER TABLE more ADD COLUMN y", "no statement"),
     )
-    monkeypatch.setattr(local_sqlite_store, "MIGRATIONS", steps)
+    monkeypatch.setattr(node_store, "MIGRATIONS", steps)
     with pytest.raises(StorageError, match="syntax error"):
         during(path, nothing)
-    monkeypatch.setattr(local_sqlite_store, "MIGRATIONS", (*steps[:-1], steps[-1][:1]))
+    monkeypatch.setattr(node_store, "MIGRATIONS", (*steps[:-1], steps[-1][:1]))
     assert during(path, lambda state: state.load_state()) == {"a": 1}
     with closing(sqlite3.connect(path)) as connection:
         assert connection.execute("PRAGMA user_version").fetchone() == (3,)

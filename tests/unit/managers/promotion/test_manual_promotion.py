@@ -19,7 +19,7 @@ from managers.promotion.request_tickets import (
     list_tickets,
     ticket_number,
 )
-from managers.promotion.results_and_gauntlet_plans import PromotionResult, manual_gauntlet_options, plan_gauntlet
+from managers.promotion.results import PromotionResult, manual_gauntlet_options, plan_gauntlet
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import (
     AddNet,
@@ -32,16 +32,16 @@ from managers.state.commands import (
     RollBack,
 )
 from managers.state.ports import BusyError
+from managers.state.proposer import Proposer
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import GauntletOptions
-from managers.state.replicated_state_machine import StateMachine
-from managers.state.retrying_command_proposer import Proposer
+from managers.state.state_machine import StateMachine
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import PromotionSettings
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.import_user_checkpoint import AdmittedNet
+from ringrift_core.registry.checkpoint_import import AdmittedNet
 from tests.support.builders.cluster_state import GAME, NETS, START
 from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.stored_gauntlets import RATED_ELO, STRONG, WEAK, Consensus, GauntletState, umpire

@@ -11,17 +11,17 @@ import pytest
 
 from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
-from managers.promotion.champion_file_installer import ModelInstaller
+from managers.promotion.installer import ModelInstaller
 from managers.promotion.manual_rollback import ManualRollback
-from managers.report.learning.model_and_elo_listings import list_model_rows
-from managers.report.node_status_builder import StatusInputs, build_node_status
+from managers.report.learning.listings import list_model_rows
+from managers.report.node_status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import FinalizeUpgrade, Promote
+from managers.state.proposer import Proposer
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import AgentRating
-from managers.state.replicated_state_machine import StateMachine
-from managers.state.retrying_command_proposer import Proposer
+from managers.state.state_machine import StateMachine
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.registry import ModelRegistry, RollbackThresholds, Trigger

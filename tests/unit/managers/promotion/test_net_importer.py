@@ -15,7 +15,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.registry.import_user_checkpoint import AdmittedNet, admit_net, register_verified_net, to_admitted_net
+from ringrift_core.registry.checkpoint_import import AdmittedNet, admit_net, register_verified_net, to_admitted_net
 from ringrift_core.registry.model_files import file_sha256
 from tests.support.builders.cluster_state import KEY, START
 from tests.unit.nn.formats.test_saved_formats import write_overflowing, write_wrapped

@@ -1,16 +1,16 @@
 """A ledger step by step, for tests of the rules of renting."""
 
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
-from managers.rental.failed_or_idle_machines import update_rental_phases
+from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import (
     accrue_running_costs,
     reconcile_with_listing,
     record_order_accepted,
     record_order_intent,
 )
-from managers.rental.over_budget_release import release_over_limits
+from managers.rental.limits import release_over_limits
+from managers.rental.machine_health import update_rental_phases
 from managers.rental.provider import ListedMachine, MachineOffer, MachineStatus
-from managers.rental.rented_machine_ledger import Ledger, Rental, RentalPhase
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 
 HOUR = 3600.0

@@ -2,6 +2,7 @@
 
 import pytest
 
+from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.ledger_updates import (
     RenterRoleGrant,
     record_listing_error,
@@ -11,7 +12,6 @@ from managers.rental.ledger_updates import (
 )
 from managers.rental.plan_edits import apply_plan_for_rent
 from managers.rental.provider import MachineStatus
-from managers.rental.rented_machine_ledger import Ledger, RentalPhase
 from ringrift_core.config.rental_section import RentalPlan
 from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, LedgerHarness
 

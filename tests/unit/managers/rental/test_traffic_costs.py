@@ -7,7 +7,7 @@ import pytest
 
 from managers.rental.auto_scaling import AutoScaler, MatchedOffer
 from managers.rental.cluster_view import RentedNodeActivity
-from managers.rental.rented_machine_ledger import FORMAT, Ledger, RentalPhase
+from managers.rental.ledger import FORMAT, Ledger, RentalPhase
 from managers.rental.traffic_costs import (
     INSTALL_GB,
     UNMEASURED_GB_PER_HOUR,

@@ -2,9 +2,9 @@
 
 from rich.console import Console
 
-from managers.cluster.rented_gpu_waste_meter import WasteCause
-from managers.report.diagnostics.ranked_advice_builder import build_advice_rows
-from managers.report.gpu_and_pace_sentences import BOTTLENECKS
+from managers.cluster.gpu_efficiency import WasteCause
+from managers.report.diagnostics.advice import build_advice_rows
+from managers.report.explanations import BOTTLENECKS
 from managers.state.printable_line import LINE_MAX
 from p2p.api.prometheus_collector import render_metrics
 from p2p.cli.views.status import render_status

@@ -3,9 +3,9 @@
 import pytest
 
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
-from managers.deciders.scheduling.job_gpu_and_memory_needs import GB, NET_BYTES
-from managers.deciders.scheduling.node_free_capacity import ReportedCapacity
+from managers.deciders.scheduling.job_resources import GB, NET_BYTES
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.report.job_details import DispatchContext, explain_job_status
 from managers.state.commands import Assign, Cancel, Complete, Drain, Fail

@@ -1,10 +1,10 @@
 """What people read about how a configuration learns."""
 
-from managers.deciders.learning.auto_steps_and_sims import LearningLoopTuner
-from managers.report.gpu_and_pace_sentences import describe_learning_settings
+from managers.deciders.learning.pacing import LearningLoopTuner
+from managers.report.explanations import describe_learning_settings
 from tests.support.builders.cluster_state import GAME
 from tests.support.builders.settings import build_settings
-from tests.unit.managers.deciders.learning.test_auto_steps_and_sims import LearningState, busy
+from tests.unit.managers.deciders.learning.test_pacing import LearningState, busy
 
 
 def said(cluster: LearningState, **sections: object) -> str:

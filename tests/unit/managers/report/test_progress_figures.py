@@ -6,15 +6,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.cluster.hardware_report_records import OWN_VERSIONS
-from managers.cluster.heartbeat_response_summary import JOBS_MAX
-from managers.cluster.leader_heartbeat_table import NodeReport, ReportedRunningJob
+from managers.cluster.hardware_reports import OWN_VERSIONS
+from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
+from managers.cluster.leader_summary import JOBS_MAX
 from managers.events.transition_text import describe_transitions
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics, RunTimeEstimate
 from managers.report.job_details import JobFilter, list_job_rows
-from managers.report.learning.live_progress_curves import EVERY_S, POINTS_MAX, CurveSampler, build_live_curves
-from managers.report.learning.next_champion_eta import EtaEstimator
-from managers.report.node_status_builder import JobActivity, StatusInputs, build_node_status
+from managers.report.learning.champion_eta import EtaEstimator
+from managers.report.learning.live_curves import EVERY_S, POINTS_MAX, CurveSampler, build_live_curves
+from managers.report.node_status import JobActivity, StatusInputs, build_node_status
 from managers.state.commands import Assign, Complete, Join, MarkJobStarted, RequeueJob
 from managers.state.records.tasks import GauntletOptions, TrainingTask
 from ringrift_core.config.schema import Settings
@@ -28,7 +28,7 @@ from tests.support.builders.cluster_state import (
     training,
     training_outcome,
 )
-from tests.unit.managers.cluster.test_live_member_view import led_by
+from tests.unit.managers.cluster.test_membership import led_by
 from tests.unit.managers.test_pipeline import pipeline_of
 
 HALF = ProgressMetrics(share=0.5, per_s=2.0, run=RunTimeEstimate(low_s=90.0, likely_s=100.0, high_s=150.0), loss=2.5)

@@ -9,9 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from managers.serving.socket_stdio_subprocess import open_socket_process
-from p2p.consensus.process import raft_child_handle
-from p2p.consensus.process.raft_child_handle import RaftChildProcess
+from managers.serving.socket_process import open_socket_process
+from p2p.consensus.process import handle
+from p2p.consensus.process.handle import RaftChildProcess
 
 READER = (sys.executable, "-S", "-c", "import os, sys; os.read(int(sys.argv[1]), 1)")
 
@@ -44,7 +44,7 @@ class CancellingThreads(ThreadPoolExecutor):
 def test_the_process_is_reaped_before_the_cancelled_task_ends(use, call: int, monkeypatch: pytest.MonkeyPatch):
     started: list[subprocess.Popen] = []
     popen = subprocess.Popen
-    monkeypatch.setattr(raft_child_handle, "COMMAND", READER)
+    monkeypatch.setattr(handle, "COMMAND", READER)
     monkeypatch.setattr(
         subprocess, "Popen", lambda *words, **rest: started.append(popen(*words, **rest)) or started[-1]
     )

@@ -2,11 +2,11 @@
 
 import pytest
 
-from managers.deciders.scheduling.training_machine_limits import diloco_machines_max
-from managers.deciders.stateless_decider_set import DeciderSet
-from managers.rental.useful_machine_limit import UsefulMachineLimit, find_demand_limit
-from managers.report.diagnostics.ranked_advice_builder import build_advice
-from managers.report.node_status_builder import StatusInputs, build_node_status
+from managers.deciders.decider_set import DeciderSet
+from managers.deciders.scheduling.training_limits import diloco_machines_max
+from managers.rental.useful_machines import UsefulMachineLimit, find_demand_limit
+from managers.report.diagnostics.advice import build_advice
+from managers.report.node_status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
 from managers.state.commands import Cancel, TakeRole
 from managers.state.records.members import LEADER

@@ -4,8 +4,8 @@ import pytest
 
 from managers.state.commands import CommandEnvelope, FinalizeUpgrade, HaltAll, decode, encode
 from managers.state.records.base import StateRecord
-from managers.state.replicated_state_machine import StateMachine
 from managers.state.schema import NotFinalizedError, field_added_in_schema, require_schema, required_schema
+from managers.state.state_machine import StateMachine
 from managers.state.versioned_codec import encode_command
 
 MACHINE = StateMachine()

@@ -11,7 +11,7 @@ from managers.log import local_consensus
 from managers.log.durable_log import DurableLog, RecoveredLog
 from managers.log.local_consensus import LocalConsensus
 from managers.state.commands import CommandEnvelope, HaltAll, ResumeAll, encode
-from managers.state.replicated_state_machine import StateMachine
+from managers.state.state_machine import StateMachine
 from ringrift_core.errors import StorageError
 
 

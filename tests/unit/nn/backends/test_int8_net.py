@@ -14,9 +14,9 @@ import torch.nn.functional as F  # noqa: N812
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.jit_cache import target_cpu_signature
-from ringrift_core.nn.autotune.precision_accuracy_check import policy_distance
-from ringrift_core.nn.backends.cpu_kernel_inference import CpuNet
-from ringrift_core.nn.backends.kernel_weight_packing import quantize_weights
+from ringrift_core.nn.autotune.accuracy import policy_distance
+from ringrift_core.nn.backends.cpu_net import CpuNet
+from ringrift_core.nn.backends.weight_packing import quantize_weights
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.nn.weight_transfer import grow_net
@@ -26,7 +26,7 @@ from tests.unit.nn.positions import encoded, random_net, random_positions
 KEY = ConfigKey.parse("hex8_2p")
 TILE = """
 import json, numba, numpy as np
-from ringrift_core.nn.kernels.int8_convolution_tile import CELLS, CHANNELS, convolve_tile
+from ringrift_core.nn.kernels.int8_tile import CELLS, CHANNELS, convolve_tile
 
 rng, channels, taps = np.random.default_rng(1), 64, 3
 x = rng.choice(np.int8([0, 1, 90, 127, 127]), (20, channels))

@@ -9,11 +9,11 @@ from torch._dynamo.utils import counters
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.runtime.selfplay_net_reloader import load_next_net
-from ringrift_core.nn.autotune import compile_if_faster, inference_settings
+from ringrift_core.jobs.runtime.net_reloader import load_next_net
+from ringrift_core.nn.autotune import compilation, inference_settings
 from ringrift_core.nn.autotune.inference_settings import load_net_into_evaluator, make_evaluator, random_positions
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
-from ringrift_core.nn.backends import gpu_net, torch_compiled_trunk
+from ringrift_core.nn.backends import compiled_trunk, gpu_net
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.weight_transfer import upgrade_net_version
@@ -29,8 +29,8 @@ CPU, GPU = torch.device("cpu"), torch.device("cuda")
 @pytest.fixture(autouse=True)
 def gpu(monkeypatch, tmp_path):
     monkeypatch.setattr(inference_settings, "CHECK_POSITIONS", 4)
-    monkeypatch.setattr(torch_compiled_trunk, "cache_dir", lambda: tmp_path)
-    monkeypatch.setattr(torch_compiled_trunk, "BACKEND", {"backend": "eager"})
+    monkeypatch.setattr(compiled_trunk, "cache_dir", lambda: tmp_path)
+    monkeypatch.setattr(compiled_trunk, "BACKEND", {"backend": "eager"})
     set_fastest(monkeypatch, "fp32")
     return CpuAsGpu(monkeypatch)
 
@@ -39,7 +39,7 @@ def set_fastest(monkeypatch, precision):
     monkeypatch.setattr(
         inference_settings,
         "get_tuned_settings",
-        lambda *_: TunedSettings(precision, torch_compiled_trunk.COMPILED_BATCH_MIN, 1.0),
+        lambda *_: TunedSettings(precision, compiled_trunk.COMPILED_BATCH_MIN, 1.0),
     )
 
 
@@ -131,16 +131,16 @@ def test_pooling_does_not_overflow_in_fp16():
 
 def test_a_failed_compile_is_never_faster_and_is_retried_with_a_new_compiler(monkeypatch, tuning_folder, caplog):
     speeds = iter([2.0, 1.0] * 2)
-    monkeypatch.setattr(compile_if_faster, "measure_throughput", lambda once, _count: (once(), next(speeds))[1])
+    monkeypatch.setattr(compilation, "measure_throughput", lambda once, _count: (once(), next(speeds))[1])
     monkeypatch.setattr(torch, "compile", Mock(side_effect=RuntimeError("Failed to find C compiler.")))
     evaluator = make_evaluator(expert(), GPU)
     for _ in range(2):
-        compile_if_faster.compile_if_faster(evaluator, lambda: None)
+        compilation.compile_if_faster(evaluator, lambda: None)
         assert not evaluator.compiled
     assert caplog.text.count("apt install gcc") == 1
-    monkeypatch.setattr(torch_compiled_trunk.shutil, "which", lambda name: f"/new/{name}")
+    monkeypatch.setattr(compiled_trunk.shutil, "which", lambda name: f"/new/{name}")
     monkeypatch.setattr(torch, "compile", lambda trunk, **_: trunk)
-    compile_if_faster.compile_if_faster(evaluator, lambda: None)
+    compilation.compile_if_faster(evaluator, lambda: None)
     assert evaluator.compiled
 
 

@@ -12,13 +12,13 @@ import pytest
 import safetensors.torch
 import torch
 
-from ringrift_core.commands.create_show_export_net import export_net_file
+from ringrift_core.commands.net import export_net_file
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.nn.finite_output_check import require_finite_outputs
 from ringrift_core.nn.formats.checkpoint import CHECKPOINT_BYTES_MAX, load_checkpoint, parse_checkpoint, save_checkpoint
-from ringrift_core.nn.formats.file_type_detection import needs_conversion
+from ringrift_core.nn.formats.file_types import needs_conversion
 from ringrift_core.nn.net import Net
+from ringrift_core.nn.overflow_check import require_finite_outputs
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
 from tests.unit.registry.nets import NOW

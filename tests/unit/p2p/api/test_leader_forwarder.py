@@ -17,15 +17,15 @@ from managers.runtime import cancellation as patience
 from p2p.api import leader_forwarder
 from p2p.api.auth_middleware import PRINCIPAL
 from p2p.api.leader_forwarder import FORWARDED_BY, LeaderForwarder, add_leader_forwarding
+from p2p.api.port_security import ListenerSecurity
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
 from p2p.api.server import build_node_app
-from p2p.api.tls_and_token_setup import ListenerSecurity
 from p2p.auth.token_credentials import Credentials, SecretToken
-from p2p.transport.client.unix_socket_client import request_json
+from p2p.transport.client.unix_socket import request_json
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers
-from p2p.transport.unix_socket_location import make_socket_path, write_socket_record
+from p2p.transport.socket_path import make_socket_path, write_socket_record
 from tests.support.nodes.guarded_node import bearer_header
 
 ADMIN = "admin-token-of-a-test"

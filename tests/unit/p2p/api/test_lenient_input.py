@@ -16,7 +16,7 @@ from p2p.transport.server.error_responses import NODE_PATHS, RequestError, parse
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.input_coercion import Schema, coerce_fields, schema_alternatives
 from ringrift_core.config.loading import load_settings
-from ringrift_core.config.readers.ssh_hosts_file import SshHost, read_hosts
+from ringrift_core.config.readers.hosts_file import SshHost, read_hosts
 from ringrift_core.config.rental_section import MachineRequest
 from ringrift_core.config.schema import GameConfigEntry
 from ringrift_core.config.settings_catalog import all_settings, get_setting

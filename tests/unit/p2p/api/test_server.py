@@ -16,11 +16,10 @@ from pathlib import Path
 import pytest
 
 from p2p.api.server import serve_on_listeners
-from p2p.transport import unix_socket_location
-from p2p.transport.client.unix_socket_client import NodeNotRunningError, request_json
+from p2p.transport import socket_path
+from p2p.transport.client.unix_socket import NodeNotRunningError, request_json
 from p2p.transport.server.error_responses import RequestError
-from p2p.transport.tls.contexts import create_server_context
-from p2p.transport.unix_socket_location import (
+from p2p.transport.socket_path import (
     RECORD,
     candidate_socket_folders,
     ensure_private_folder,
@@ -31,6 +30,7 @@ from p2p.transport.unix_socket_location import (
     socket_file_name,
     write_socket_record,
 )
+from p2p.transport.tls.contexts import create_server_context
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import StorageError
 from tests.support.nodes.fake_facade import FakeFacade, build_server_parts
@@ -82,7 +82,7 @@ def test_a_link_in_place_of_the_folder_is_refused(tmp_path: Path):
 def test_a_folder_of_somebody_else_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     (tmp_path / "theirs").mkdir(mode=0o700)
     mine = os.getuid()
-    monkeypatch.setattr("p2p.transport.unix_socket_location.os.getuid", lambda: mine + 1)
+    monkeypatch.setattr("p2p.transport.socket_path.os.getuid", lambda: mine + 1)
     with pytest.raises(StorageError, match="not a folder owned by this user"):
         ensure_private_folder(tmp_path / "theirs")
 
@@ -91,12 +91,12 @@ def test_a_name_that_is_too_long_for_a_socket_gives_way_to_the_next(tmp_path: Pa
     long = tmp_path / ("x" * 100)
     long.mkdir()
     short = Path(f"/tmp/ringrift-test-{os.getpid()}")
-    monkeypatch.setattr(unix_socket_location, "candidate_socket_folders", lambda: iter([long / "ringrift", short]))
+    monkeypatch.setattr(socket_path, "candidate_socket_folders", lambda: iter([long / "ringrift", short]))
     try:
         assert make_socket_path(tmp_path).parent == short
     finally:
         short.rmdir()
-    monkeypatch.setattr(unix_socket_location, "candidate_socket_folders", lambda: iter([long / "ringrift"]))
+    monkeypatch.setattr(socket_path, "candidate_socket_folders", lambda: iter([long / "ringrift"]))
     with pytest.raises(StorageError, match=r"too long.*set XDG_RUNTIME_DIR"):
         make_socket_path(tmp_path)
 

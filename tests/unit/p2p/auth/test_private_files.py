@@ -10,9 +10,9 @@ import pytest
 from p2p.auth.node_key import load_or_create_key
 from p2p.auth.private_files import create_private_file, is_exposed_to_others
 from p2p.auth.token_credentials import load_credentials
-from p2p.doctor.local_node_probes import probe_tokens
-from p2p.serve.auth_and_rate_limits import CallerTokens
-from p2p.transport.unix_socket_location import ensure_private_folder
+from p2p.doctor.node_probes import probe_tokens
+from p2p.serve.admission import CallerTokens
+from p2p.transport.socket_path import ensure_private_folder
 from ringrift_core.config.environment import ConfigError, fallback_cache_dir
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings

@@ -7,13 +7,13 @@ from unittest.mock import patch
 
 import pytest
 
-from managers.jobs.local.job_env_variables import build_job_environment
+from managers.jobs.local.environment import build_job_environment
 from managers.state.ports import LaunchRequest
-from p2p.api.tls_and_token_setup import load_listener_security
+from p2p.api.port_security import load_listener_security
 from p2p.auth.principals import Principal
 from p2p.auth.token_credentials import Credentials, SecretToken, load_credentials, parse_bearer_token
-from p2p.cli.commands.local_training_loop import load_cli_settings
-from p2p.doctor.local_node_probes import probe_tokens
+from p2p.cli.commands.loop import load_cli_settings
+from p2p.doctor.node_probes import probe_tokens
 from p2p.local_cluster.child_process import node_environment
 from ringrift_core.config.environment import SECRETS, ConfigError, iter_env_overrides, read_secret
 from ringrift_core.config.loading import load_settings

@@ -9,9 +9,9 @@ from managers.rental.spending_history import SpendingHistory, write_spending
 from managers.state.commands import FinalizeUpgrade, ReportSelfplayCount
 from p2p.backup.verify import verify_backup
 from p2p.backup.writer import IncompleteBackupError, write_backup
-from p2p.cli.commands import backup_and_restore
-from p2p.exchange.audits.guest_game_blocklist import GuestGameBlocklist
-from ringrift_core.evaluation.matches.match_file_format import read_rating_exclusions, write_rating_exclusions
+from p2p.cli.commands import backup
+from p2p.exchange.audits.blocklist import GuestGameBlocklist
+from ringrift_core.evaluation.matches.match_file import read_rating_exclusions, write_rating_exclusions
 from tests.support.builders.champion_ratings import rate_champion
 from tests.support.builders.cluster_state import GAME
 from tests.support.builders.stored_cluster import BUDGET, CLUSTER_ID, StoredCluster, shard_stems
@@ -29,7 +29,7 @@ def cluster(tmp_path):
 
 def test_the_command_fails_without_a_named_net_until_another_node_adds_it(cluster, monkeypatch):
     cluster.name_net(cluster.upload("b"), "baseline")
-    monkeypatch.setattr(backup_and_restore, "_read_cluster_state", lambda _root: cluster.state)
+    monkeypatch.setattr(backup, "_read_cluster_state", lambda _root: cluster.state)
     for options in (("--data-dir", cluster.root / "a"), ("--verify",)):
         result = run_cli("backup", cluster.drive, "--json", *options)
         assert result.returncode == 1

@@ -8,11 +8,11 @@ from datetime import UTC, datetime
 import pytest
 
 import p2p.client
-from managers.cluster.hardware_report_records import OWN_VERSIONS
-from managers.cluster.leader_heartbeat_table import NodesSnapshot
-from managers.promotion.results_and_gauntlet_plans import PromotionResult
-from managers.report.cluster_status_builders import build_node_rows
-from managers.report.node_status_builder import StatusInputs, build_node_status
+from managers.cluster.hardware_reports import OWN_VERSIONS
+from managers.cluster.heartbeat_table import NodesSnapshot
+from managers.promotion.results import PromotionResult
+from managers.report.cluster_status import build_node_rows
+from managers.report.node_status import StatusInputs, build_node_status
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
 from managers.state.ports import BusyError

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 import p2p.client
-from managers.report.node_status_builder import LOOPS
+from managers.report.node_status import LOOPS
 from p2p.client import NotYetAvailable
 from p2p.client.documented import CLASSES, DEPRECATED, EXPORTS, IMPORTS, MEANWHILE, MODULES, SCRIPTS
 

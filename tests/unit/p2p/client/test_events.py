@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import p2p.client
-from managers.events.builtin_event_classes import make_event_by_name
-from managers.events.event_base_classes import DataEventType, Event
+from managers.events.base import DataEventType, Event
+from managers.events.catalog import make_event_by_name
 from p2p.client.event_stream import EventFollower, SseMessage, parse_sse_messages
 from p2p.client.events import RemoteRouter
 from p2p.client.node_http import NodeHttp

@@ -6,7 +6,7 @@ from typing import Self
 
 import pytest
 
-from managers.log.consensus_base_class import ConsensusBase
+from managers.log.base import ConsensusBase
 from p2p.consensus import engine_switch as switch_module
 from p2p.consensus.engine_switch import ConsensusSwitch
 from ringrift_core.errors import StorageError

@@ -12,16 +12,16 @@ from pathlib import Path
 
 import pytest
 
-from managers.log.disk_io_layer import LOCK, DiskFolder
+from managers.log.disk import LOCK, DiskFolder
 from managers.log.durable_log import DurableLog
 from managers.machine.gpu_probe import Gpu, GpuProbe, GpuSnapshot
-from managers.machine.gpu_problem_detector import GpuInventory
+from managers.machine.gpu_problems import GpuInventory
 from managers.machine.node_folder import NodeFolder
 from managers.machine.resource_monitor import ResourceSnapshot
-from managers.report.node_status_builder import build_node_status
+from managers.report.node_status import build_node_status
 from managers.runtime.condition import Severity
 from managers.state.commands import CommandEnvelope, Join, encode
-from p2p.consensus.nonvoter.state_backup_file import write_state_copy
+from p2p.consensus.nonvoter.state_backup import write_state_copy
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.doctor.__main__ import probe_data_folder, probe_libraries
 from p2p.doctor.diagnose import run_checks
@@ -39,15 +39,6 @@ from p2p.doctor.facts import (
     PortFacts,
     SettingsFacts,
 )
-from p2p.doctor.local_node_probes import (
-    adopt_running_node_settings,
-    extract_gpu_facts,
-    is_folder_locked,
-    probe_host_and_tls,
-    probe_ports,
-    probe_running_node,
-    probe_tokens,
-)
 from p2p.doctor.machine_probe import (
     _probe_in_subprocess,
     is_clock_synchronised,
@@ -58,8 +49,17 @@ from p2p.doctor.machine_probe import (
     probe_open_file_limit,
 )
 from p2p.doctor.node_checks import check_state_log
+from p2p.doctor.node_probes import (
+    adopt_running_node_settings,
+    extract_gpu_facts,
+    is_folder_locked,
+    probe_host_and_tls,
+    probe_ports,
+    probe_running_node,
+    probe_tokens,
+)
 from p2p.doctor.peer_probe import probe_peer_health, probe_peers
-from p2p.node.data_folder_startup import open_stopped_node_state
+from p2p.node.data_folder import open_stopped_node_state
 from p2p.transport.client.http_client import HttpClient
 from p2p.transport.tls.contexts import create_client_context
 from ringrift_core.config.node_section import NodeSettings
@@ -69,7 +69,7 @@ from tests.support.nodes.recorded_node import RecordedNode
 from tests.support.system.certificates import write_certificate
 from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.fake_nvml import FakeNvml
-from tests.unit.managers.report.test_node_status_builder import sight
+from tests.unit.managers.report.test_node_status import sight
 
 NOW = 1_700_000_000.25
 
@@ -335,7 +335,7 @@ def test_a_node_that_works_is_judged_by_the_settings_that_it_works_with(
     def fetch(*_words: object, **_more: object) -> bytes:
         return json.dumps(answers.pop(0)).encode()
 
-    monkeypatch.setattr("p2p.doctor.local_node_probes.fetch_blocking", fetch)
+    monkeypatch.setattr("p2p.doctor.node_probes.fetch_blocking", fetch)
     said = settings(tmp_path)
     found = adopt_running_node_settings(said, tmp_path, os.getpid()).node
     assert (found.port, found.host, found.admin_token_file) == (4711, "0.0.0.0", Path.cwd() / "admin.token")

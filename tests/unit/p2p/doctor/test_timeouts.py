@@ -1,7 +1,7 @@
 """A check that timed out says so, and blames nothing that it has not seen."""
 
 from managers.runtime.condition import Severity
-from p2p.doctor import diagnose, local_node_probes, machine_checks, machine_probe, node_checks, peer_probe
+from p2p.doctor import diagnose, machine_checks, machine_probe, node_checks, node_probes, peer_probe
 from p2p.doctor.facts import GpuFacts, OpenFileLimitFacts, RunningNodeFacts, SettingsFacts
 from p2p.transport.client.http_client import HttpClient
 from ringrift_core.config.node_section import NodeSettings
@@ -55,9 +55,9 @@ def test_settings_that_a_running_node_did_not_send_in_time_are_not_ok(tmp_path, 
         raise RingriftError("it has not responded within 5 s")
 
     monkeypatch.setattr(machine_probe, "CHILD_S", 0.01)
-    monkeypatch.setattr(local_node_probes, "is_folder_locked", lambda _folder: True)
-    monkeypatch.setattr(local_node_probes, "probe_running_node", lambda _folder: (RunningNodeFacts(pid=1), None))
-    monkeypatch.setattr(local_node_probes, "fetch_blocking", fetch)
+    monkeypatch.setattr(node_probes, "is_folder_locked", lambda _folder: True)
+    monkeypatch.setattr(node_probes, "probe_running_node", lambda _folder: (RunningNodeFacts(pid=1), None))
+    monkeypatch.setattr(node_probes, "fetch_blocking", fetch)
     settings = Settings(node=NodeSettings(data_dir=tmp_path, port=0, metrics_port=0, health_port=0))
     facts = diagnose.collect_facts(settings, SettingsFacts(), [], {}, float)
     assert "could not be checked: it has not responded within 5 s" in str(node_checks.check_settings(facts.settings))

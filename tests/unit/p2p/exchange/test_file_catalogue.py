@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from aiohttp.test_utils import make_mocked_request
 
-from p2p.exchange.file_manifest_messages import compute_root_digest
+from p2p.exchange.manifests import compute_root_digest
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
 from tests.support.nodes.file_holder import (
     GAME,

@@ -10,7 +10,7 @@ from pydantic import ValidationError
 
 from managers.files.file_ref import FileRef
 from p2p.exchange import peer_manifests
-from p2p.exchange.file_manifest_messages import (
+from p2p.exchange.manifests import (
     PAGE_MAX,
     ChunkDigestList,
     ManifestPage,

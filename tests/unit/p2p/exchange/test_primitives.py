@@ -15,8 +15,8 @@ from managers.state.records.tasks import (
     TrainingTask,
     required_nets,
 )
-from p2p.exchange.file_manifest_messages import ChunkDigestList
-from p2p.exchange.replication.sync_pass_tracker import SyncPassTracker
+from p2p.exchange.manifests import ChunkDigestList
+from p2p.exchange.replication.sync_progress import SyncPassTracker
 from p2p.exchange.transfer.bandwidth import BandwidthLimiter
 from p2p.exchange.transfer.partial_downloads import PartialFile
 from ringrift_core.blob_digest import BlobRef

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import aiohttp
 import pytest
 
-from managers.jobs.log_tail_store import LogTail, LogTailStore
-from managers.jobs.rotating_job_log import RotatingJobLog, read_log_tail
+from managers.jobs.job_log import RotatingJobLog, read_log_tail
+from managers.jobs.log_tails import LogTail, LogTailStore
 from managers.runtime.redaction import redact_lines
 from managers.state.commands import Fail
 from p2p.file_services.log_shipper import FAILED_BYTES, TICK_S, LogShipper, rank_log_holders

@@ -9,8 +9,8 @@ import pytest
 
 from managers.report.status_records import NetInstallStatus
 from managers.runtime.service import Service
-from p2p.cli.node_commands.run_local_cluster import format_final_summary
-from p2p.local_cluster.node_launch_plan import plan_nodes
+from p2p.cli.node_commands.up import format_final_summary
+from p2p.local_cluster.launch_plan import plan_nodes
 from p2p.local_cluster.runner import LocalCluster, LocalClusterSpec
 from p2p.node import running
 from p2p.node.shutdown_signals import ShutdownState

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from managers.runtime.service import Beat, Service
-from p2p.local_cluster.node_launch_plan import plan_nodes
+from p2p.local_cluster.launch_plan import plan_nodes
 from p2p.local_cluster.runner import LocalCluster, LocalClusterResult, LocalClusterSpec
 from p2p.node.shutdown_signals import ShutdownState
 from ringrift_core.config.node_section import NodeSettings

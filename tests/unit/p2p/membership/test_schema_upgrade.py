@@ -9,14 +9,14 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import make_mocked_request
 
-from managers.cluster.last_contact_tracker import ContactTracker
-from managers.cluster.peer_schema_versions import PeerSchemaTracker
+from managers.cluster.contacts import ContactTracker
+from managers.cluster.peer_schemas import PeerSchemaTracker
 from managers.state.commands import FinalizeUpgrade, Join, TakeRole
 from managers.state.records.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.api import auth_middleware
 from p2p.api.admin.schema_upgrade import FINALIZE, schema_upgrade_handlers, upgrade_old_leader_errors
-from p2p.auth.outdated_node_fence import SCHEMA_HEADER, SCHEMA_TOO_OLD, OutdatedNodeFence, parse_schema_header
+from p2p.auth.schema_fence import SCHEMA_HEADER, SCHEMA_TOO_OLD, OutdatedNodeFence, parse_schema_header
 from p2p.membership import schema_upgrade
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from p2p.transport.server.error_responses import RequestError

@@ -13,8 +13,8 @@ import p2p.client
 from managers.events.transition_text import ActivityLine
 from managers.report.status_records import NodeStatus
 from managers.state.commands import Promote
-from managers.state.reducers.lifetime_event_counters import count_promotions
-from p2p.node.node_http_server import log_outcome
+from managers.state.reducers.counters import count_promotions
+from p2p.node.http_server import log_outcome
 from p2p.node.running import run_embedded_node
 from p2p.node.shutdown_signals import ShutdownState, preemption_signals
 from ringrift_core.config.node_section import NodeSettings

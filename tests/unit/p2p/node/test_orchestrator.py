@@ -18,9 +18,9 @@ from managers.runtime.supervisor import ServiceFailedError
 from p2p.auth.expiry_warnings import NOTICE_S
 from p2p.auth.node_key import NodeKey
 from p2p.consensus.nonvoter.polling_replica import NonVoterConsensus, NonVoterTiming
-from p2p.membership.join.found_or_join_decision import BootstrapResult, FoundOrJoin, NodeContact
-from p2p.node import consensus_and_peer_calls
-from p2p.node.data_folder_startup import ConsensusMode, NodeStartupContext
+from p2p.membership.join.bootstrap import BootstrapResult, FoundOrJoin, NodeContact
+from p2p.node import cluster_link
+from p2p.node.data_folder import ConsensusMode, NodeStartupContext
 from p2p.node.joining import connect_to_cluster
 from p2p.node.orchestrator import run_node_without_http, unwrap_ringrift_error
 from ringrift_core.config.loading import parse_override
@@ -77,7 +77,7 @@ def test_a_follower_that_finds_no_voter_goes_back_to_where_nodes_wait_and_says_w
 
     NodeFolder(tmp_path).node_state.parent.mkdir()
     impatient = partial(NonVoterConsensus, timing=NonVoterTiming(startup_s=0.05))
-    monkeypatch.setattr(consensus_and_peer_calls, "NonVoterConsensus", impatient)
+    monkeypatch.setattr(cluster_link, "NonVoterConsensus", impatient)
     with pytest.raises(StorageError, match="enough"):
         asyncio.run(begin())
     assert heard[0] == ""

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.report.node_status_builder import StatusInputs, build_node_status
+from managers.report.node_status import StatusInputs, build_node_status
 from p2p.node.display import NullDisplay
 from p2p.node.systemd import report_to_systemd
 from ringrift_core.config.schema import Settings

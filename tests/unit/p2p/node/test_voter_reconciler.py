@@ -13,12 +13,12 @@ from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Join, SetVoters
-from managers.state.replicated_state_machine import StateMachine
+from managers.state.state_machine import StateMachine
 from p2p.auth.node_key import NodeKey
 from p2p.consensus.process.pipe_messages import RaftPeer
 from p2p.consensus.raft.effects import RaftRole, VoterStatus
 from p2p.consensus.voter_replica import RaftConsensus
-from p2p.membership.repair.stopped_node_folder import NON_VOTER_FACT
+from p2p.membership.repair.stopped_node import NON_VOTER_FACT
 from p2p.node.voter_reconciler import VoterReconciler, build_raft_peers, delete_raft_log, delete_single_node_log
 from ringrift_core.errors import RulesError
 from tests.support.builders.cluster_state import StateBuilder

@@ -1,4 +1,4 @@
-"""What `rent` says before it rents; test_rent_and_destroy_machines.py compares the figures with a run."""
+"""What `rent` says before it rents; test_renter.py compares the figures with a run."""
 
 import asyncio
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.cluster.last_contact_tracker import GossipObservation
+from managers.cluster.contacts import GossipObservation
 from p2p.rental.orphan_shutdown import POLL_S, OrphanWatchdog, orphan_watchdog_services
 from tests.support.builders.cluster_state import StateBuilder
 

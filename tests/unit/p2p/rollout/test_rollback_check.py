@@ -1,8 +1,8 @@
 """A rollback is refused also for a node that has no log of its own."""
 
-from managers.machine.local_sqlite_store import NodeStore, put_metadata_action
 from managers.machine.node_folder import NodeFolder
-from p2p.membership.repair.stopped_node_folder import SCHEMA_FACT
+from managers.machine.node_store import NodeStore, put_metadata_action
+from p2p.membership.repair.stopped_node import SCHEMA_FACT
 from p2p.rollout.rollback_check import read_needed_schema
 
 

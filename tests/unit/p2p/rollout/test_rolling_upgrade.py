@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from p2p.rollout.release_archive_and_install import ReleaseArchive
+from p2p.rollout.release import ReleaseArchive
 from p2p.rollout.rolling_upgrade import roll_out
 from ringrift_core.errors import RingriftError
 

@@ -14,18 +14,18 @@ from yarl import URL
 from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import Condition, ConditionRegistry
-from managers.runtime.overdue_duty_monitor import DutyRegistry
-from managers.serving.move_worker_pool import ChampionCheckpoint
-from managers.serving.play_subprocess_client import WorkerHttpResponse
+from managers.runtime.duties import DutyRegistry
+from managers.serving.move_workers import ChampionCheckpoint
+from managers.serving.play_process import WorkerHttpResponse
 from p2p.auth.token_credentials import Credentials, SecretToken
-from p2p.node.push_settings_to_cluster import LastStartSettings
+from p2p.node.settings_sync import LastStartSettings
 from p2p.serve import champion_cache, champion_sources
 from p2p.serve.champion_cache import ChampionCache
 from p2p.serve.champion_sources import ChampionUpstream, FolderChampionSource, NodeChampionSource
 from p2p.serve.champion_updater import DEADLINE_S, ChampionUpdater
-from ringrift_core.commands.create_show_export_net import create_net_file
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import ModelFiles
 from tests.support.builders.champion_ratings import bundled_result, rate_champion

@@ -7,9 +7,9 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import make_mocked_request
 
-from p2p.serve.auth_and_rate_limits import CallerTokens, ServeRequestGuard
+from p2p.serve.admission import CallerTokens, ServeRequestGuard
 from p2p.serve.options import ServeOptions
-from tests.unit.p2p.serve.test_auth_and_rate_limits import OPTIONS
+from tests.unit.p2p.serve.test_admission import OPTIONS
 
 TOKEN = "a-token-of-a-test-0001"
 

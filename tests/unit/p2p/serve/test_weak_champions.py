@@ -10,12 +10,12 @@ import pytest
 from yarl import URL
 
 from managers.machine.node_folder import NodeFolder
-from managers.promotion.champion_file_installer import ModelInstaller
+from managers.promotion.installer import ModelInstaller
 from managers.runtime.live_settings import LiveSettings
 from p2p.api.public.champion_provider import NodeChampionProvider
 from p2p.serve.champion_sources import FolderChampionSource, NodeChampionSource
 from ringrift_core.config.schema import Settings
-from ringrift_core.game.rules_behaviour_hash import RULES_DIGEST
+from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.players.names import NEWEST_EXPERT
 from ringrift_core.serving.ratings_file import RATINGS_FILE
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER

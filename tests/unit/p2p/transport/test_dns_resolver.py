@@ -11,11 +11,11 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from p2p.api.tls_and_token_setup import list_allowed_hosts
+from p2p.api.port_security import list_allowed_hosts
 from p2p.transport import dns_resolver
 from p2p.transport.client.http_client import HttpClient
 from p2p.transport.client.signed_calls import UnreachableError
-from p2p.transport.mtu_black_holes import connect_with_safe_mss
+from p2p.transport.path_mtu import connect_with_safe_mss
 from ringrift_core.config.node_section import NodeSettings
 from tests.support.nodes.in_process_mesh import InProcessMesh
 from tests.support.system.waiting import DEADLINE_S, until

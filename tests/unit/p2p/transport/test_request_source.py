@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from p2p.transport.request_source import ConnectionLocality, classify_connection, rate_limit_key
-from p2p.transport.server.cross_site_detection import (
+from p2p.transport.server.cross_site import (
     HostHeader,
     PageOriginKind,
     classify_page_origin,

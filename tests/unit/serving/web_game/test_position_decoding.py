@@ -9,11 +9,11 @@ from ringrift_core.game import Game
 from ringrift_core.game.record_reader import extract_plies, read_records
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import state_to_json
-from ringrift_core.serving.web_game.client_safe_move_filter import list_accepted_moves
 from ringrift_core.serving.web_game.move_encoding import encode_move
 from ringrift_core.serving.web_game.move_validation import find_violation
 from ringrift_core.serving.web_game.position_decoding import build_position, current_turn_moves
 from ringrift_core.serving.web_game.request_schemas import GameState, Move, WebMoveRequest
+from ringrift_core.serving.web_game.safe_moves import list_accepted_moves
 from tests.conformance.web_game import MOVE_RECORDS, accepted_keys, expects_null, move_key
 from tests.property import SCALE
 from tests.tidy import ROOT

@@ -8,15 +8,15 @@ from benchmarks.web_game_ladder import measure_pair, run_concurrently
 from benchmarks.web_game_requests import WebGame
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.legal_ply_notation import Position
+from ringrift_core.game.notation import Position
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
-from ringrift_core.serving.web_game.client_safe_move_filter import HangingMoveLookahead, list_accepted_moves
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER, TierNet
-from ringrift_core.serving.web_game.difficulty_tier_player import TierPlayer
 from ringrift_core.serving.web_game.position_decoding import build_position
 from ringrift_core.serving.web_game.request_schemas import Point, WebCallerKind, WebMoveRequest
+from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead, list_accepted_moves
+from ringrift_core.serving.web_game.tier_player import TierPlayer
 from ringrift_core.serving.web_game.worker_protocol import ChooseMove, WebTaskResult
 from ringrift_core.serving.web_game.worker_tasks import run_web_task
 

@@ -11,8 +11,8 @@ import numpy as np
 import pytest
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.training.replay_window import lazy_manifest_scanner
-from ringrift_core.training.replay_window.lazy_manifest_scanner import ShardScanner
+from ringrift_core.training.replay_window import manifest_scanner
+from ringrift_core.training.replay_window.manifest_scanner import ShardScanner
 from ringrift_core.training.replay_window.shard_selector import SAMPLES_READ_MIN, ShardSelector, newest_first_key
 from ringrift_core.training.replay_window.window_size import replay_window_size
 from tests.support.builders.manifests import NOON, manifest, write_manifest
@@ -137,8 +137,8 @@ def folder_of(folder: Path, count: int, hours: float = 1.0) -> Path:
 
 def test_a_run_reads_as_many_manifests_after_50_million_rows_as_after_5_million(tmp_path, monkeypatch):
     read: list[Path] = []
-    real = lazy_manifest_scanner.read_manifest
-    monkeypatch.setattr(lazy_manifest_scanner, "read_manifest", lambda path: read.append(path) or real(path))
+    real = manifest_scanner.read_manifest
+    monkeypatch.setattr(manifest_scanner, "read_manifest", lambda path: read.append(path) or real(path))
     found = []
     for count in (500, 5000):
         read.clear()

@@ -6,7 +6,6 @@ from zipfile import ZIP_DEFLATED, ZipFile
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.training.run_files.folder_layout_and_lock import read_saved_step, write_saved_step
 from ringrift_core.training.run_files.migration_archive import (
     ARCHIVED_FILES,
     HEADER_FILE,
@@ -15,6 +14,7 @@ from ringrift_core.training.run_files.migration_archive import (
     read_archive_header,
     unpack_run,
 )
+from ringrift_core.training.run_files.run_folder import read_saved_step, write_saved_step
 
 COPY = RunArchiveHeader(job="training-1", game="hex8_2p", step=40)
 

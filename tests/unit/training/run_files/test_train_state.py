@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from ringrift_core.errors import StorageError
-from ringrift_core.training.loading.resumable_batch_stream import StreamCursor
+from ringrift_core.training.loading.batch_stream import StreamCursor
 from ringrift_core.training.run_files.train_state import FORMAT, TrainState, read_train_state, write_train_state
 from tests.support.system.full_disk import full_disk_at
 

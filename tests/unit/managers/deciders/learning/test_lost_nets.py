@@ -1,6 +1,6 @@
 """A net that no node can send is not played with and not trained further."""
 
-from managers.deciders.learning.lost_or_missing_net_fallback import lost_net_conditions, replace_lost_nets
+from managers.deciders.learning.starting_net import lost_net_conditions, replace_lost_nets
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder

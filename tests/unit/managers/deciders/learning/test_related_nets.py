@@ -1,6 +1,6 @@
 """Which champion a configuration without a net begins with."""
 
-from managers.deciders.learning.lost_or_missing_net_fallback import find_related_champion
+from managers.deciders.learning.starting_net import find_related_champion
 from managers.state.commands import AddNet, Promote
 from tests.support.builders.cluster_state import A, B, C, StateBuilder
 

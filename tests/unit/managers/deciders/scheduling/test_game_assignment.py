@@ -7,7 +7,7 @@ import pytest
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, assign_games_to_nodes
-from managers.deciders.scheduling.training_machine_limits import RUN_S
+from managers.deciders.scheduling.training_limits import RUN_S
 from managers.state.commands import Cancel, RemoveMember
 from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.scheduling.gauntlet_chunk_queries import (
+from managers.deciders.scheduling.gauntlet_parts import (
     PENDING_MAX,
     PendingChunk,
     count_chunks_by_node,

@@ -9,7 +9,7 @@ from managers.deciders.scheduling.queue_populator import BOOTSTRAPPED, QueuePopu
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, HaltAll, RemoveMember
-from managers.state.field_plausibility_bounds import COUNT_MAX
+from managers.state.field_bounds import COUNT_MAX
 from managers.state.records.tasks import SelfplayTask
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings

@@ -2,8 +2,8 @@
 
 import pytest
 
+from managers.deciders.decider_set import DeciderSet
 from managers.deciders.scheduling.release_requirements import CANNOT_TEST_FIRST_CHAMPION
-from managers.deciders.stateless_decider_set import DeciderSet
 from managers.state.commands import Drain
 from managers.state.records.tasks import GauntletPartTask
 from tests.support.builders.cluster_state import GAME, A, B, StateBuilder, digest

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from managers.deciders.scheduling.job_gpu_and_memory_needs import job_devices_max
+from managers.deciders.scheduling.job_resources import job_devices_max
 from managers.jobs.gpu.allocator import COOLDOWN_S, GIB, GpuAllocator, describe_device_mismatch
 from managers.machine.gpu_probe import Gpu
 from tests.support.builders.cluster_state import A, selfplay, training

@@ -9,14 +9,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from managers.jobs.local.orphan_process_killer import (
-    RECORD_FILE,
-    JobPidRecord,
-    is_recorded_process,
-    kill_orphaned_jobs,
-    write_pid_record,
-)
-from managers.jobs.rotating_job_log import (
+from managers.jobs.job_log import (
     LINE_CHARS_MAX,
     PAGE_BYTES,
     LogPage,
@@ -24,7 +17,14 @@ from managers.jobs.rotating_job_log import (
     prune_old_logs,
     read_log_page,
 )
-from managers.machine.cpu_and_boot_id import read_boot_id
+from managers.jobs.local.orphans import (
+    RECORD_FILE,
+    JobPidRecord,
+    is_recorded_process,
+    kill_orphaned_jobs,
+    write_pid_record,
+)
+from managers.machine.hardware import read_boot_id
 
 
 def followed(path: Path, at: int = 0, *, is_over: bool = False) -> tuple[list[str], int]:

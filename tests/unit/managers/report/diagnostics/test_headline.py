@@ -2,11 +2,11 @@
 
 import pytest
 
-from managers.report.conditions_as_status_lists import WaitReasonRow
+from managers.report.diagnostics.advice import build_advice
 from managers.report.diagnostics.advice_records import Headline
 from managers.report.diagnostics.headline import RULES
-from managers.report.diagnostics.problems_from_status import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
-from managers.report.diagnostics.ranked_advice_builder import build_advice
+from managers.report.diagnostics.problems import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
+from managers.report.status_lists import WaitReasonRow
 from managers.report.status_records import (
     CandidateStage,
     CandidateStatus,

@@ -9,20 +9,20 @@ from managers.events.event_text import describe_event
 from managers.events.transition_text import describe_transitions, describe_verdict
 from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import SpendingHistory
-from managers.report.diagnostics.ranked_advice_builder import build_advice
+from managers.report.diagnostics.advice import build_advice
 from managers.report.learning.champion_strength import RATING_WAIT_MAX_S, RatingWait
-from managers.report.learning.gate_results_and_lineage import gate_report_from_file, gate_report_from_state
-from managers.report.learning.model_and_elo_listings import list_elo_rows, list_model_rows
-from managers.report.learning.training_curves_and_export import CSV_COLUMNS, build_learning_curves, encode_csv
+from managers.report.learning.listings import list_elo_rows, list_model_rows
+from managers.report.learning.net_history import gate_report_from_file, gate_report_from_state
+from managers.report.learning.training_curves import CSV_COLUMNS, build_learning_curves, encode_csv
 from managers.state.commands import HaltAll
 from managers.state.records.tasks import AblationResult
 from p2p.api.prometheus_collector import render_metrics
 from p2p.cli.views.cluster_tables import models_table
 from p2p.cli.views.status import game_configs_table
-from p2p.node.monitoring.cluster_notification_dedup import ClusterNotificationSender
+from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
-from ringrift_core.evaluation.gate.required_win_rates import OpponentRole
+from ringrift_core.evaluation.gate.thresholds import OpponentRole
 from ringrift_core.registry import ModelRegistry
 from tests.support.builders.champion_ratings import RESULT, build_status, queue_rating, rate_champion
 from tests.support.builders.cluster_state import GAME, START, A, B, C, gauntlet_outcome

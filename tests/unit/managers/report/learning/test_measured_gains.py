@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.report.diagnostics.ranked_advice_builder import build_advice
+from managers.report.diagnostics.advice import build_advice
 from managers.runtime.condition import ConditionType
 from tests.support.builders.champion_ratings import build_status, rate_champion
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, C, StateBuilder, digest, rollback, single_node

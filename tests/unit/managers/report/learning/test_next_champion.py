@@ -1,7 +1,7 @@
 """Where the next champion is: one step after the other."""
 
 from managers.jobs.progress_summary import ProgressMetrics
-from managers.report.learning.next_champion_eta import NO_GAUGE, EtaEstimator, candidate_stage
+from managers.report.learning.champion_eta import NO_GAUGE, EtaEstimator, candidate_stage
 from managers.report.status_records import CandidateStage
 from tests.support.builders.cluster_state import GAME, StateBuilder, digest, single_node
 

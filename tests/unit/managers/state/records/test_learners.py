@@ -4,7 +4,7 @@ import pytest
 
 from managers.state import commands as asked
 from managers.state.cluster_state import TransitionKind
-from managers.state.reason_code_messages import net_status_reason
+from managers.state.reason_messages import net_status_reason
 from managers.state.records import learners as learn
 from managers.state.records.base import TEXT_MAX
 from managers.state.records.learners import ChampionGauntletBaseline, NetStatus, SelfplayCount

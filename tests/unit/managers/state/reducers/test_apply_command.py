@@ -8,12 +8,12 @@ import pytest
 
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
-from managers.state.command_refusal_codes import CommandRefused, RefusalCode
 from managers.state.records import learners
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import GauntletOptions
 from managers.state.reducers import apply_command as reducer
 from managers.state.reducers.apply_command import WorkingState, apply, derive_seed
+from managers.state.refusals import CommandRefused, RefusalCode
 from tests.support.builders.cluster_state import (
     GAME,
     START,

@@ -11,7 +11,7 @@ import pytest
 from aiohttp.test_utils import TestClient, TestServer
 from aiohttp.web import Application
 
-from managers.cluster.join_and_heartbeat_builders import OwnMemberFields
+from managers.cluster.self_description import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import LocalLauncher
 from managers.local_node import NodeSession
@@ -19,15 +19,15 @@ from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import EVALUATION, Pipeline
 from managers.promotion.request_tickets import PromotionRequest
-from managers.promotion.results_and_gauntlet_plans import PromotionResult
-from managers.state.replicated_state_machine import StateMachine
-from p2p.api.admin.promote_and_rollback import promote_rollback_handlers
+from managers.promotion.results import PromotionResult
+from managers.state.state_machine import StateMachine
+from p2p.api.admin.champions import promote_rollback_handlers
 from p2p.api.server import build_route_defs
 from p2p.client.promotion_client import PromotionClient
 from p2p.transport.server.error_responses import RequestError, error_middleware
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.import_user_checkpoint import admit_net
+from ringrift_core.registry.checkpoint_import import admit_net
 from tests.support.builders.cluster_state import KEY, START
 from tests.support.nodes.lone_node import build_facade, lone_pipeline
 from tests.unit.managers.stored_gauntlets import WEAK, Consensus, GauntletState, umpire

@@ -9,7 +9,7 @@ import pytest
 from aiohttp.test_utils import TestClient, TestServer
 from aiohttp.web import Application
 
-from managers.cluster.join_and_heartbeat_builders import OwnMemberFields
+from managers.cluster.self_description import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import LocalLauncher
 from managers.local_node import NodeSession
@@ -19,14 +19,14 @@ from managers.pipeline import REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion import manual_promotion
 from managers.promotion.request_tickets import ticket_number
 from managers.state.commands import Promote
-from managers.state.replicated_state_machine import StateMachine
-from managers.state.retrying_command_proposer import Proposer
-from p2p.api.admin.promote_and_rollback import distribute_champion_handlers, promote_rollback_handlers
+from managers.state.proposer import Proposer
+from managers.state.state_machine import StateMachine
+from p2p.api.admin.champions import distribute_champion_handlers, promote_rollback_handlers
 from p2p.api.server import build_route_defs
 from p2p.transport.server.error_responses import error_middleware
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.registry.import_user_checkpoint import admit_net
+from ringrift_core.registry.checkpoint_import import admit_net
 from ringrift_core.registry.model_files import file_sha256
 from tests.support.builders.cluster_state import GAME, KEY, START, add_net_command
 from tests.support.nodes.lone_node import build_facade, lone_pipeline

@@ -11,8 +11,8 @@ from typing import Any
 from aiohttp import ClientSession
 
 from managers.files.file_ref import FileRef
-from managers.serving.play_subprocess_client import WorkerHttpResponse
-from p2p.api.public.recorded_and_live_games import GameLookupApi
+from managers.serving.play_process import WorkerHttpResponse
+from p2p.api.public.games import GameLookupApi
 from p2p.transport.client.signed_calls import SignedClient
 from ringrift_core.game import Game
 from ringrift_core.play.__main__ import PlayRequestHandler
@@ -90,7 +90,7 @@ async def two_nodes(folder: Path, stems: Mapping[str, tuple[str, ...]]) -> Async
 def test_the_games_of_an_older_node_that_ignores_a_filter_are_filtered_here(tmp_path: Path, monkeypatch):
     played = played_games("hex8_2p", 3)
     write_shard(tmp_path / THERE / "shards" / "hex8_2p", played, shard_metadata())
-    monkeypatch.setattr("ringrift_core.play.stored_game_browser.matches_query", lambda *_: True)
+    monkeypatch.setattr("ringrift_core.play.game_archive.matches_query", lambda *_: True)
     longest = max(it.ending.plies for it in played)
 
     async def run() -> None:

@@ -7,11 +7,11 @@ import pytest
 
 from managers.events.event_journal import EventJournal
 from managers.events.transition_events import derive_events
-from managers.jobs.rotating_job_log import RotatingJobLog
-from managers.report.node_status_builder import JobActivity
+from managers.jobs.job_log import RotatingJobLog
+from managers.report.node_status import JobActivity
 from managers.state.commands import Assign, Complete, Fail, Join, MarkJobStarted
 from managers.state.records.tasks import TrainingOutcome
-from p2p.api.public import job_and_node_logs
+from p2p.api.public import logs
 from p2p.transport.client.signed_calls import CallRefusedError
 from tests.support.builders.cluster_state import NODE, StateBuilder, digest, single_node
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
@@ -113,7 +113,7 @@ def test_a_job_that_went_back_to_the_queue_has_its_log_where_it_ran_last():
 
 
 def test_a_log_is_followed_until_the_job_ends_also_when_it_moves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(job_and_node_logs, "FOLLOW_S", 0.01)
+    monkeypatch.setattr(logs, "FOLLOW_S", 0.01)
     loop = single_node()
     job = loop.enqueue_training()
     fence = loop.start_job(job)

@@ -5,12 +5,12 @@ import json
 
 import pytest
 
-from managers.cluster.games_per_hour import NodeThroughput
-from managers.cluster.hardware_report_records import OWN_VERSIONS, MachineCondition, MachineReport
-from managers.cluster.leader_heartbeat_table import NodeReport, NodesSnapshot
+from managers.cluster.game_rates import NodeThroughput
+from managers.cluster.hardware_reports import OWN_VERSIONS, MachineCondition, MachineReport
+from managers.cluster.heartbeat_table import NodeReport, NodesSnapshot
 from managers.state.commands import Drain, Join, TakeRole
 from managers.state.records.members import LEADER
-from p2p.api.public.node_list_and_usage import NodeRowCache, mark_caller_row
+from p2p.api.public.nodes import NodeRowCache, mark_caller_row
 from p2p.transport.client.signed_calls import CallRefusedError
 from tests.support.builders.cluster_state import NODE, single_node
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client

@@ -2,8 +2,8 @@
 
 import tracemalloc
 
-from managers.cluster.hardware_report_records import GpuReport, NodeResources
-from managers.cluster.resource_usage_history import (
+from managers.cluster.hardware_reports import GpuReport, NodeResources
+from managers.cluster.usage_history import (
     CLUSTER,
     MachineUsage,
     UsageHistory,
@@ -11,7 +11,7 @@ from managers.cluster.resource_usage_history import (
     pack_heartbeat_usage,
     unpack_sample,
 )
-from p2p.api.public.node_list_and_usage import build_cluster_usage
+from p2p.api.public.nodes import build_cluster_usage
 from tests.support.builders.cluster_state import selfplay, single_node
 
 DAY_S = 86_400

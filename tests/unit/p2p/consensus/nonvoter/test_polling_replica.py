@@ -26,19 +26,19 @@ from managers.state.commands import (
 )
 from managers.state.ports import BusyError
 from managers.state.records.members import LEADER
-from managers.state.replicated_state_machine import StateMachine
+from managers.state.state_machine import StateMachine
 from p2p.consensus.nonvoter import polling_replica as following_module
-from p2p.consensus.nonvoter.long_poll_server import WatchFeed, WatchFeedLimits, WatchRequest
-from p2p.consensus.nonvoter.poll_response_codec import RecordBatch, WatchSnapshotChunk, decode_response
-from p2p.consensus.nonvoter.poll_response_codec import encode_response as form_of
+from p2p.consensus.nonvoter.codec import RecordBatch, WatchSnapshotChunk, decode_response
+from p2p.consensus.nonvoter.codec import encode_response as form_of
 from p2p.consensus.nonvoter.polling_replica import (
     NonVoterConsensus,
     NonVoterTiming,
     NoVoterReachedError,
     ProposeResponse,
 )
-from p2p.consensus.nonvoter.state_backup_file import read_state_copy
-from p2p.membership.voters.voter_status_monitor import VoterMonitor
+from p2p.consensus.nonvoter.state_backup import read_state_copy
+from p2p.consensus.nonvoter.watch_feed import WatchFeed, WatchFeedLimits, WatchRequest
+from p2p.membership.voters.monitor import VoterMonitor
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from ringrift_core.errors import StorageError
 from tests.support.system.waiting import DEADLINE_S, until

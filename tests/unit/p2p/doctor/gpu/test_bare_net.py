@@ -16,8 +16,8 @@ from p2p.doctor.gpu.bare_net import (
     policy_softmax,
     write_random_net,
 )
-from p2p.doctor.gpu.benchmark_result_records import NetBenchmarkSpec
 from p2p.doctor.gpu.benchmark_verdicts import TOLERANCES
+from p2p.doctor.gpu.results import NetBenchmarkSpec
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.autotune.inference_settings import random_positions
 from ringrift_core.nn.backends import cuda_devices

@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from managers.runtime.condition import Severity
-from p2p.doctor.gpu.benchmark_result_records import GpuBenchmarkReport
 from p2p.doctor.gpu.benchmark_verdicts import assess_gpu_benchmark, has_usable_gpu
-from p2p.doctor.gpu.job_and_gpu_monitors import JobMonitor
-from p2p.doctor.gpu.speed_and_memory_meter import memory_growth_per_net_swap
+from p2p.doctor.gpu.monitors import JobMonitor
+from p2p.doctor.gpu.results import GpuBenchmarkReport
+from p2p.doctor.gpu.workload_meter import memory_growth_per_net_swap
 
 GB = 10**9
 HEALTHY: dict[str, Any] = {

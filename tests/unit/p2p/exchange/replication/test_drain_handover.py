@@ -8,7 +8,7 @@ import pytest
 from managers.files.file_ref import FileKind, FileRef
 from p2p.exchange.replication import drain_handover
 from p2p.exchange.replication.drain_handover import DrainHandover
-from p2p.exchange.replication.shard_replica_placement import LiveNodes
+from p2p.exchange.replication.placement import LiveNodes
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import StateBuilder

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2p.exchange.replication.shard_replica_placement import LiveNodes
+from p2p.exchange.replication.placement import LiveNodes
 
 NODES = frozenset(f"n{number}" for number in range(1000))
 SOME = frozenset(sorted(NODES)[::10])

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from managers.files.file_ref import FileRef
-from managers.files.local_shard_inventory import ShardTable
+from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import ReportSelfplayCount
 from managers.state.records.learners import SelfplayCount

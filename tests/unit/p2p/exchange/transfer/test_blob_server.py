@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from p2p.exchange.file_manifest_messages import ChunkDigestList, ManifestPage
+from p2p.exchange.manifests import ChunkDigestList, ManifestPage
 from p2p.transport.client.signed_calls import CallRefusedError, NodeRequest, SignedClient
 from p2p.transport.server.connection_acceptor import create_limited_runner
 from p2p.transport.server.connection_slots import ConnectionLimits

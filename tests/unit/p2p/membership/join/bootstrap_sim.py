@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from p2p.membership.join.found_or_join_decision import (
+from p2p.membership.join.bootstrap import (
     AdoptedClusterId,
     AdoptedIdSaved,
     BootstrapEffect,

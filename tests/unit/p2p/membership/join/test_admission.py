@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from managers.cluster.hardware_report_records import OWN_VERSIONS, PROTOCOL
+from managers.cluster.hardware_reports import OWN_VERSIONS, PROTOCOL
 from managers.state.commands import InitClusterId, Join, SetVoters
 from p2p.auth.node_key import NodeKey
 from p2p.auth.refusal import Refusal
 from p2p.membership.join.admission import PEER_RATE, JoinRefusedError, JoinRequest, JoinResponse, sign_join_request
-from p2p.membership.join.found_or_join_decision import NodeContact
+from p2p.membership.join.bootstrap import NodeContact
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.admission import build_admission
 

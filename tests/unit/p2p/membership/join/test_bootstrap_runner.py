@@ -6,13 +6,12 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from managers.cluster.hardware_report_records import OWN_VERSIONS, PROTOCOL
+from managers.cluster.hardware_reports import OWN_VERSIONS, PROTOCOL
 from managers.state.commands import InitClusterId, Join
 from p2p.auth.node_key import NodeKey
 from p2p.auth.refusal import Refusal
 from p2p.membership.join.admission import JoinAdmission, JoinRefusedError, JoinRequest, JoinResponse
-from p2p.membership.join.bootstrap_runner import RETRY_AFTER_FAILURE_S, JoinDependencies, JoinService
-from p2p.membership.join.found_or_join_decision import (
+from p2p.membership.join.bootstrap import (
     AdoptedClusterId,
     BootstrapInput,
     BootstrapResult,
@@ -22,7 +21,8 @@ from p2p.membership.join.found_or_join_decision import (
     NodeContact,
     NodeInfo,
 )
-from p2p.membership.join.pre_join_client import PeerError
+from p2p.membership.join.bootstrap_runner import RETRY_AFTER_FAILURE_S, JoinDependencies, JoinService
+from p2p.membership.join.client import PeerError
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.admission import build_admission

@@ -4,15 +4,15 @@ from pathlib import Path
 
 import pytest
 
-from managers.log.disk_io_layer import FolderInUseError
+from managers.log.disk import FolderInUseError
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import InitClusterId
 from p2p.auth.node_key import decode_base64url, load_or_create_key
-from p2p.membership.join.found_or_join_decision import NodeContact
+from p2p.membership.join.bootstrap import NodeContact
 from p2p.membership.join.guest_tokens import create_join_token, list_tokens, redeem_join_token
 from p2p.membership.join.stored_membership import CONTACTS_FACT
 from p2p.membership.repair.leave_cluster import lock_and_plan_leave
-from p2p.membership.repair.stopped_node_folder import (
+from p2p.membership.repair.stopped_node import (
     GUEST_FACT,
     NAME_FACT,
     REMOVED_FACT,

@@ -12,7 +12,7 @@ from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.state.cluster_state import ClusterState
 from p2p.auth.node_key import load_or_create_key
 from p2p.membership.join.stored_membership import CLUSTER_ID_FACT
-from p2p.node.data_folder_startup import open_stopped_node_state
+from p2p.node.data_folder import open_stopped_node_state
 from p2p.node.orchestrator import run_node_without_http
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings

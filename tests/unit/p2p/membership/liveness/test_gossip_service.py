@@ -5,16 +5,16 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 
-from managers.events.event_base_classes import Event
+from managers.events.base import Event
 from managers.events.event_router import EventRouter
 from managers.jobs.job_manager import NodeIdentity
 from managers.state.commands import RemoveMember
-from p2p.api.peer.heartbeat_and_gossip import gossip_handlers
-from p2p.gossip.signed_member_record import MemberHealth, NodeMetadata
+from p2p.api.peer.liveness import gossip_handlers
+from p2p.gossip.member_record import MemberHealth, NodeMetadata
 from p2p.gossip.timing_profile import LAN
+from p2p.membership.liveness.event_broadcast import EventBroadcaster
 from p2p.membership.liveness.event_signing import EventSigner
 from p2p.membership.liveness.gossip_service import GossipService, dial_probability
-from p2p.membership.liveness.user_event_broadcast import EventBroadcaster
 from tests.support.nodes.in_process_mesh import InProcessMesh, node_key
 from tests.support.system.waiting import until
 

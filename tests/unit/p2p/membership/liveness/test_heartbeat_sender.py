@@ -7,19 +7,19 @@ from types import SimpleNamespace
 import pytest
 from pydantic import ValidationError
 
-from managers.cluster.hardware_report_records import OWN_VERSIONS, GpuReport, MachineReport, NodeGpus
-from managers.cluster.heartbeat_response_summary import LeaderSummary
-from managers.cluster.leader_heartbeat_table import NodeReport, ReportedRunningJob
+from managers.cluster.hardware_reports import OWN_VERSIONS, GpuReport, MachineReport, NodeGpus
+from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
+from managers.cluster.leader_summary import LeaderSummary
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
 from managers.log.local_consensus import LocalConsensus
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandEnvelope, CommandPayload, InitClusterId, Join, TakeRole, encode
-from managers.state.field_plausibility_bounds import OUT_OF_BOUNDS
-from managers.state.records.cluster_settings_revisions import ClusterSettings
+from managers.state.field_bounds import OUT_OF_BOUNDS
 from managers.state.records.members import LEADER
-from managers.state.replicated_state_machine import StateMachine
-from p2p.api.peer.heartbeat_and_gossip import heartbeat_handlers
+from managers.state.records.settings import ClusterSettings
+from managers.state.state_machine import StateMachine
+from p2p.api.peer.liveness import heartbeat_handlers
 from p2p.membership.liveness.heartbeat_sender import (
     BAD_BODY,
     PATH,

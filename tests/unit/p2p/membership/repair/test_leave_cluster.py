@@ -10,7 +10,7 @@ from typer.testing import CliRunner, Result
 from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
 from p2p.cli.node import app
-from p2p.membership.join.found_or_join_decision import AdoptedClusterId
+from p2p.membership.join.bootstrap import AdoptedClusterId
 from p2p.membership.join.stored_membership import CLUSTER_ID_FACT, save_adopted_id
 from p2p.membership.repair.leave_cluster import lock_adopted_id
 from ringrift_core.errors import RingriftError
@@ -42,7 +42,7 @@ def known(root: Path) -> AdoptedClusterId | None:
 
 @pytest.mark.parametrize("text", [None, "\n", "y\n"])
 def test_an_adopted_id_is_kept_unless_a_person_confirms_it(tmp_path: Path, monkeypatch, text: str | None):
-    monkeypatch.setattr("p2p.cli.node_commands.voters_and_recovery._has_terminal", lambda: True)
+    monkeypatch.setattr("p2p.cli.node_commands.voters._has_terminal", lambda: True)
     with_id(tmp_path)
     done = typed(tmp_path, text=text)
     assert done.exit_code != 0
@@ -55,7 +55,7 @@ def test_an_adopted_id_is_kept_unless_a_person_confirms_it(tmp_path: Path, monke
 )
 def test_an_id_that_never_started_is_forgotten(tmp_path: Path, monkeypatch, options, text: str | None, terminal: bool):
     if terminal:
-        monkeypatch.setattr("p2p.cli.node_commands.voters_and_recovery._has_terminal", lambda: True)
+        monkeypatch.setattr("p2p.cli.node_commands.voters._has_terminal", lambda: True)
     with_id(tmp_path)
     done = typed(tmp_path, *options, text=text)
     assert (done.exit_code, "proposed by p" in done.output) == (0, True)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from managers.log.disk_io_layer import DiskFolder, FolderInUseError
+from managers.log.disk import DiskFolder, FolderInUseError
 from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
 from managers.state.commands import (
@@ -23,9 +23,9 @@ from managers.state.commands import (
     encode,
 )
 from managers.state.records.members import LEADER
-from managers.state.replicated_state_machine import StateMachine
+from managers.state.state_machine import StateMachine
 from p2p.cli.node import app
-from p2p.consensus.nonvoter.state_backup_file import write_state_copy
+from p2p.consensus.nonvoter.state_backup import write_state_copy
 from p2p.consensus.process.pending_requests import TAG_BYTES
 from p2p.consensus.raft.log_codec import NO_OP, encode_payloads
 from p2p.consensus.raft.log_store import RaftStore
@@ -39,8 +39,8 @@ from p2p.membership.repair.quorum_recovery import (
     recover_as_new_cluster,
     replay_log,
 )
-from p2p.membership.repair.stopped_node_folder import NAME_FACT, NON_VOTER_FACT, read_node_facts, write_node_facts
-from p2p.node.data_folder_startup import ConsensusMode, detect_consensus_mode
+from p2p.membership.repair.stopped_node import NAME_FACT, NON_VOTER_FACT, read_node_facts, write_node_facts
+from p2p.node.data_folder import ConsensusMode, detect_consensus_mode
 from ringrift_core.errors import RingriftError, StorageError
 from tests.support.builders.cluster_state import GAME, StateBuilder, digest
 

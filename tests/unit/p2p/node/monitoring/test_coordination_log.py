@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from managers.events.transition_text import ActivityLine
+from p2p.node.http_server import log_outcome
 from p2p.node.monitoring import coordination_log
 from p2p.node.monitoring.coordination_log import (
     NAME,
@@ -17,7 +18,6 @@ from p2p.node.monitoring.coordination_log import (
     SecretsFilter,
     log_to_folder,
 )
-from p2p.node.node_http_server import log_outcome
 from ringrift_core.errors import StorageError
 
 logger = logging.getLogger("tests.coordination")

@@ -6,7 +6,7 @@ import pytest
 
 from p2p.node.monitoring import path_mtu
 from p2p.node.monitoring.path_mtu import FIRST_MAX, ROUTINE_ROUNDS, PathMtuMonitor
-from p2p.transport.mtu_black_holes import MtuBlackHole
+from p2p.transport.path_mtu import MtuBlackHole
 
 MEMBERS = {"b:1": "b", "c:1": "c"}
 

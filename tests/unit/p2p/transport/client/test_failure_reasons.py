@@ -9,9 +9,9 @@ import pytest
 
 from managers.cluster.health_check_orchestrator import ProbeError
 from managers.state.cluster_state import ClusterState
-from p2p.api.peer_health_client import HttpNodeProbe
-from p2p.membership.join.other_cluster_warning import ForeignPeerMonitor
-from p2p.membership.join.pre_join_client import PeerError, PreJoinClient
+from p2p.api.peer_health import HttpNodeProbe
+from p2p.membership.join.client import PeerError, PreJoinClient
+from p2p.membership.join.foreign_peers import ForeignPeerMonitor
 from p2p.transport.client.failure_reasons import TLS_ERROR_CODES
 from p2p.transport.tls.contexts import create_client_context, create_server_context
 from tests.support.nodes.guarded_node import guarded_node

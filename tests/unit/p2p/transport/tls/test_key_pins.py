@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from p2p.api.tls_and_token_setup import load_listener_security
+from p2p.api.port_security import load_listener_security
 from p2p.auth.node_key import IDENTITY_FOLDER, decode_base64url
-from p2p.membership.join.found_or_join_decision import NodeContact
+from p2p.membership.join.bootstrap import NodeContact
 from p2p.membership.join.guest_tokens import JOIN_TOKEN_PREFIX, create_join_token, redeem_join_token
 from p2p.transport.client.signed_calls import UnreachableError
 from p2p.transport.tls import key_pins

@@ -12,12 +12,12 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from managers.runtime.condition import Severity
 from managers.state.commands import InitClusterId
 from p2p.api.auth_middleware import authenticate_token
-from p2p.api.tls_and_token_setup import load_listener_security
+from p2p.api.port_security import load_listener_security
+from p2p.auth.access_tokens import make_view_token
 from p2p.auth.expiry_warnings import DAY_S, check_token_expiry
 from p2p.auth.secret_reloader import STALLED_S, SecretReloader
-from p2p.auth.view_and_admin_tokens import make_view_token
-from p2p.doctor.local_node_probes import probe_host_and_tls
 from p2p.doctor.node_checks import check_tls
+from p2p.doctor.node_probes import probe_host_and_tls
 from p2p.membership.join.guest_tokens import create_join_token
 from p2p.node.monitoring.coordination_log import NAME, add_log_secrets, log_to_folder
 from p2p.transport.tls.certificate_reloading import ReloadingTlsContexts

@@ -1,0 +1,268 @@
+"""Measures the share of paid GPU time that reaches training, and where the rest goes; pure.
+
+    meter.record(at, state, reports, silent, withdrawn)  # on the leader, about every POLL_S
+    meter.efficiency
+
+Paid time is that of rented machines, from their invitation on. It passes three stages, measured over the last PERIOD_S:
+a job computes (`classify_gpu_time`), its games are counted, and a run uses them (backlogs.py).
+Training and evaluation always count. The share is the product of the stages, so games in transit do not lower it.
+"""
+
+import math
+from collections import defaultdict, deque
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import TypeVar
+
+from managers.cluster.backlogs import SampleUsageCounts, UncountedGames, UntrainedSamples
+from managers.cluster.hardware_reports import GpuReport
+from managers.cluster.heartbeat_table import NodeReport
+from managers.jobs.game_counts import COUNTS_PER_S_MAX, PAUSE_S
+from managers.machine.gpu_problems import IDLE_SHARE
+from managers.state.cluster_state import ClusterState
+from managers.state.records.base import StateRecord
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.members import Member
+
+TARGET_SHARE = 0.8  # below it the bottleneck is named
+PERIOD_S = 1800.0
+POLL_S = 15.0
+GAP_MAX_S = 125.0  # between two polls; of a longer pause, as when the leader slept, nothing is known
+START_S = 900.0  # in which a new machine boots, installs, compiles and gets its first net
+WARN_AFTER_S = 300.0  # of each machine's time, beyond its start, before a low share is a problem
+COUNTED_S = 240.0  # for a finished game to be written and copied; the pause between a node's counts is added
+Key = TypeVar("Key")
+
+
+class WasteCause(StrEnum):
+    """Why paid GPU time did not reach training."""
+
+    STARTING = "starting"  # the machine is rented, and its node is not running yet
+    SILENT = "silent"
+    DRAINING = "draining"
+    IDLE = "idle"  # it has no job
+    DOWNLOADING = "downloading"  # its jobs are waiting for nets or games
+    GPU_UNUSED = "gpu_unused"  # its jobs are running, but not on the GPU, or hardly
+    UNCOUNTED = "uncounted"  # its games were not counted in time
+    RETRACTED = "retracted"  # its results were withdrawn
+    TRAINING_BEHIND = "training_behind"  # training runs had no capacity for all new samples
+    TRAINING_STALLED = "training_stalled"  # no training run finished in time
+
+
+@dataclass(frozen=True, slots=True)
+class UsefulGpuWork:
+    """What a running job computes."""
+
+    selfplay_game: str | None  # None: training or evaluation
+    games_per_s: float = 0.0  # of selfplay, as the job reports it
+
+
+class GpuEfficiency(StateRecord):
+    """What became of the GPU time of rented machines recently; a machine without a known GPU counts as one."""
+
+    period_s: float  # that was measured
+    gpu_hours: float  # paid for in that period
+    share: float  # that reached training, 0 to 1
+    wasted: dict[str, float]  # the rest by WasteCause, the largest first
+    bottleneck: str | None  # the main cause; None unless the share is below TARGET_SHARE
+    needs_attention: bool  # the share is low, machines are still rented, and a normal start does not explain it
+
+
+@dataclass(slots=True)
+class _IntervalGpuSeconds:
+    """The GPU seconds between two polls, and the outcomes of earlier ones that became known."""
+
+    began: float
+    wasted: dict[WasteCause, float] = field(default_factory=lambda: defaultdict(float))
+    startup: dict[tuple[str, WasteCause], float] = field(default_factory=dict)  # of `wasted`: on new machines, by node
+    worked: dict[str | None, float] = field(default_factory=lambda: defaultdict(float))  # by selfplay_game
+    worked_by_node: dict[str, float] = field(default_factory=lambda: defaultdict(float))
+    counted_s: float = 0.0
+    uncounted_s: float = 0.0
+    samples: dict[str, SampleUsageCounts] = field(default_factory=dict)  # by configuration
+
+
+class RentedGpuEfficiencyMeter:
+    """Measures the rented machines of a cluster while this node leads it."""
+
+    def __init__(self) -> None:
+        self._polled_at: float | None = None
+        self._elapsed_s = 0.0  # without gaps; all other times here are on this scale
+        self._intervals: deque[_IntervalGpuSeconds] = deque()
+        self._rented_at: dict[str, float] = {}
+        self._uncounted: dict[str, dict[str, UncountedGames]] = {}  # by node and configuration
+        self._untrained: dict[str, UntrainedSamples] = {}
+        self.efficiency: GpuEfficiency | None = None  # None: nothing was rented in the period
+
+    def record(
+        self,
+        at: float,
+        state: ClusterState,
+        reports: Mapping[str, NodeReport],
+        silent: Collection[str] = (),
+        withdrawn: Collection[str] = (),
+    ) -> None:
+        """Poll the cluster, unless the previous poll is less than POLL_S old; `at` is monotonic seconds.
+
+        `reports` are the latest heartbeats by node; `withdrawn` are the guests whose games were retracted.
+        """
+        if self._polled_at is not None and at - self._polled_at < POLL_S:
+            return
+        passed_s = 0.0 if self._polled_at is None or at - self._polled_at > GAP_MAX_S else at - self._polled_at
+        self._intervals.append(_IntervalGpuSeconds(self._elapsed_s))
+        self._polled_at, self._elapsed_s = at, self._elapsed_s + passed_s
+        while self._intervals[0].began < self._elapsed_s - PERIOD_S:
+            self._intervals.popleft()
+        rented = [member for member in state.members.values() if member.is_rented]
+        starting = [node for node in state.invitations if state.is_rented(node)]
+        nodes = (*starting, *(member.node for member in rented))
+        self._rented_at = {node: self._rented_at.get(node, self._elapsed_s) for node in nodes}
+        jobs, all_gpus = state.jobs.assigned_by_node(), len(starting)
+        for node in starting:
+            self._charge_gpu_time(state, node, WasteCause.STARTING, passed_s, passed_s)
+        for member in rented:
+            node, gpus = member.node, max(1, member.gpus) if member.is_real else 1
+            all_gpus += gpus
+            if node in withdrawn or node in silent:
+                cause = WasteCause.RETRACTED if node in withdrawn else WasteCause.SILENT
+                self._intervals[-1].wasted[cause] += gpus * passed_s
+                continue
+            for use, share in classify_gpu_time(member, jobs.get(node, ()), reports.get(node)):
+                self._charge_gpu_time(state, node, use, share * gpus * passed_s, passed_s)
+        self._update_backlogs(state, withdrawn)
+        self.efficiency = self._summarize(withdrawn, all_gpus)
+
+    def _charge_gpu_time(
+        self, state: ClusterState, node: str, use: WasteCause | UsefulGpuWork, gpu_s: float, passed_s: float
+    ) -> None:
+        interval = self._intervals[-1]
+        if isinstance(use, WasteCause):
+            interval.wasted[use] += gpu_s
+            if gpu_s and self._elapsed_s - self._rented_at[node] <= START_S:
+                interval.startup[node, use] = gpu_s
+            return
+        interval.worked[use.selfplay_game] += gpu_s
+        interval.worked_by_node[node] += gpu_s
+        if (game := use.selfplay_game) is not None:
+            backlogs = self._uncounted.setdefault(node, {})
+            if game not in backlogs:
+                backlogs[game] = UncountedGames(_counted_games(state, node, game))
+            backlogs[game].add(self._elapsed_s, gpu_s, use.games_per_s * passed_s)
+
+    def _update_backlogs(self, state: ClusterState, withdrawn: Collection[str]) -> None:
+        interval, now = self._intervals[-1], self._elapsed_s
+        pause_max_s = 2 * max(PAUSE_S, len(state.members) / COUNTS_PER_S_MAX)  # for each configuration of a node
+        self._uncounted = {node: backlogs for node, backlogs in self._uncounted.items() if node not in withdrawn}
+        for node, backlogs in self._uncounted.items():
+            due = now - COUNTED_S - len(backlogs) * pause_max_s if node in state.members else math.inf
+            for game, backlog in backlogs.items():
+                interval.counted_s += backlog.pop_counted_gpu_s(_counted_games(state, node, game))
+                interval.uncounted_s += backlog.pop_overdue_gpu_s(due)
+        self._uncounted = {node: backlogs for node, backlogs in self._uncounted.items() if node in state.members}
+        for game, learner in state.learners.items():
+            if game not in self._untrained:
+                self._untrained[game] = UntrainedSamples(learner)
+            interval.samples[game] = self._untrained[game].update(now, state, game)
+
+    def _summarize(self, withdrawn: Collection[str], gpus: int) -> GpuEfficiency | None:
+        wasted = _sum_by_key(pair for interval in self._intervals for pair in interval.wasted.items())
+        worked = _sum_by_key(pair for interval in self._intervals for pair in interval.worked.items())
+        paid_s = sum(wasted.values()) + sum(worked.values())
+        if not paid_s:
+            return None
+        wasted = _sum_by_key((*wasted.items(), *self._wasted_work(worked, withdrawn)))
+        useful_s = max(0.0, paid_s - sum(wasted.values()))
+        # The start of a machine that is gone again is not excused, or machines could fail to start for ever
+        starts = (pair for interval in self._intervals for pair in interval.startup.items())
+        excused = _sum_by_key((cause, gpu_s) for (node, cause), gpu_s in starts if node in self._rented_at)
+        expected_s = paid_s - sum(excused.values())
+        needs_attention = bool(gpus) and expected_s >= gpus * WARN_AFTER_S and useful_s < TARGET_SHARE * expected_s
+        causes = sorted(wasted, key=lambda cause: -wasted[cause])
+        main = max(causes, key=lambda cause: wasted[cause] - excused[cause]) if needs_attention else causes[0]
+        return GpuEfficiency(
+            period_s=self._elapsed_s - self._intervals[0].began,
+            gpu_hours=paid_s / 3600,
+            share=useful_s / paid_s,
+            wasted={cause.value: wasted[cause] / paid_s for cause in causes if wasted[cause] > 0},
+            bottleneck=main.value if useful_s < TARGET_SHARE * paid_s else None,
+            needs_attention=needs_attention,
+        )
+
+    def _wasted_work(
+        self, worked: Mapping[str | None, float], withdrawn: Collection[str]
+    ) -> Iterable[tuple[WasteCause, float]]:
+        """The GPU seconds of jobs that the later stages lose, at the rates of the period."""
+        intervals = self._intervals
+        retracted_s = sum(interval.worked_by_node.get(node, 0.0) for interval in intervals for node in withdrawn)
+        yield WasteCause.RETRACTED, retracted_s
+        valid = 1 - _ratio(retracted_s, sum(worked.values()))
+        uncounted_s = sum(interval.uncounted_s for interval in intervals)
+        uncounted = _ratio(uncounted_s, uncounted_s + sum(interval.counted_s for interval in intervals))
+        for game, gpu_s in worked.items():
+            if game is None:
+                continue
+            yield WasteCause.UNCOUNTED, gpu_s * valid * uncounted
+            outcomes = [interval.samples[game] for interval in intervals if game in interval.samples]
+            skipped, overdue = sum(each.skipped for each in outcomes), sum(each.overdue for each in outcomes)
+            samples = skipped + overdue + sum(each.trained for each in outcomes)
+            counted_s = gpu_s * valid * (1 - uncounted)
+            yield WasteCause.TRAINING_BEHIND, counted_s * _ratio(skipped, samples)
+            yield WasteCause.TRAINING_STALLED, counted_s * _ratio(overdue, samples)
+
+
+def classify_gpu_time(
+    member: Member, jobs: Sequence[Job], report: NodeReport | None
+) -> Iterator[tuple[WasteCause | UsefulGpuWork, float]]:
+    """Split the time of a responsive machine into shares that add up to 1; its `jobs` share it by their cores."""
+    if report is None or report.session != member.session:
+        yield WasteCause.STARTING, 1.0
+        return
+    progress = {(running.job, running.fence): running.word for running in report.jobs}
+    started = [job for job in jobs if job.status is JobStatus.RUNNING and (job.id, job.fence) in progress]
+    if not started:
+        cause = WasteCause.DOWNLOADING if any((job.id, job.fence) in progress for job in jobs) else WasteCause.IDLE
+        yield WasteCause.DRAINING if member.draining else cause, 1.0
+        return
+    used, cores = _gpu_utilization(member, report), sum(job.cores for job in started)
+    yield WasteCause.GPU_UNUSED, 1.0 - used
+    for job in started:
+        gauge = progress[job.id, job.fence].gauge
+        games_per_s = 0.0 if gauge is None else gauge.per_s or 0.0
+        work = UsefulGpuWork(job.game, games_per_s) if job.kind == "selfplay" else UsefulGpuWork(None)
+        yield work, used * job.cores / cores
+
+
+def _gpu_utilization(member: Member, report: NodeReport) -> float:
+    """The share of a machine's GPUs that its jobs use; 1 for a machine that has none, or does not report them."""
+    if report.gpus is None:
+        return 1.0
+    devices = report.gpus.devices
+    if not devices:
+        has_broken_driver = report.machine is not None and any(found.kind == "gpu" for found in report.machine.lacks)
+        return 0.0 if member.gpus or has_broken_driver else 1.0
+    return sum(map(_device_utilization, devices)) / len(devices)
+
+
+def _device_utilization(device: GpuReport) -> float:
+    """A GPU always waits for its jobs at times, so its load matters only when it is mostly idle."""
+    if device.trouble or not device.jobs:
+        return 0.0
+    load = 1.0 if device.busy_percent is None else max(0.0, device.busy_percent / 100)
+    return load if load < IDLE_SHARE else 1.0
+
+
+def _counted_games(state: ClusterState, node: str, game: str) -> int:
+    count = state.learner(game).data.get(node)
+    return 0 if count is None else count.games
+
+
+def _sum_by_key(amounts: Iterable[tuple[Key, float]]) -> defaultdict[Key, float]:
+    sums = defaultdict[Key, float](float)
+    for key, amount in amounts:
+        sums[key] += amount
+    return sums
+
+
+def _ratio(part: float, whole: float) -> float:
+    return min(1.0, part / whole) if whole else 0.0

@@ -1,0 +1,110 @@
+"""What nodes report about their machines and versions, to each other and in `/status`."""
+
+import platform
+from typing import Annotated
+
+from pydantic import Field
+
+from managers.runtime.condition import Condition, ConditionType
+from managers.runtime.unschedulable_reasons import MEMORY_PRESSURE
+from managers.state.printable_line import Line
+from managers.state.records.base import Count, Name, StateRecord
+from ringrift_core.config.version import full_version
+from ringrift_core.game.rules_digest import RULES_DIGEST
+
+GPUS_MAX = 16  # of a node
+GPU_JOBS_MAX = 64  # that share one
+CONDITIONS_MAX = 16
+UNREACHED_MAX = 64  # nodes that a node names because it cannot call them
+FOR_S_MAX = 1e9
+CONDITION_TYPES = {  # type and reason of a condition, by its kind in a heartbeat
+    "heat": (ConditionType.OVERHEATING, ""),
+    "quota": (ConditionType.CPU_THROTTLED, ""),
+    "disk": (ConditionType.DISK_FILLING, ""),
+    "memory": (ConditionType.NODE_UNSCHEDULABLE, MEMORY_PRESSURE),
+    "network": (ConditionType.NETWORK_DEGRADED, ""),
+    "gpu": (ConditionType.GPU_DEGRADED, ""),
+}
+CONDITION_KINDS = {identity: kind for kind, identity in CONDITION_TYPES.items()}
+PROTOCOL = 2  # version of the protocol between nodes
+PROTOCOL_OLDEST = 2  # that is still understood
+
+
+class NodeVersions(StateRecord):
+    """The versions that a node runs."""
+
+    ringrift: str
+    protocol: int  # version of the protocol between nodes; 0: none
+    rules: str  # digest of what the rules do
+    python: str
+
+
+OWN_VERSIONS = NodeVersions(
+    ringrift=full_version(), protocol=PROTOCOL, rules=RULES_DIGEST, python=platform.python_version()
+)
+
+
+class NodeResources(StateRecord):
+    """A summary of a node's resources."""
+
+    cpu_percent: float
+    memory_free_bytes: int
+    memory_bytes: int
+    disk_free_bytes: int
+    disk_bytes: int
+    gpus: int  # that work
+    unfit: Line = ""  # why no job is started there
+
+
+class GpuReport(StateRecord):
+    """A GPU that a node may use; what its driver does not report is None."""
+
+    index: int
+    name: Line
+    uuid: Line
+    memory_bytes: int | None
+    memory_free_bytes: int | None
+    busy_percent: float | None
+    trouble: Line  # why it cannot be used
+    jobs: Annotated[tuple[Line, ...], Field(max_length=GPU_JOBS_MAX)] = ()  # that it was granted to
+    celsius: float | None = None
+    slowed_by_heat: bool | None = None
+
+
+class NodeGpus(StateRecord):
+    """The GPUs of a node and what its jobs do with them."""
+
+    devices: Annotated[tuple[GpuReport, ...], Field(max_length=GPUS_MAX)] = ()
+    astray: Line = ""  # a job that computes elsewhere than on the device that it was granted, and what to do
+
+
+class MachineCondition(StateRecord):
+    """A condition of a machine as heartbeats of all releases encode it."""
+
+    kind: Annotated[str, Field(max_length=40)]  # a key of CONDITION_TYPES, or one that only newer nodes know
+    text: Line
+    value: float | None = None  # degrees Celsius, a share of the time, or free bytes
+    for_s: Annotated[float, Field(ge=0, le=FOR_S_MAX)] = 0.0  # how long it has lasted
+
+    @classmethod
+    def from_condition(cls, condition: Condition, now: float) -> "MachineCondition":
+        """The encoding of one of `LocalMachine.conditions`."""
+        kind = CONDITION_KINDS.get((condition.type, condition.reason), "disk")  # a full disk has its forecast's kind
+        for_s = min(max(0.0, now - (condition.since or now)), FOR_S_MAX)
+        return cls(kind=kind, text=condition.summary.removeprefix(f"{kind}: "), value=condition.value, for_s=for_s)
+
+    def to_condition(self, now: float) -> Condition:
+        """The condition, with its remedy as part of the message."""
+        kind, reason = CONDITION_TYPES.get(self.kind, (ConditionType.UNKNOWN, ""))
+        return Condition(type=kind, reason=reason, message=self.text, value=self.value, since=max(0, now - self.for_s))
+
+
+class MachineReport(StateRecord):
+    """A node's hardware, and the conditions that keep it from playing as much as it could."""
+
+    processor: Line = ""  # its model
+    cores: Count = 0  # all of the machine, whatever the node may use
+    boot_id: Annotated[str, Field(max_length=64)] = ""  # the same for all nodes on one machine; "": not known
+    lacks: Annotated[tuple[MachineCondition, ...], Field(max_length=CONDITIONS_MAX)] = ()
+    # nodes that it could not call several times in a row, and why
+    unreached: Annotated[dict[Name, Line], Field(max_length=UNREACHED_MAX)] = Field(default_factory=dict)

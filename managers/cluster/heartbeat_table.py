@@ -1,0 +1,231 @@
+"""What the leader last heard from each node: its machine and jobs, and whether it runs twice. Pure.
+
+A node reports its machine and jobs with every heartbeat; only the latest report of its latest session counts. The
+leader's own report is not stored here. Heartbeats of two sessions at once show that a node runs twice.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+from types import MappingProxyType
+from typing import Annotated
+
+from pydantic import Field
+
+from managers.cluster.game_rates import NodeThroughput
+from managers.cluster.hardware_reports import (
+    OWN_VERSIONS,
+    PROTOCOL_OLDEST,
+    MachineReport,
+    NodeGpus,
+    NodeResources,
+    NodeVersions,
+)
+from managers.deciders.scheduling.free_capacity import ReportedCapacity
+from managers.deciders.scheduling.gauntlet_parts import PendingChunks
+from managers.jobs.progress_summary import JobProgress
+from managers.runtime.condition import Condition, ConditionType, Reason
+from managers.runtime.unschedulable_reasons import (
+    DUPLICATE_KEY,
+    PROTOCOL_TOO_OLD,
+    RULES_DIFFER,
+    unschedulable_condition,
+)
+from managers.state.cluster_state import ClusterState
+from managers.state.printable_line import Line
+from managers.state.records.base import Count, Digest, Game, Name, StateRecord
+from managers.state.records.jobs import Job
+from managers.state.records.members import MEMBERS_MAX, Member, describe_implausible_member
+
+LATE_S = 5.0  # requests of a process that has ended may still arrive, but all at once
+FORGET_S = 60.0
+JOBS_MAX = 256  # that a node reports
+# Fields of a report that leaders may refuse: a node then leaves them out
+OPTIONAL_FIELDS = frozenset({"gpus", "machine", "accused"})
+# Fields that releases up to 0.3 refuse: a node sends them once its leader has announced that it reads them
+EXTENDED_FIELDS = ("conditions", "unfit_reason")
+FORWARDED_MAX = 5  # conditions in a heartbeat
+ACCUSED_MAX = 64
+CHAMPIONS_MAX = 64
+SECONDS_MAX = 1e6
+DUPLICATE_NODE = unschedulable_condition(DUPLICATE_KEY, ", because its data folder was copied", "stop one of them")
+Seconds = Annotated[float, Field(ge=-SECONDS_MAX, le=SECONDS_MAX)]
+
+
+class ReportedRunningJob(StateRecord):
+    """A job that a node is running."""
+
+    job: Name
+    fence: Count
+    ahead: PendingChunks = ()  # of a gauntlet: chunks that it does not play now and will need
+    word: JobProgress = JobProgress()
+
+
+class NodeReport(StateRecord):
+    """The machine and the jobs of a node; self_description.py makes it."""
+
+    session: Count
+    versions: NodeVersions
+    resources: NodeResources | None = None  # None: not polled yet
+    jobs: Annotated[tuple[ReportedRunningJob, ...], Field(max_length=JOBS_MAX)] = ()
+    manifest: Annotated[str, Field(max_length=128)] = ""  # only older nodes send it, and nothing reads it
+    champions: Annotated[dict[Game, Digest], Field(max_length=CHAMPIONS_MAX)] = Field(default_factory=dict)  # installed
+    round_trip_s: Seconds | None = None  # of its previous heartbeat
+    clock_ahead_s: Seconds | None = None  # by which its clock is ahead of the leader's, as that heartbeat showed
+    gpus: NodeGpus | None = None  # None: not reported; see OPTIONAL_FIELDS
+    machine: MachineReport | None = None  # as for `gpus`
+    # guests whose games failed this node's verification, and the fault (p2p/exchange/audits/verifying_fetcher.py)
+    accused: Annotated[dict[Name, Line], Field(max_length=ACCUSED_MAX)] = Field(default_factory=dict)
+    conditions: Annotated[tuple[Condition, ...], Field(max_length=FORWARDED_MAX)] = ()  # see forwarded_conditions.py
+    unfit_reason: Reason = ""  # `resources.unfit` for programs
+
+
+@dataclass(frozen=True, slots=True)
+class HeartbeatRecord:
+    """A report and when it arrived, in monotonic seconds."""
+
+    report: NodeReport
+    at: float
+
+
+@dataclass(frozen=True)
+class NodesSnapshot:
+    """What is known of nodes at a moment, for rows of a status."""
+
+    reports: Mapping[str, NodeReport] = field(default_factory=dict)  # of this node and, while it leads, of the others
+    unfit: Mapping[str, str] = field(default_factory=dict)
+    heard_ago_s: Mapping[str, float] = field(default_factory=dict)  # seconds since each was heard
+    health: Mapping[str, str] = field(default_factory=dict)  # as each reports its own
+    outputs: Mapping[str, NodeThroughput] = field(default_factory=dict)  # by node, as counted here
+    probed: Mapping[str, str] = field(default_factory=dict)  # how silent nodes respond to a direct probe
+    unfit_reasons: Mapping[str, str] = field(default_factory=dict)  # `unfit` for programs, where known
+
+    @cached_property
+    def gpus(self) -> Mapping[str, NodeGpus]:
+        """The GPUs of the nodes that report them."""
+        return {node: it.gpus for node, it in self.reports.items() if it.gpus is not None}
+
+    @cached_property
+    def machines(self) -> Mapping[str, MachineReport]:
+        """The machines of the nodes that report them."""
+        return {node: it.machine for node, it in self.reports.items() if it.machine is not None}
+
+
+EMPTY_SNAPSHOT = NodesSnapshot()
+
+
+class DuplicateNodeDetector:
+    """Nodes that run twice, as their heartbeats show to the leader."""
+
+    def __init__(self) -> None:
+        # First and latest heartbeat of an earlier session, in monotonic seconds, by node and current session
+        self._earlier: dict[tuple[str, int], tuple[float, float]] = {}
+
+    def record_heartbeat(self, member: Member, session: int, at: float) -> bool:
+        """Record a member's heartbeat; return whether an earlier process is running alongside its sender."""
+        self._earlier = {who: it for who, it in self._earlier.items() if at - it[1] < FORGET_S}
+        if session < member.session:
+            who = member.node, member.session
+            self._earlier[who] = self._earlier.get(who, (at, at))[0], at
+        return session == member.session and self.is_running_twice(member)
+
+    def is_running_twice(self, member: Member) -> bool:
+        """Whether a process of an earlier session is still running alongside the one that joined last."""
+        first, latest = self._earlier.get((member.node, member.session), (0.0, 0.0))
+        return latest - first > LATE_S
+
+
+class HeartbeatTable:
+    """The latest reports by node; as many as there may be members."""
+
+    def __init__(self) -> None:
+        self._latest: dict[str, HeartbeatRecord] = {}
+        self.twins = DuplicateNodeDetector()
+
+    @property
+    def latest(self) -> Mapping[str, HeartbeatRecord]:
+        """The latest heartbeat of each node."""
+        return MappingProxyType(self._latest)
+
+    def heard(self, node: str, report: NodeReport, at: float) -> bool:
+        """Accept a report; False if its session has ended, or if there are too many nodes."""
+        known = self._latest.get(node)
+        if known is not None and known.report.session > report.session:
+            return False
+        if known is None and len(self._latest) >= MEMBERS_MAX:
+            return False
+        self._latest[node] = HeartbeatRecord(report, at)
+        return True
+
+    def ahead(self, state: ClusterState) -> Mapping[str, PendingChunks]:
+        """The pending chunks that nodes report for their current gauntlets, by job."""
+        return {job.id: running.ahead for job, running in self._reported_jobs(state) if job.kind == "gauntlet"}
+
+    def words(self, state: ClusterState) -> Mapping[str, JobProgress]:
+        """The progress that nodes report for their current jobs, by job."""
+        return {job.id: running.word for job, running in self._reported_jobs(state)}
+
+    def _reported_jobs(self, state: ClusterState) -> Iterator[tuple[Job, ReportedRunningJob]]:
+        for node, heartbeat in self._latest.items():
+            for running in heartbeat.report.jobs:
+                job = state.jobs.active.get(running.job)
+                if job is not None and (job.node, job.fence) == (node, running.fence):
+                    yield job, running
+
+    def accused(self, state: ClusterState) -> dict[str, str]:
+        """The guests whose games failed verification on one of the cluster's own nodes, and why."""
+        return {
+            guest: reason
+            for node, it in self._latest.items()
+            if not state.is_guest(node)
+            for guest, reason in it.report.accused.items()
+            if state.is_guest(guest)
+        }
+
+    def keep(self, members: Iterable[str]) -> None:
+        """Drop the reports of all nodes but these."""
+        kept = set(members)
+        self._latest = {node: it for node, it in self._latest.items() if node in kept}
+
+    def unfit(self, state: ClusterState) -> Mapping[str, str]:
+        """Members that should get no jobs because of their records or reports, and why."""
+        return {node: condition.summary for node, condition in self.unschedulable_nodes(state).items()}
+
+    def unschedulable_nodes(self, state: ClusterState) -> dict[str, Condition]:
+        """As `unfit`, with conditions instead of messages."""
+        reasons = ((node, self._unschedulable_reason(member)) for node, member in state.members.items())
+        return {node: condition for node, condition in reasons if condition}
+
+    def _unschedulable_reason(self, member: Member) -> Condition | None:
+        if self.twins.is_running_twice(member):
+            return DUPLICATE_NODE
+        if not member.is_real:
+            return unschedulable_condition("ImplausibleRecord", describe_implausible_member(member))
+        heartbeat = self._latest.get(member.node)
+        if heartbeat is not None and heartbeat.report.session == member.session:
+            versions, resources = heartbeat.report.versions, heartbeat.report.resources
+            protocol, rules = versions.protocol, versions.rules
+            reason, message = heartbeat.report.unfit_reason, "" if resources is None else resources.unfit
+        else:
+            protocol, rules, reason, message = member.protocol or PROTOCOL_OLDEST, member.rules, "", ""
+        if protocol < PROTOCOL_OLDEST:
+            detail = f"{protocol}, but the oldest supported version is {PROTOCOL_OLDEST}"
+            return unschedulable_condition(PROTOCOL_TOO_OLD, detail, "update it")
+        if rules and rules != OWN_VERSIONS.rules:
+            detail = f"({rules[:12]}, but this node's rules are {OWN_VERSIONS.rules[:12]})"
+            return unschedulable_condition(RULES_DIFFER, detail, "update it")
+        return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message) if message else None
+
+
+def reported_capacities(reports: Mapping[str, NodeReport]) -> dict[str, ReportedCapacity]:
+    """What nodes have for jobs; a node that does not report its GPUs gives none to its jobs."""
+    return {
+        node: ReportedCapacity(
+            memory_free_bytes=it.resources.memory_free_bytes,
+            gpus=0 if it.gpus is None else it.resources.gpus,
+            jobs=frozenset(running.job for running in it.jobs),
+            on_gpu=frozenset(job for device in (it.gpus.devices if it.gpus else ()) for job in device.jobs),
+        )
+        for node, it in reports.items()
+        if it.resources is not None
+    }

@@ -1,0 +1,230 @@
+"""LearningWatchdog: monitors selfplay, training, evaluation and promotion of each game by their outcomes in the state.
+
+All voters do this, so a condition outlasts a change of leader. Failures are read from the finished jobs, so they also
+outlast a restart, and end only with a success.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import takewhile
+
+from managers.cluster.stalled_jobs import is_progress_in_games
+from managers.deciders.decision import INSUFFICIENT_MEMORY
+from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, newest_candidate
+from managers.deciders.learning.promotion_controller import passed_nets
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.jobs.progress_summary import QUIET_SHARE, JobProgress
+from managers.runtime.condition import Condition, ConditionType, Severity
+from managers.runtime.duties import Duty, DutyRegistry, DutySpec
+from managers.state.cluster_state import ClusterState
+from managers.state.reason_messages import describe_job_end_reason
+from managers.state.records.jobs import Job, JobEndCause, JobStatus
+from managers.state.records.learners import NetStatus
+from managers.state.records.tasks import GauntletTask
+from ringrift_core.config.schema import Settings
+
+JOB_DEADLINE_S = 2400.0  # a job may take 30 minutes to fetch its inputs
+HANG_PERIODS = 8  # of `jobs.hang_seconds`, if that is longer
+GAMES_DEADLINE_S = 6 * 3600.0  # games are played in lockstep, so on a slow machine none ends for hours
+MEMORY_WAIT_S = 120.0  # for a machine with enough memory, which may be restarting
+PROMOTION_DEADLINE_S = 2 * 3600.0  # a small leader may have to download a large net and verify its gauntlet
+
+SELFPLAY = DutySpec(
+    "selfplay",
+    ConditionType.SELFPLAY_STALLED,
+    "Selfplay of {game}",
+    "Run `ringrift-p2p jobs` to see what its jobs are waiting for, and `ringrift-p2p nodes` to check the machines.",
+    Severity.CRITICAL,
+    failures_max=1,  # a failed job has used all its attempts
+    is_cluster_wide=True,
+)
+TRAINING = replace(SELFPLAY, name="training", condition_type=ConditionType.TRAINING_STALLED, title="Training of {game}")
+EVALUATION = replace(
+    SELFPLAY, name="evaluation", condition_type=ConditionType.EVALUATION_STALLED, title="Evaluation of {game}"
+)
+PROMOTION = DutySpec(
+    "promotion",
+    ConditionType.PROMOTION_STALLED,
+    "Promotion of {game}",
+    "A candidate is ready. See AUTO_PROMOTION and MODEL_SYNC in the leader's logs/coordination.log.",
+    is_cluster_wide=True,
+)
+MEMORY_REMEDY = "Free some memory, or add a machine that has more."
+DUTY_OF_JOB = {"selfplay": SELFPLAY, "training": TRAINING, "gauntlet": EVALUATION}
+
+
+@dataclass(frozen=True, slots=True)
+class LearningWatchdogInputs:
+    """What one node knows of the learning loop at one moment."""
+
+    state: ClusterState
+    settings: Settings
+    now: float
+    progress: Mapping[str, JobProgress]  # by job
+    can_run_jobs: bool = True  # False without a quorum or a usable machine, which have their own conditions
+    promotion_waits: Sequence[Condition] | None = None  # None: this node does not lead
+    dispatch_waits: Sequence[Condition] = ()
+
+
+class _MonitoredGameDuty:
+    """One duty of one game, with the values that the registry polls."""
+
+    def __init__(self, duties: DutyRegistry, spec: DutySpec, game: str, deadline_s: float) -> None:
+        self.deadline_s, self.is_pending, self.is_blocked = deadline_s, False, False
+        self.duty: Duty = duties.register(
+            spec,
+            lambda: self.deadline_s,
+            is_pending=lambda: self.is_pending,
+            is_blocked=lambda: self.is_blocked,
+            game=game,
+        )
+        self.failed_job: Job | None = None  # the latest since the last success
+        self.has_lost_games = False  # since the last success
+        self.progress: dict[str, str] = {}  # by job, as last reported
+        self.progressed_at: float | None = None
+
+    def record_finished(self, job: Job) -> None:
+        if job.status is JobStatus.SUCCEEDED:
+            self.failed_job, self.has_lost_games, self.progressed_at = None, False, None
+            self.duty.record_success(job.ended_at)
+        elif job.cause is JobEndCause.GAMES_LOST and not self.has_lost_games:
+            self.has_lost_games = True  # selfplay replaces them; only a repeat needs a person
+        elif job.status is not JobStatus.CANCELLED:
+            self.failed_job = job
+
+    def report_last_failure(self) -> None:
+        if (job := self.failed_job) is not None:
+            remedy = f"It is retried automatically. Run `ringrift-p2p jobs {job.id}` for details."
+            if job.cause is JobEndCause.OUT_OF_MEMORY:
+                remedy = f"{MEMORY_REMEDY} {remedy}"
+            self.duty.record_failure(describe_job_end_reason(job), remedy)
+
+    def record_memory_wait(self, message: str, *, is_busy: bool) -> None:
+        """A job fits on no machine. If `is_busy`, other jobs may free their memory, so the full deadline applies."""
+        self.is_blocked = False
+        if self.duty.status.waiting_s >= (self.deadline_s if is_busy else MEMORY_WAIT_S):
+            self.duty.record_failure(message, MEMORY_REMEDY)
+
+
+class LearningWatchdog:
+    """Call `update` every few seconds."""
+
+    def __init__(self, duties: DutyRegistry) -> None:
+        self._registry = duties
+        self._duties: dict[tuple[DutySpec, str], _MonitoredGameDuty] = {}
+        self._games: tuple[str, ...] = ()
+        self._last_finished: str | None = None  # the latest finished job that was read
+        self._counted_games: dict[str, int] = {}
+
+    def update(self, snapshot: LearningWatchdogInputs | None) -> None:
+        """Record outcomes and progress; None: this node does not monitor the learning loop."""
+        self._set_monitored_games(() if snapshot is None else snapshot.settings.active_games)
+        if snapshot is None:
+            return
+        state, settings, now = snapshot.state, snapshot.settings, snapshot.now
+        self._read_finished_jobs(state)
+        jobs = [job for job in state.jobs.active.values() if job.kind != "selfplay"]
+        running = (job for job in state.jobs.active.values() if job.status is JobStatus.RUNNING)
+        playing = {job.game for job in running if job.kind == "selfplay"}
+        training, feedback = TrainingCoordinator(settings), FeedbackLoopController(settings)
+        unevaluated = {payload.game for payload in feedback.decide(state, now).commands if payload.kind == "judge"}
+        for game in self._games:
+            self._update_selfplay_duty(snapshot, game, is_playing=game in playing, is_busy=_is_any_running(jobs))
+            can_train = training.wait_reason(state, game, now) is None
+            self._update_job_duty(snapshot, game, "training", jobs, is_due=can_train)
+            self._update_job_duty(snapshot, game, "gauntlet", jobs, is_due=game in unevaluated)
+            self._update_promotion_duty(snapshot, game)
+        for wait in snapshot.dispatch_waits:
+            if wait.reason == INSUFFICIENT_MEMORY and wait.subject in DUTY_OF_JOB and wait.game in self._games:
+                is_busy = _is_any_running(jobs) or (wait.subject == "selfplay" and bool(playing))
+                self._duties[DUTY_OF_JOB[wait.subject], wait.game].record_memory_wait(wait.message, is_busy=is_busy)
+        for entry in self._duties.values():
+            entry.is_pending &= state.halt is None
+            entry.is_blocked |= not snapshot.can_run_jobs
+
+    def _set_monitored_games(self, games: tuple[str, ...]) -> None:
+        deadlines_s = {SELFPLAY: GAMES_DEADLINE_S, PROMOTION: PROMOTION_DEADLINE_S}
+        for game in set(games) ^ set(self._games):
+            self._last_finished = None
+            self._counted_games.pop(game, None)
+            for spec in (SELFPLAY, TRAINING, EVALUATION, PROMOTION):
+                if game in games:
+                    deadline_s = deadlines_s.get(spec, JOB_DEADLINE_S)
+                    self._duties[spec, game] = _MonitoredGameDuty(self._registry, spec, game, deadline_s)
+                else:
+                    self._registry.unregister(self._duties.pop((spec, game)).duty)
+        self._games = games
+
+    def _read_finished_jobs(self, state: ClusterState) -> None:
+        if self._last_finished is None:
+            for entry in self._duties.values():
+                entry.has_lost_games = False  # the same job is read again
+        unread = list(takewhile(lambda job: job.id != self._last_finished, reversed(state.jobs.finished.values())))
+        for job in reversed(unread):
+            self._last_finished = job.id
+            is_submitted = isinstance(job.task, GauntletTask) and job.task.form.asked  # its submitter gets the result
+            if job.kind in DUTY_OF_JOB and job.game in self._games and not is_submitted:
+                self._duties[DUTY_OF_JOB[job.kind], job.game].record_finished(job)
+
+    def _update_selfplay_duty(
+        self, snapshot: LearningWatchdogInputs, game: str, *, is_playing: bool, is_busy: bool
+    ) -> None:
+        entry, total = self._duties[SELFPLAY, game], snapshot.state.learner(game).total_data
+        if game not in self._counted_games and total.games:
+            entry.duty.record_success(min(total.newest_at, snapshot.now))
+        elif total.games > self._counted_games.get(game, 0):
+            entry.duty.record_success()
+        self._counted_games[game] = total.games
+        if entry.failed_job is not None and (entry.failed_job.ended_at or 0.0) < total.newest_at:
+            entry.failed_job = None
+        if not is_playing:  # one faulty machine among many does not stop selfplay
+            entry.report_last_failure()
+        scheduler = SelfplayScheduler(snapshot.settings)
+        entry.is_pending = not scheduler.has_enough_bootstrap_games(snapshot.state, game, snapshot.now)
+        entry.is_blocked = is_busy and not is_playing
+
+    def _update_job_duty(
+        self, snapshot: LearningWatchdogInputs, game: str, kind: str, others: Sequence[Job], *, is_due: bool
+    ) -> None:
+        """Update the duty for a kind of job; `others` are all active jobs except selfplay."""
+        entry, hang_s = self._duties[DUTY_OF_JOB[kind], game], snapshot.settings.jobs.hang_seconds
+        jobs = [job for job in others if (job.game, job.kind) == (game, kind)]
+        if kind == "gauntlet" and snapshot.settings.promotion.skip_gauntlet:
+            entry.failed_job = None  # no gauntlet will follow
+        entry.report_last_failure()
+        entry.deadline_s = max(JOB_DEADLINE_S, HANG_PERIODS * hang_s)
+        entry.is_pending = is_due or bool(jobs) or entry.failed_job is not None
+        entry.is_blocked = {job.status for job in jobs} == {JobStatus.QUEUED} and _is_any_running(others)
+        entry.progress = {job.id: entry.progress.get(job.id, "") for job in jobs}
+        for job in jobs:
+            report = snapshot.progress.get(job.id)
+            if report is None or report.silent_s is None or report.silent_s > QUIET_SHARE * hang_s:
+                continue
+            if report.progress not in {"", entry.progress[job.id]}:
+                entry.progress[job.id], entry.progressed_at = report.progress, snapshot.now
+                entry.duty.record_progress()
+            elif not report.progress or is_progress_in_games(job, report):  # active, but with no figure to report yet
+                entry.progressed_at = entry.progressed_at or snapshot.now
+                entry.is_blocked |= snapshot.now - entry.progressed_at < GAMES_DEADLINE_S
+
+    def _update_promotion_duty(self, snapshot: LearningWatchdogInputs, game: str) -> None:
+        entry, learner = self._duties[PROMOTION, game], snapshot.state.learner(game)
+        if learner.current_reign is not None:
+            entry.duty.record_success(learner.current_reign.at)
+        waits = [wait for wait in snapshot.promotion_waits or () if wait.game == game]
+        policy = snapshot.settings.promotion
+        is_limited = not policy.auto_promote or policy.max_promotions_per_day is not None
+        is_declined = is_limited and any(wait.type is ConditionType.WORK_STUCK for wait in waits)
+        if waits:
+            entry.duty.record_failure(waits[0].message)
+        if policy.skip_gauntlet:
+            net = newest_candidate(learner)
+            has_net = net is not None and net.status is NetStatus.UNJUDGED and net.sha256 not in learner.blocked
+        else:
+            has_net = bool(passed_nets(learner))
+        entry.is_pending, entry.is_blocked = snapshot.promotion_waits is not None and has_net and not is_declined, False
+
+
+def _is_any_running(jobs: Sequence[Job]) -> bool:
+    return any(job.status is JobStatus.RUNNING for job in jobs)

@@ -1,0 +1,132 @@
+"""What this node reports about itself: its record when it joins, and its machine and jobs in heartbeats.
+
+Heartbeats carry the report, and this node's own deciders, status and gossip read it.
+"""
+
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from itertools import islice
+
+from managers.cluster.hardware_reports import (
+    CONDITIONS_MAX,
+    GPU_JOBS_MAX,
+    GPUS_MAX,
+    OWN_VERSIONS,
+    UNREACHED_MAX,
+    GpuReport,
+    MachineCondition,
+    MachineReport,
+    NodeGpus,
+    NodeResources,
+)
+from managers.cluster.heartbeat_table import JOBS_MAX, NodeReport, ReportedRunningJob
+from managers.deciders.scheduling.gauntlet_parts import parse_pending_chunks
+from managers.jobs.job_manager import JobManager
+from managers.jobs.progress_summary import JobProgress
+from managers.machine.local_machine import LocalMachine
+from managers.machine.resource_monitor import ResourceMonitor, ResourceSnapshot
+from managers.machine.slowdowns import wall_time
+from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
+from managers.state.commands import Join
+from managers.state.printable_line import one_line
+from managers.state.records.members import NodeTrustOrigin
+from ringrift_core.config.schema import Settings
+from ringrift_core.system.resources import usable_cores
+
+REASON_CHARS_MAX = 200  # characters of the reason why a node starts no jobs
+
+
+@dataclass(frozen=True, slots=True)
+class OwnMemberFields:
+    """The fields of a member record that the node's settings and files decide (managers/state/records/members.py)."""
+
+    session: int  # greater than that of any earlier session of the node
+    public_key: str = ""
+    addresses: tuple[str, ...] = ()
+    raft_address: str = ""
+    spot: bool = False
+    protocol: int = 0
+    rules: str = ""
+    origin: NodeTrustOrigin = NodeTrustOrigin.OWN  # a guest claims the least trust; its invitation decides
+
+    @property
+    def is_guest(self) -> bool:
+        """Whether the node joins with a token of its own."""
+        return self.origin is not NodeTrustOrigin.OWN
+
+
+def build_join_command(settings: Settings, resources: ResourceMonitor, own: OwnMemberFields) -> Join:
+    """The command that begins a session; measures the machine, so not for the event loop's thread."""
+    node, measured = settings.node, resources.measure()
+    cores = (node.cores or usable_cores()) if node.runs_jobs else 0
+    gpus = measured.gpus.usable if cores else 0
+    return Join(node=node.node_id, cores=cores, gpus=gpus, memory_bytes=measured.memory_bytes, **asdict(own))
+
+
+def build_node_report(
+    session: int,
+    machine: LocalMachine,
+    jobs: JobManager,
+    progress: Mapping[str, JobProgress],
+    champions: Mapping[str, str],
+    breaker: CircuitBreaker,
+) -> NodeReport:
+    """The report as of now; `champions` are those that are installed, `breaker` is that of calls to other nodes."""
+    usage, unfit = machine.resources, machine.unfit_message
+    gpus = build_gpu_reports(usage, {name: it.gpus for name, it in jobs.running.items()})
+    return NodeReport(
+        session=session,
+        versions=OWN_VERSIONS,
+        resources=None if usage is None else summarize_resources(usage, unfit, jobs.gpus.usable_gpu_count),
+        jobs=tuple(
+            ReportedRunningJob(
+                job=name, fence=it.job.fence, ahead=parse_pending_chunks(it.progress), word=progress[name]
+            )
+            for name, it in islice(jobs.running.items(), JOBS_MAX)
+        ),
+        champions=dict(champions),
+        gpus=NodeGpus(devices=gpus, astray=one_line(jobs.device_mismatch)),
+        machine=_build_machine_report(machine, breaker),
+        unfit_reason=machine.unfit_reason,
+    )
+
+
+def build_gpu_reports(
+    measured: ResourceSnapshot | None, granted: Mapping[str, tuple[int, ...]]
+) -> tuple[GpuReport, ...]:
+    """The GPUs of a node with the jobs that they were `granted` to, by job."""
+    jobs: dict[int, list[str]] = {}
+    for name, gpus in granted.items():
+        for gpu in dict.fromkeys(gpus):  # several processes of a team may share one
+            jobs.setdefault(gpu, []).append(name)
+    devices = () if measured is None else measured.gpus.devices[:GPUS_MAX]
+    return tuple(
+        GpuReport(
+            **{name: value for name, value in asdict(gpu).items() if name in GpuReport.model_fields},
+            jobs=tuple(jobs.get(gpu.index, ())[:GPU_JOBS_MAX]),
+        )
+        for gpu in devices
+    )
+
+
+def summarize_resources(measured: ResourceSnapshot, unfit: str, gpus: int | None = None) -> NodeResources:
+    """Summarize a measurement of the machine; `unfit` says why it runs no jobs, `gpus` how many jobs can use."""
+    return NodeResources(
+        cpu_percent=measured.cpu_percent,
+        memory_free_bytes=measured.memory_free_bytes,
+        memory_bytes=measured.memory_bytes,
+        disk_free_bytes=measured.disk_free_bytes,
+        disk_bytes=measured.disk_bytes,
+        gpus=measured.gpus.usable if gpus is None else gpus,
+        unfit=one_line(unfit)[:REASON_CHARS_MAX],
+    )
+
+
+def _build_machine_report(machine: LocalMachine, breaker: CircuitBreaker) -> MachineReport:
+    """The machine's hardware and conditions, and which nodes it could not call several times in a row."""
+    failing = (it for it in breaker.status() if it.circuit is CircuitState.OPEN)
+    unreached, measured = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}, machine.resources
+    if measured is None:
+        return MachineReport(unreached=unreached)
+    conditions = tuple(MachineCondition.from_condition(condition, wall_time()) for condition in machine.conditions)
+    return MachineReport(**asdict(measured.hardware), lacks=conditions[:CONDITIONS_MAX], unreached=unreached)

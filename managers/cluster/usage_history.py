@@ -1,0 +1,128 @@
+"""How much of its CPU, memory, disk and GPUs each machine uses over time; pure.
+
+The leader records what heartbeats carry anyway: four bytes per machine and minute, 6 MB for 1,000 machines.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Annotated
+
+from pydantic import Field
+
+from managers.cluster.hardware_reports import GpuReport, NodeResources
+from managers.machine.node_store import ResourceSample
+from managers.state.records.base import StateRecord, Time
+
+RESOURCES = ("cpu", "memory", "disk", "gpu")
+WIDTH = len(RESOURCES)  # bytes of a packed sample
+MINUTE_S = 60
+MINUTES_KEPT = 24 * 60
+POINTS_MAX = 360  # of a chart
+UNKNOWN = 255  # in place of a percentage
+GAP = bytes([UNKNOWN]) * WIDTH
+CLUSTER = ""  # in place of a node's name: the mean of all machines
+
+Percent = Annotated[int, Field(ge=0, le=100)] | None
+Timeline = Sequence[tuple[float, bytes]]  # unix seconds and a packed sample, the oldest first
+
+
+class MachineUsage(StateRecord):
+    """Use of a machine in percent; null: not measured. `gpu` is the mean load of its working GPUs."""
+
+    cpu: Percent = None
+    memory: Percent = None
+    disk: Percent = None
+    gpu: Percent = None
+
+
+class UsageSample(MachineUsage):
+    """The mean use around a time."""
+
+    at: Time
+
+
+class UsageSeries(StateRecord):
+    """Use over time, the oldest sample first; periods without measurements have no samples."""
+
+    samples: Annotated[tuple[UsageSample, ...], Field(max_length=POINTS_MAX + 1)] = ()
+    step_s: Annotated[int, Field(ge=1, le=10**10)] = MINUTE_S
+
+
+class UsageHistory:
+    """The last day of each member, with the latest measurement of each minute."""
+
+    def __init__(self) -> None:
+        self._minute = 0  # of the last sample of every series
+        self._series: dict[str, bytes] = {}
+
+    def record(self, now: float, samples: Mapping[str, bytes], members: Collection[str]) -> None:
+        """Record the packed samples of the nodes that are reporting; former members are forgotten."""
+        minute = max(self._minute, int(now // MINUTE_S))
+        padding = GAP * min(MINUTES_KEPT, minute - self._minute)
+        series = {
+            node: (packed + padding)[-WIDTH * MINUTES_KEPT :]
+            for node, packed in self._series.items()
+            if node in members or node == CLUSTER
+        }
+        for node, sample in ({**samples, CLUSTER: average_samples(samples.values())} if samples else {}).items():
+            series[node] = series.get(node, GAP)[:-WIDTH] + sample
+        self._minute, self._series = minute, series
+
+    def timeline(self, node: str, since: float) -> Timeline:
+        """The samples of a node, or of CLUSTER."""
+        packed = self._series.get(node, b"")
+        first = self._minute + 1 - len(packed) // WIDTH
+        samples = (((first + at // WIDTH) * MINUTE_S, packed[at : at + WIDTH]) for at in range(0, len(packed), WIDTH))
+        return [(at, sample) for at, sample in samples if at >= since and sample != GAP]
+
+    def recent_minutes(self, node: str, minutes: int) -> dict[str, list[int | None]]:
+        """A value for each of the last minutes, by resource; resources without any are left out."""
+        packed = self._series.get(node, b"")[-WIDTH * minutes :]
+        columns = {name: packed[index::WIDTH] for index, name in enumerate(RESOURCES)}
+        return {name: list(map(_decode_percent, column)) for name, column in columns.items() if column.strip(GAP)}
+
+
+def pack_heartbeat_usage(resources: NodeResources, gpus: Iterable[GpuReport]) -> bytes:
+    """The sample in a heartbeat."""
+    loads = [gpu.busy_percent for gpu in gpus if gpu.busy_percent is not None and not gpu.trouble]
+    return _pack_sample(resources, resources, sum(loads) / len(loads) if loads else None)
+
+
+def pack_stored_samples(samples: Iterable[ResourceSample], totals: NodeResources) -> Timeline:
+    """The samples that a node has stored about itself; they lack the size of its memory and disk."""
+    return [(sample.at, _pack_sample(sample, totals, sample.gpu_busy_percent)) for sample in samples]
+
+
+def unpack_sample(sample: bytes) -> MachineUsage:
+    """The percentages of a packed sample."""
+    return MachineUsage(**dict(zip(RESOURCES, map(_decode_percent, sample), strict=True)))
+
+
+def average_samples(samples: Iterable[bytes]) -> bytes:
+    """The mean of each resource, over the samples that have it."""
+    packed = b"".join(samples)
+    columns = (packed[index::WIDTH].replace(GAP[:1], b"") for index in range(WIDTH))
+    return bytes(round(sum(column) / len(column)) if column else UNKNOWN for column in columns)
+
+
+def downsample(timeline: Timeline) -> UsageSeries:
+    """Average neighbouring samples until a chart can show them all."""
+    if not timeline:
+        return UsageSeries()
+    step_s = MINUTE_S * (1 + int((timeline[-1][0] - timeline[0][0]) // (MINUTE_S * POINTS_MAX)))
+    buckets = defaultdict[float, list[bytes]](list)
+    for at, sample in timeline:
+        buckets[at // step_s * step_s].append(sample)
+    samples = (UsageSample(at=at, **dict(unpack_sample(average_samples(bucket)))) for at, bucket in buckets.items())
+    return UsageSeries(samples=tuple(samples), step_s=step_s)
+
+
+def _pack_sample(measured: NodeResources | ResourceSample, totals: NodeResources, gpu_percent: float | None) -> bytes:
+    sizes = ((measured.memory_free_bytes, totals.memory_bytes), (measured.disk_free_bytes, totals.disk_bytes))
+    used = (100 * (1 - free / total) if total > 0 else None for free, total in sizes)
+    percents = (measured.cpu_percent, *used, gpu_percent)
+    return bytes(UNKNOWN if percent is None else round(min(100, max(0, percent))) for percent in percents)
+
+
+def _decode_percent(value: int) -> int | None:
+    return None if value == UNKNOWN else value

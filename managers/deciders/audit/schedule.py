@@ -1,0 +1,227 @@
+"""AuditSchedule: which node audits the games of which guest, and when a guest is found faulty. Pure.
+
+An audit replays some shards and searches a sample of their games again (docs/design/audits.md). Every guest is
+*screened* with a small sample, by another guest. The results add up in a CUSUM chart. When it raises an alarm, a large
+sample must *confirm* the fault: on one of the cluster's own nodes, or on two guests whose own games have passed. So a
+single faulty auditor cannot stop an honest machine.
+"""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from typing import Annotated
+
+import numpy as np
+from pydantic import BaseModel, ConfigDict, Field
+
+from managers.state.cluster_state import ClusterState
+from managers.state.printable_line import Line
+from managers.state.records.base import Digest, Name, Time
+from managers.state.records.jobs import JobStatus
+from ringrift_core.audit.cheat_detection import (
+    LOW_COVERAGE,
+    AuditCounts,
+    CheatingTest,
+    Count,
+    CusumChart,
+    LowCoverageDetector,
+)
+
+INTERVAL_S = 120.0  # between two screenings of a guest
+SCREENED_GAMES = 32  # at most; a faulty machine raises the alarm within about ten
+SCREENED_SHARE = 1 / 8  # of a known guest's new games at most, so that slow machines spend 2.5 % of their time on it
+CONFIRMED_GAMES = 256  # at most; about 60 prove a fault
+SCREENING_S, CONFIRMATION_S = 30.0, 240.0  # after which an auditor starts no further search
+HISTORY_S = 3600.0  # age of the oldest games in a sample
+TRUSTED_SAMPLES = 150  # that were compared without an alarm, before a guest may confirm the faults of others
+QUORUM = 2  # guests that must confirm a fault
+QUORUM_WAIT_S = 60.0  # for such guests, before an own node does it
+OWN_DUTY = 0.25  # share of its time in which an own node audits, with one thread
+RUNNING_MAX = 256  # audits at a time; each holds a connection of the leader
+OVERDUE_S = 1800.0  # of selfplay without an audit that found games to check
+
+
+class AuditRequest(BaseModel):
+    """Which games of a guest to check."""
+
+    model_config = ConfigDict(frozen=True, allow_inf_nan=False)
+
+    guest: Name
+    after: Time  # only shards that were made later
+    is_confirmation: bool = False  # a large sample of the newest games, instead of a small random one
+    share: Annotated[float, Field(gt=0, le=1)] = 1.0  # of these games at most
+    shard: Digest | None = None  # that another auditor found invalid; it is checked first
+
+    @property
+    def games_max(self) -> int:
+        """The size of the sample, however many games the guest has played."""
+        return CONFIRMED_GAMES if self.is_confirmation else SCREENED_GAMES
+
+    @property
+    def time_limit_s(self) -> float:
+        """After this time the auditor starts no further search."""
+        return CONFIRMATION_S if self.is_confirmation else SCREENING_S
+
+
+class AuditResult(BaseModel):
+    """What an auditor found."""
+
+    model_config = ConfigDict(frozen=True, allow_inf_nan=False)
+
+    compared: AuditCounts = AuditCounts()
+    games: Count = 0  # in the shards that were read
+    auditable: Count = 0  # samples of these games that can be searched again
+    invalid: Line = ""  # why `shard` is invalid: it does not replay, or matches no job
+    shard: Digest | None = None
+    error: Line = ""  # why the audit is incomplete; this says nothing about the games
+
+
+@dataclass(frozen=True, slots=True)
+class AuditAssignment:
+    """A request, and the node that is to carry it out."""
+
+    auditor: str
+    request: AuditRequest
+    started_at: float
+    is_by_own_node: bool
+
+
+@dataclass(slots=True)
+class _UnconfirmedAuditAlarm:
+    """An alarm that is neither confirmed nor cleared."""
+
+    opened_at: float
+    shard: str | None
+    confirmed_by: set[str] = field(default_factory=set)
+
+
+@dataclass(slots=True)
+class _GuestAuditHistory:
+    due_at: float
+    checked_at: float  # when games of it were last checked, or it last had no selfplay
+    screened_until: float = 0.0
+    rows: int = 0
+    chart: CusumChart = field(default_factory=CusumChart)
+    coverage: LowCoverageDetector = field(default_factory=LowCoverageDetector)
+    alarm: _UnconfirmedAuditAlarm | None = None
+    error: str = ""
+
+
+class AuditSchedule:
+    """The leader's audits. Pass each one from `start_due_audits` to `record_result`; times are unix seconds."""
+
+    def __init__(self, rng: np.random.Generator) -> None:
+        self._rng = rng
+        self._guests: dict[str, _GuestAuditHistory] = {}
+        self._running: dict[str, AuditAssignment] = {}  # by guest
+        self._rests_until: dict[str, float] = {}  # by own node
+
+    def start_due_audits(
+        self, state: ClusterState, alive: Set[str], audited: Set[str], now: float
+    ) -> list[AuditAssignment]:
+        """Return the audits to start now; `audited` are the audited guests that are alive and not withdrawn."""
+        playing = _selfplay_configs_by_node(state)
+        self._guests = {guest: it for guest, it in self._guests.items() if guest in state.members}
+        due = list[tuple[str, _GuestAuditHistory]]()
+        for guest in sorted(audited):
+            if guest not in self._guests:
+                self._guests[guest] = _GuestAuditHistory(now + self._rng.uniform(0, INTERVAL_S), now)
+        for guest, history in self._guests.items():
+            if guest not in audited or (guest not in playing and history.alarm is None):
+                history.checked_at = now
+            elif history.due_at <= now and guest not in self._running:
+                due.append((guest, history))
+        due.sort(key=lambda it: (it[1].alarm is None, it[1].due_at))
+
+        members = state.members
+        peers = [it for it in sorted(audited) if not members[it].draining and self._guests[it].alarm is None]
+        own = [it for it in members if it in alive and not members[it].is_guest]
+        own.sort(key=lambda it: -members[it].gpus)
+        busy, started = {it.auditor for it in self._running.values()}, list[AuditAssignment]()
+        self._rng.shuffle(peers)
+        peers.sort(key=lambda it: not members[it].gpus)
+        for guest, history in due[: RUNNING_MAX - len(self._running)]:
+            free = [it for it in self._eligible_auditors(guest, peers, own, now) if it not in busy]
+            if free:
+                games = playing.get(guest, set())  # a node that plays the same game has the net already
+                auditor = next((it for it in free if not games.isdisjoint(playing.get(it, ()))), free[0])
+                busy.add(auditor)
+                request = _build_request(guest, history, now)
+                self._running[guest] = AuditAssignment(auditor, request, now, auditor in own)
+                started.append(self._running[guest])
+        return started
+
+    def record_result(self, audit: AuditAssignment, result: AuditResult, now: float) -> str:
+        """Record a result; return the guest's fault if it is now confirmed, else ""."""
+        guest = audit.request.guest
+        del self._running[guest]
+        if audit.is_by_own_node:
+            self._rests_until[audit.auditor] = audit.started_at + (now - audit.started_at) / OWN_DUTY
+        history = self._guests.get(guest)
+        if history is None:
+            return ""
+        history.due_at, history.error = audit.started_at + INTERVAL_S, result.error
+        history.coverage = history.coverage.with_games(result.games, result.auditable)
+        if not result.compared.rows and not result.invalid:
+            return ""
+        history.checked_at, history.screened_until = now, audit.started_at
+        if history.alarm is None:
+            history.rows += result.compared.rows
+            history.chart = history.chart.with_sample(result.compared)
+            if result.invalid or history.chart.is_alarming:
+                history.alarm, history.due_at = _UnconfirmedAuditAlarm(now, result.shard), now
+        elif fault := result.invalid or CheatingTest().find_violation(result.compared):
+            history.alarm.confirmed_by.add(audit.auditor)
+            history.due_at = now
+            if audit.is_by_own_node or len(history.alarm.confirmed_by) >= QUORUM:
+                del self._guests[guest]
+                return fault
+        elif not CusumChart().with_sample(result.compared).is_alarming:
+            history.alarm, history.chart = None, CusumChart()
+        return ""
+
+    def extend_deadlines(self, pause_s: float) -> None:
+        """Extend all deadlines by a time in which the leader was asleep."""
+        for history in self._guests.values():
+            history.checked_at += pause_s
+            if history.alarm is not None:
+                history.alarm.opened_at += pause_s
+
+    def overdue_guests(self, now: float) -> dict[str, str]:
+        """Return the guests that have played for OVERDUE_S without a verdict or leave too little to check, and why."""
+        reasons = dict[str, str]()
+        for guest, history in self._guests.items():
+            if history.coverage.is_low:
+                reasons[guest] = LOW_COVERAGE
+            elif now - history.checked_at > OVERDUE_S:
+                reasons[guest] = history.error or "it has listed no games that can be checked"
+            elif history.alarm is not None and now - history.alarm.opened_at > OVERDUE_S:
+                reasons[guest] = "its games look faulty, but too few could be checked to confirm it"
+        return reasons
+
+    def _eligible_auditors(self, guest: str, peers: Sequence[str], own: Sequence[str], now: float) -> list[str]:
+        """The nodes that may audit a guest next: own ones only where no other guest can."""
+        alarm = self._guests[guest].alarm
+        if alarm is None:
+            eligible = [it for it in peers if it != guest]
+        else:
+            eligible = [it for it in peers if it not in alarm.confirmed_by and self._guests[it].rows >= TRUSTED_SAMPLES]
+        if eligible or (alarm is not None and now - alarm.opened_at < QUORUM_WAIT_S):
+            return eligible
+        return [it for it in own if self._rests_until.get(it, 0.0) <= now]
+
+
+def _build_request(guest: str, history: _GuestAuditHistory, now: float) -> AuditRequest:
+    oldest = max(0.0, now - HISTORY_S)
+    if history.alarm is not None:
+        return AuditRequest(guest=guest, after=oldest, is_confirmation=True, shard=history.alarm.shard)
+    share = SCREENED_SHARE if history.rows >= TRUSTED_SAMPLES else 1.0
+    return AuditRequest(guest=guest, after=max(oldest, history.screened_until), share=share)
+
+
+def _selfplay_configs_by_node(state: ClusterState) -> Mapping[str, set[str]]:
+    playing = defaultdict[str, set[str]](set)
+    for job in state.jobs.active.values():
+        if job.kind == "selfplay" and job.status is JobStatus.RUNNING and job.node is not None:
+            playing[job.node].add(job.game)
+    return dict(playing)

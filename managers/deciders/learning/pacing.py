@@ -1,0 +1,340 @@
+"""Chooses steps, batches, simulations and the pauses between gauntlets from the cluster's speed; pure.
+
+A loop learns best when each new sample is drawn about PASSES times. So a run learns from all samples that are new since
+the last one, unless that would take longer than RUN_S. Where training cannot keep up with selfplay, selfplay searches
+more deeply: it then makes fewer samples at the same cost. Fields named `rows` count the samples that selfplay makes.
+
+All speeds come from the latest runs in the state. Values that a user has set are never changed.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import chain, takewhile
+from typing import NamedTuple
+
+from managers.deciders.learning.traffic_budgets import min_new_net_interval_s
+from managers.deciders.scheduling.ddp_groups import DDP_SHARE_S, DdpGroupPlanner
+from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE, job_devices_max
+from managers.deciders.scheduling.training_limits import (
+    RUN_S,
+    SHARE_S,
+    concurrent_runs_max,
+    gpu_counts_per_trainer,
+)
+from managers.state.cluster_state import ClusterState
+from managers.state.records.jobs import Job, JobStatus, JobTable
+from managers.state.records.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_sections import MACHINES_MAX
+from ringrift_core.jobs.spec import resolve_playout_cap
+from ringrift_core.nn.net_cost import inference_multiplications
+from ringrift_core.training.replay_window.window_size import replay_window_size
+
+FIRST_CHAMPION_SHARE = 0.5  # everybody waits for the first champion
+FULL_TIME_SHARE = 1.0  # the share with which every candidate has a gauntlet at once
+COOLDOWN_S_MAX = 1800.0  # a gauntlet may have taken hours because its node was lost
+PASSES = 2.0  # how often each new sample is drawn
+SLACK = 0.9  # of what `training.passes` allows, where that is less: a run that wants all of it would wait for ever
+RUN_OVERHEAD_S = 10.0  # about what a run takes to begin and to end
+NET_S = 60.0  # between the starts of two runs, at least
+COUNT_LAG_S = 60.0  # samples that are counted now may have been played this long ago
+CONTEST_S = 240.0  # for the runs of two competing nets; the matches of the largest take the rest of ten minutes
+BATCH_MIN, BATCH_MAX = 256, 4096  # larger only to use more GPUs
+STEPS_MAX = 4000  # of a run; batches are larger where it has more samples
+STEPS_MIN = 100  # that a run keeps when its batch is enlarged for more GPUs
+GPUS_PER_TRAINER = 20  # of the cluster for each one that trains; KataGo had 10, AlphaZero 80
+TRAINERS = (2, 4, 8)  # numbers of GPUs that divide a batch
+GROUP_BATCH_MAX = TRAINERS[-1] * SAMPLES_PER_DEVICE
+CPU_COST_PER_S = 5e9  # samples per second of a run on one core, times the cost of its net; until that is measured
+SIMS_MIN, SIMS_MAX = 16, 2048
+LOAD_HIGH = 1.5  # searches get deeper when training would have to be this many times faster
+LOAD_LOW = 1.0  # and less deep when even then it would need less than this part of its speed
+
+
+@dataclass(frozen=True, slots=True)
+class TrainingAndSelfplayRates:
+    """How fast a configuration learns and makes new samples, by its latest runs."""
+
+    samples_per_s: float  # without the time that a run takes to begin and to end
+    batch: int  # with which it learned that fast
+    gpu_headroom: float  # how many times as many GPUs of that machine a larger batch would get
+    rows_per_s: float  # between the latest two runs; 0 after the first
+    cost_growth: float  # how many times as much the net costs now as the one that made those samples
+    since: float  # when the earlier of them was queued
+    latest_at: float  # when the latest was queued
+    on_gpu: bool = False  # the runs were sized for a GPU
+    mean_rows_per_s: float = 0.0  # over the runs of the last RUN_S, and at least the latest three
+    speedup: float = 1.0  # the factor in `samples_per_s` that is due to helpers
+
+
+@dataclass(frozen=True, slots=True)
+class StepsAndBatch:
+    """How much a run learns."""
+
+    steps: int  # 0: as many as the samples allow
+    batch: int
+
+
+class SelfplaySearchDepth(NamedTuple):
+    """The search of a selfplay job."""
+
+    sims: int
+    until: float  # when the job ended, or now
+
+
+class LearningLoopTuner:
+    """Chooses what the settings leave to the loop (`auto`)."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self._speeds: tuple[JobTable | None, Mapping[str, TrainingAndSelfplayRates]] = (None, {})  # for the latest jobs
+        self._concurrent: tuple[object, int] = (None, 1)  # runs, for the members that were seen last
+
+    def learning_speeds(self, state: ClusterState) -> Mapping[str, TrainingAndSelfplayRates]:
+        """The speed of each configuration that has had a run."""
+        if self._speeds[0] is not state.jobs:
+            self._speeds = (state.jobs, dict(_measure_speeds(state, self.settings)))
+        return self._speeds[1]
+
+    def next_run_at(self, state: ClusterState, game: str) -> float:
+        """The earliest time at which the next run of a configuration may be queued."""
+        speed = self.learning_speeds(state).get(game)
+        latest_at = state.learner(game).trained_at if speed is None else speed.latest_at
+        if latest_at is None:
+            return 0.0
+        return latest_at + max(self.settings.training.min_interval_seconds, self._min_run_interval_s(state, game))
+
+    def _min_run_interval_s(self, state: ClusterState, game: str) -> float:
+        """The shortest time between two runs, where the loop chooses their steps."""
+        return max(NET_S, min_new_net_interval_s(state, game)) if self.settings.training.steps == "auto" else 0.0
+
+    def choose_run_size(
+        self, state: ClusterState, game: str, cost: float = 1.0, *, has_gpu: bool = True
+    ) -> StepsAndBatch:
+        """How much the next run of a configuration learns that has a net already.
+
+        `cost` is above 1 where the net grows or two sizes compete: a step takes that many times as long as before.
+        Such a run learns from the whole window, as far as CONTEST_S allows. Unless the cluster still `has_gpu`,
+        a speed that was measured on one does not count.
+        """
+        training, learner = self.settings.training, state.learner(game)
+        if training.steps != "auto":
+            return StepsAndBatch(training.steps, BATCH_MIN if training.batch_size == "auto" else training.batch_size)
+        speed = self.learning_speeds(state).get(game)
+        if speed is not None and speed.on_gpu and not has_gpu:
+            net_cost = inference_multiplications(game, learner.nets[learner.player or ""].arch)
+            speed = replace(speed, samples_per_s=min(speed.samples_per_s, CPU_COST_PER_S / net_cost), batch=BATCH_MIN)
+        run_s = RUN_S if cost > 1 else max(RUN_S, self._min_run_interval_s(state, game))
+        most = STEPS_MAX * BATCH_MIN if speed is None else run_s * speed.samples_per_s
+        samples = min(most, min(PASSES, SLACK * training.passes) * learner.untrained_data.rows)
+        if cost > 1:
+            # Helpers start again for each net, so two shared runs are slower than the measured one.
+            starting_s = SHARE_S * (1 - 1 / self.helper_speedup(state, game))
+            most *= (CONTEST_S - starting_s) / RUN_S / cost
+            samples = min(most, max(samples, replay_window_size(learner.total_data.rows)))
+        batch = training.batch_size
+        if batch == "auto":
+            # A smaller batch gets fewer GPUs and fills them less, so its steps may be no faster than those measured.
+            steps_max = STEPS_MAX if speed is None else min(STEPS_MAX, most / speed.batch)
+            is_long = speed is not None and cost * samples > DDP_SHARE_S * speed.samples_per_s
+            grouped = DdpGroupPlanner(state, self.settings).gpus_max(GROUP_BATCH_MAX) if is_long else 0
+            trainers = max(_training_gpu_count(state, self.settings), _round_gpu_count(grouped))
+            batch = _choose_batch_size(samples, steps_max, trainers)
+        return StepsAndBatch(max(1, round(samples / batch)), batch)
+
+    def helper_speedup(self, state: ClusterState, game: str) -> float:
+        """How many times as fast as one machine a configuration's measured run was."""
+        speed = self.learning_speeds(state).get(game)
+        return 1.0 if speed is None else speed.speedup
+
+    def choose_sims(self, state: ClusterState, game: str) -> int:
+        """Simulations of a full search in a configuration's selfplay by nets."""
+        configured = self.settings.selfplay.sims
+        if configured != "auto":
+            return configured
+        playing = next(_recent_search_depths(state, game), None)
+        sims = SIMS_MIN if playing is None else max(SIMS_MIN, playing.sims)
+        speeds = self.learning_speeds(state)
+        speed = speeds.get(game)
+        if speed is None or not speed.rows_per_s:
+            return sims
+        recent = {it.sims for it in takewhile(lambda it: it.until >= speed.since, _recent_search_depths(state, game))}
+        runs = self._concurrent_runs_max(state)
+        competing = speeds if runs < len(speeds) else {game: speed}
+        load = max(self._training_time_share(speed), sum(map(self._training_time_share, competing.values())) / runs)
+        if min_new_net_interval_s(state, game):  # paid samples should not leave the window before a run has seen them
+            interval_s = min(speed.latest_at - speed.since, max(RUN_S, self._min_run_interval_s(state, game)))
+            new_samples = speed.rows_per_s / speed.cost_growth * interval_s
+            window = replay_window_size(state.learner(game).total_data.rows + int(new_samples))
+            load = max(load, LOAD_HIGH * new_samples / max(1, window))
+        # With mixed searches or a net that has grown, this is a lower bound: enough to deepen, but not to go back.
+        load /= self._samples_per_sim(max(SIMS_MIN, min(recent, default=sims)))
+        load = max(load, self._current_run_load(state, game, speed))
+        is_exact = recent <= {sims} and all(other.cost_growth == 1 for other in competing.values())
+        while sims < SIMS_MAX and load * self._samples_per_sim(sims) > LOAD_HIGH:
+            sims *= 2
+        # Samples are counted in bursts, so the minute between two short runs can show half of the true rate.
+        mean_load = self._training_time_share(replace(speed, rows_per_s=speed.mean_rows_per_s))
+        load = max(load, mean_load / self._samples_per_sim(sims))
+        while is_exact and sims > SIMS_MIN and load * self._samples_per_sim(sims // 2) < LOAD_LOW:
+            sims = max(SIMS_MIN, sims // 2)
+        return sims
+
+    def _current_run_load(self, state: ClusterState, game: str, speed: TrainingAndSelfplayRates) -> float:
+        """A lower bound on the load since the run in progress was queued, for searches with a sample per simulation.
+
+        Finished runs show new machines only ten minutes later, and a hundred GPUs fill many windows in that time.
+        """
+        run = next(iter(state.jobs.active_for_game(game, "training")), None) if speed.on_gpu else None
+        if run is None or run.task.kind != "training":
+            return 0.0
+        new_samples = state.learner(game).total_data.rows - run.task.rows_made
+        rows_per_s = new_samples / (state.now - run.queued_at + COUNT_LAG_S)
+        searches = takewhile(lambda search: search.until >= run.queued_at, _recent_search_depths(state, game))
+        sims = max(SIMS_MIN, min((search.sims for search in searches), default=0))
+        return self._training_time_share(replace(speed, rows_per_s=rows_per_s)) / self._samples_per_sim(sims)
+
+    def _concurrent_runs_max(self, state: ClusterState) -> int:
+        if self._concurrent[0] is not state.members:
+            self._concurrent = (state.members, concurrent_runs_max(state, self.settings))
+        return self._concurrent[1]
+
+    def _training_time_share(self, speed: TrainingAndSelfplayRates) -> float:
+        """The share of the time that runs need to draw each new sample PASSES times."""
+        is_auto = self.settings.training.steps == self.settings.training.batch_size == "auto"
+        headroom = speed.gpu_headroom if is_auto else 1
+        return PASSES * speed.rows_per_s / speed.cost_growth / speed.samples_per_s / headroom
+
+    def _samples_per_sim(self, sims: int) -> float:
+        """Only full searches make samples."""
+        selfplay = self.settings.selfplay
+        cheap, full = resolve_playout_cap(sims, selfplay.cheap_sims, selfplay.full_share)
+        return full / (full * sims + (1 - full) * cheap)
+
+
+def gauntlet_time_share(state: ClusterState, game: str, share: float) -> float:
+    """The share of the time that gauntlets may take: `share`, or at least FIRST_CHAMPION_SHARE without a champion."""
+    return max(share, FIRST_CHAMPION_SHARE) if state.learner(game).champion is None else share
+
+
+def gauntlet_cooldown_s(state: ClusterState, game: str, share: float, now: float) -> float:
+    """Seconds until the next gauntlet may begin, so that gauntlets and ratings take at most `share` of the time."""
+    if share >= FULL_TIME_SHARE:
+        return 0.0
+    jobs = []  # the latest gauntlet and the ratings after it
+    for job in reversed(state.jobs.finished.values()):
+        if job.kind in {"gauntlet", "rating"} and job.game == game:
+            jobs.append(job)
+            if job.kind == "gauntlet":
+                break
+    return evaluation_cooldown_s(reversed(jobs), share, now)
+
+
+def evaluation_cooldown_s(jobs: Iterable[Job], share: float, now: float) -> float:
+    """Seconds until these ended jobs, the oldest first, have taken only `share` of the time."""
+    free_at = 0.0
+    for job in jobs:
+        if job.started_at is not None and job.ended_at is not None:
+            took_s = job.ended_at - job.started_at
+            pause_s = min(COOLDOWN_S_MAX, (1 / share - 1) * took_s)
+            # A job that began during the pause of the one before it postpones the rest of that pause.
+            free_at = max(free_at, job.started_at) + took_s + pause_s
+    return max(0.0, free_at - now)
+
+
+def _training_gpu_count(state: ClusterState, settings: Settings) -> int:
+    """How many GPUs of one machine should train.
+
+    Measured speeds cannot show this: a run on one GPU has few samples, so a small batch, and so one GPU again.
+    """
+    gpus = gpu_counts_per_trainer(state, settings)
+    return _round_gpu_count(min(max(gpus, default=0), sum(gpus) // GPUS_PER_TRAINER))
+
+
+def _round_gpu_count(gpus: int) -> int:
+    return max((count for count in TRAINERS if count <= gpus), default=1)
+
+
+def _gpu_headroom(state: ClusterState, settings: Settings, job: Job, task: TrainingTask) -> float:
+    """How many times as many GPUs as a run had should train on its machine."""
+    member = state.members.get(job.node or "")
+    if member is None or member.gpus <= 1:
+        return 1.0
+    return max(1.0, min(_training_gpu_count(state, settings), member.gpus) / job_devices_max(task))
+
+
+def _choose_batch_size(samples: float, steps_max: float, trainers: int) -> int:
+    """The smallest batch that needs at most `steps_max` steps, and uses all `trainers` if STEPS_MIN remain."""
+    filling = trainers * SAMPLES_PER_DEVICE if trainers > 1 else 0
+    batch, wanted = BATCH_MIN, min(filling, samples / STEPS_MIN)
+    while 2 * batch <= max(BATCH_MAX, filling) and (samples / batch > steps_max or 2 * batch <= wanted):
+        batch *= 2
+    return batch
+
+
+def _recent_search_depths(state: ClusterState, game: str) -> Iterator[SelfplaySearchDepth]:
+    """The searches of a configuration's selfplay by nets, the latest first."""
+    for job in chain(reversed(state.jobs.active.values()), reversed(state.jobs.finished.values())):
+        task = job.task
+        if task.kind == "selfplay" and task.game == game and task.model not in NET_FREE_EVALUATORS:
+            yield SelfplaySearchDepth(task.sims, state.now if job.ended_at is None else job.ended_at)
+
+
+def _measure_speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, TrainingAndSelfplayRates]]:
+    """The speed of each configuration by its latest two runs that succeeded."""
+    runs: dict[str, list[tuple[Job, TrainingTask]]] = {game: [] for game in settings.games}
+    shared = set[str]()
+    for job in reversed(state.jobs.finished.values()):
+        if job.task.kind == "helper":
+            shared.add(job.task.run)
+        elif isinstance(job.task, TrainingTask) and job.status is JobStatus.SUCCEEDED and job.game in runs:
+            runs[job.game].append((job, job.task))
+            if all(len(found) > RUN_S / NET_S for found in runs.values()):
+                break
+    for game, found in runs.items():
+        if not found:
+            continue
+        (latest, task), (earlier, before) = found[0], found[:2][-1]
+        between_s, rows = latest.queued_at - earlier.queued_at, task.rows_made - before.rows_made
+        # A smaller net says nothing of a larger one, and short runs seem slow.
+        comparable = found[:1] if task.sized_for == "cpu" and before.sized_for == "gpu" else found[:2]
+        job, run = max(comparable, key=lambda it: (_trained_inference_cost(it[0]), _samples_per_s(*it)))
+        player = state.learner(game).nets.get(before.parent or "")
+        speed = TrainingAndSelfplayRates(
+            samples_per_s=_samples_per_s(job, run),
+            batch=run.batch,
+            gpu_headroom=_gpu_headroom(state, settings, job, run),
+            rows_per_s=rows / between_s if between_s > 0 else 0.0,
+            cost_growth=1.0
+            if player is None
+            else max(1.0, _trained_inference_cost(job) / inference_multiplications(game, player.arch)),
+            since=earlier.queued_at,
+            latest_at=latest.queued_at,
+            on_gpu=run.sized_for == "gpu",
+            mean_rows_per_s=_mean_selfplay_rate(found),
+            speedup=_measure_helper_speedup(job, run) if job.id in shared else 1.0,
+        )
+        yield game, speed
+
+
+def _mean_selfplay_rate(runs: Sequence[tuple[Job, TrainingTask]]) -> float:
+    """The rate of new samples over RUN_S, or two intervals if that is longer, up to the first of `runs`: the latest."""
+    latest, task = runs[0]
+    recent = sum(latest.queued_at - job.queued_at <= RUN_S for job, _ in runs)
+    earliest, before = runs[: max(3, recent)][-1]
+    return (task.rows_made - before.rows_made) / max(1.0, latest.queued_at - earliest.queued_at)
+
+
+def _measure_helper_speedup(job: Job, task: TrainingTask) -> float:
+    alone_s = 0.0 if job.pace is None else job.pace.alone_s
+    return min(MACHINES_MAX, max(1.0, alone_s * _samples_per_s(job, task) / (task.steps * task.batch)))
+
+
+def _trained_inference_cost(job: Job) -> float:
+    assert isinstance(job.outcome, TrainingOutcome)
+    return inference_multiplications(job.game, job.outcome.arch)
+
+
+def _samples_per_s(job: Job, task: TrainingTask) -> float:
+    took_s = max(1.0, (job.ended_at or 0.0) - (job.started_at or job.queued_at))
+    return task.steps * task.batch / max(took_s - RUN_OVERHEAD_S, took_s / 2)

@@ -1,0 +1,136 @@
+"""DdpGroupPlanner: which machines can train one net together through torch.distributed (DDP); pure.
+
+All ranks wait for the slowest one and for the network in every step. So groups consist of equal machines where
+possible, and are not formed again for a while if one was slower than a single machine. A number in `training.machines`
+overrides the rules about speed, but not those about trust and devices.
+"""
+
+from collections.abc import Mapping
+from functools import cached_property
+from math import ceil, inf
+from typing import NamedTuple
+
+from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE
+from managers.deciders.scheduling.training_limits import active_run_count
+from managers.state.cluster_state import ClusterState
+from managers.state.records.jobs import JobEndCause
+from managers.state.records.members import Member
+from ringrift_core.config.address_parsing import is_in_network
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_sections import MACHINES_MAX
+
+DDP_SHARE_S = 60.0  # of work for each machine; helpers must fetch the window, and the run restarts to admit them
+SAMPLES_PER_CPU_RANK = 64  # of a batch; with fewer, exchanging gradients takes too much of a step
+SLOW_PAUSE_S = 3 * 3600.0  # a slow group costs about one run, so retrying wastes a few percent
+
+
+class GroupSize(NamedTuple):
+    """The size of a run's group, including its own machine."""
+
+    machines: int
+    reason: str = ""  # why there is only one
+
+
+class DdpGroupPlanner:
+    """The machines in `training.trusted_network` in one state. A *host* is the machine of a run, with rank 0."""
+
+    def __init__(self, state: ClusterState, settings: Settings) -> None:
+        self._state, self._settings = state, settings
+        self._cidr, self._is_auto = settings.training.trusted_network, settings.training.machines == "auto"
+        self._sizes: dict[tuple[int, str, int, int], GroupSize] = {}  # by hardware, so large clusters take linear time
+
+    @cached_property
+    def members(self) -> Mapping[str, Member]:
+        """The machines in the network that take jobs."""
+        members = self._state.members.values() if self._cidr else ()
+        usable = (member for member in members if member.cores and member.is_real and not member.draining)
+        return {member.node: member for member in usable if not self.outside_network_reason(member)}
+
+    @cached_property
+    def slow_gpu_models(self) -> frozenset[str]:
+        """The GPU models of helpers whose group was recently slower than one machine; "" stands for CPUs."""
+        jobs = self._state.jobs.recent_jobs(self._state.now - SLOW_PAUSE_S) if self._is_auto and self.members else ()
+        nodes = {job.node for job in jobs if job.cause is JobEndCause.SLOW_GROUP and job.kind == "helper"}
+        return frozenset(member.gpu_model for member in self.members.values() if member.node in nodes)
+
+    def outside_network_reason(self, member: Member) -> str:
+        """Why a member is outside the network; "" if it is inside."""
+        if member.is_guest:
+            return "is not one of your own machines"
+        is_inside = is_in_network(member.trusted_address, self._cidr)
+        return "" if is_inside else "has reported no address in training.trusted_network"
+
+    def ineligible_reasons(self, host: Member, batch: int, cores: int) -> dict[str, str]:
+        """The other machines in the network, each with the reason why it cannot join a run; "" if it can."""
+        others = [member for member in self.members.values() if member.node != host.node]
+        reasons = {member.node: self._hardware_mismatch(member, host, batch, cores) for member in others}
+        suitable = [member for member in others if not reasons[member.node]]
+        different = [member.node for member in suitable if member.gpu_model != host.gpu_model]
+        if self._is_auto and len(different) < len(suitable):
+            reasons |= dict.fromkeys(different, f"has a different GPU model than {host.node}")
+        return reasons
+
+    def group_size(self, host: Member, batch: int, cores: int = 1, alone_s: float = inf) -> GroupSize:
+        """The group for a run that would take its host `alone_s`."""
+        if host.node not in self.members:
+            return GroupSize(1, f"{host.node} {self.outside_network_reason(host) or 'is draining'}")
+        most = ceil(min(MACHINES_MAX, alone_s / DDP_SHARE_S)) if self._is_auto else MACHINES_MAX
+        if most <= 1:
+            return GroupSize(1, f"the run takes at most {DDP_SHARE_S:.0f} s")
+        key = (host.gpus, host.gpu_model, min(cores, host.cores), batch)
+        if key not in self._sizes:
+            by_batch = self._size_limit_by_batch(host, batch)
+            self._sizes[key] = min(by_batch, self._size_limit_by_peers(host, batch, cores))
+        return min(self._sizes[key], GroupSize(most))
+
+    def usable_rank_count(self, host: Member, batch: int, cores: int = 1) -> int:
+        """How many GPUs, or machines without one, a long run on any member can use."""
+        return self.group_size(host, batch, cores).machines * max(1, gpus_used_for_batch(host, batch))
+
+    def machines_max(self, batch: int) -> int:
+        """The size of the largest group for a batch size."""
+        return max((self.group_size(host, batch).machines for host in self._possible_hosts), default=1)
+
+    def gpus_max(self, batch: int) -> int:
+        """The most GPUs that a run in the network can use with a batch size."""
+        return max((self.usable_rank_count(host, batch) for host in self._possible_hosts if host.gpus), default=0)
+
+    @cached_property
+    def _possible_hosts(self) -> list[Member]:
+        """Runs go to GPUs if the cluster has any."""
+        has_gpus = bool(self.members) and any(member.gpus for member in self._state.members.values())
+        return [member for member in self.members.values() if member.gpus or not has_gpus]
+
+    def _hardware_mismatch(self, member: Member, host: Member, batch: int, cores: int) -> str:
+        if bool(member.gpus) != bool(host.gpus):
+            return "has no GPU" if host.gpus else "has a GPU, but the run is on a CPU"
+        if member.gpus < gpus_used_for_batch(host, batch):
+            return "has fewer GPUs than the run uses on each machine"
+        if self._is_auto and not host.gpus and 2 * member.cores <= min(cores, host.cores):
+            return "has too few cores to keep up"
+        return "has hardware that recently slowed a run down" if member.gpu_model in self.slow_gpu_models else ""
+
+    def _size_limit_by_batch(self, host: Member, batch: int) -> GroupSize:
+        per_rank = 1 if not self._is_auto else SAMPLES_PER_DEVICE if host.gpus else SAMPLES_PER_CPU_RANK
+        per_machine = per_rank * max(1, gpus_used_for_batch(host, batch))
+        if batch < 2 * per_machine:
+            return GroupSize(1, f"its batch of {batch} fits one machine (training.batch_size)")
+        return GroupSize(batch // per_machine)
+
+    def _size_limit_by_peers(self, host: Member, batch: int, cores: int) -> GroupSize:
+        refusals, requested = self.ineligible_reasons(host, batch, cores), self._settings.training.machines
+        peers = [self.members[node] for node, reason in refusals.items() if not reason]
+        if not peers:
+            reasons = (f"no other machine can join; {node} {reason}" for node, reason in refusals.items())
+            return GroupSize(1, next(reasons, "no other machine is available in training.trusted_network"))
+        if requested != "auto":
+            return GroupSize(min(requested, 1 + len(peers)), "training.machines is 1" if requested == 1 else "")
+        if peers[0].gpu_model != host.gpu_model:  # its speed is unknown, and in a pair only the culprit is blamed
+            return GroupSize(2)
+        return GroupSize(max(2, (1 + len(peers)) // active_run_count(self._state, self._settings)))
+
+
+def gpus_used_for_batch(member: Member, batch: int) -> int:
+    """How many of a machine's GPUs a run uses: as many as its batch fills and divides."""
+    most = min(member.gpus, max(1, batch // SAMPLES_PER_DEVICE))
+    return next((count for count in range(most, 0, -1) if batch % count == 0), 0)

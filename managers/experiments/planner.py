@@ -1,0 +1,162 @@
+"""Plans an experiment: its arms, the cost of a trial, and how many seeds and games its budget buys."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from math import ceil
+
+from managers.deciders.learning.growth import FIRST_SIZE
+from managers.deciders.learning.pacing import CPU_COST_PER_S, LearningLoopTuner, TrainingAndSelfplayRates
+from managers.deciders.scheduling.trial_scheduler import cluster_trial_slots
+from managers.experiments.arms import PlannedArm, plan_match_arms, plan_training_arms
+from managers.experiments.schemas import GAMES_MAX, SEEDS_MIN, ExperimentRequest
+from managers.report.learning.durations import NET_GAME, scale_cost_to_board_size
+from managers.state.cluster_state import ClusterState
+from managers.state.records.experiments import ExperimentPlan
+from managers.state.records.tasks import TRIALS_MAX, TrainingTask, TrialDesign
+from managers.state.reducers.apply_command import derive_seed
+from managers.state.schema import require_schema
+from ringrift_core.config.schema import Settings
+from ringrift_core.errors import InvalidArgumentError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.net_cost import inference_multiplications
+from ringrift_core.players.names import EXPERT, EXPERT_V2, parse_player
+
+CPU_START_S, GPU_START_S = 5.0, 30.0  # to start a process, or a run in it
+DECISIONS = (63.0, NET_GAME[1])  # searched per game, and the power of the number of cells with which they grow
+SEARCH_S = 2e-5  # per simulation, without the net
+# Multiplications of a net's forward pass per second. Those of a GPU are assumed, not measured.
+CPU_PLAY_PER_S, GPU_PLAY_PER_S, GPU_TRAIN_PER_S = 5e10, 1e13, 3e12
+GPU_SAMPLES_PER_S_MAX = 20_000  # small nets wait for their loaders
+SEEDS = 8
+SEED_GAMES = 400  # their noise is then about as large as that between seeds
+MATCH_GAMES = 1000
+MATCH_TRIALS_MIN = 4  # so that a share of less than one slot can be kept by pausing between them
+MATCH_TRIAL_S = 120.0  # little is lost with a machine, and starting the process costs little
+PLANNED_SHARE = 0.8  # of a budget; the rest covers lost trials and errors of the estimate
+BUDGET_FACTOR, BUDGET_MIN_S = 8.0, 3600.0  # without a given budget: times the estimate, and at least
+ESTIMATE_MAX_S = 1e10
+
+
+@dataclass(frozen=True, slots=True)
+class TrialCostModel:
+    """The speed of one slot; `speed` is that of the loop's own runs with a net of `loop_size`."""
+
+    game: str
+    on_gpu: bool
+    speed: TrainingAndSelfplayRates | None
+    loop_size: str
+
+    @property
+    def startup_s(self) -> float:
+        """Seconds before a process or a run works at full speed."""
+        return GPU_START_S if self.on_gpu else CPU_START_S
+
+    def decision_s(self, size: str | None, effort: float) -> float:
+        """Seconds per decision with a net, or none; `effort` is simulations if it is an int, else seconds."""
+        if not isinstance(effort, int):
+            return effort
+        cost = 0.0 if size is None else inference_multiplications(self.game, size)
+        net_s = cost / (GPU_PLAY_PER_S if self.on_gpu else CPU_PLAY_PER_S)
+        return (1 + effort) * (SEARCH_S + net_s)
+
+    def game_block_s(self, decisions_s: Sequence[float], players: int) -> float:
+        """Seconds for all variants to play one opening in every seat; the base is the first of `decisions_s`."""
+        base_s, *variants_s = decisions_s
+        decisions = scale_cost_to_board_size(self.game, DECISIONS)
+        return decisions * sum(own_s + (players - 1) * base_s for own_s in variants_s)
+
+    def training_s(self, run: TrainingTask, size: str) -> float:
+        """Seconds for one training run."""
+        cost = inference_multiplications(self.game, size)
+        if self.speed is not None and self.speed.on_gpu == self.on_gpu:
+            loop_cost = inference_multiplications(self.game, self.loop_size)
+            samples_per_s = self.speed.samples_per_s / self.speed.speedup * loop_cost / cost
+        else:
+            samples_per_s = min(GPU_SAMPLES_PER_S_MAX, (GPU_TRAIN_PER_S if self.on_gpu else CPU_COST_PER_S) / cost)
+        return self.startup_s + run.steps * run.batch / samples_per_s
+
+
+def plan_experiment(
+    request: ExperimentRequest, state: ClusterState, settings: Settings, unfit: Collection[str] = ()
+) -> ExperimentPlan:
+    """The plan for a request; InvalidArgumentError or ConfigError says what is wrong with it."""
+    if bool(request.variants) == bool(request.players):
+        raise InvalidArgumentError("give either the settings of variants to train, or the players of a match")
+    key = ConfigKey.parse_typed(request.game or (settings.active_games or settings.games)[0])
+    game, learner = str(key), state.learner(str(key))
+    arms = plan_training_arms(request, state, settings, game) if request.variants else plan_match_arms(request, learner)
+    if any(arm.player.built_in == EXPERT_V2 for arm in arms):  # a node of 0.4.0 would take the name for a file
+        require_schema(state.schema_version, 3, f"an experiment with {EXPERT_V2}")
+    on_gpu = cluster_trial_slots(state, settings, unfit, needs_gpu=True) > 0
+    current = learner.nets.get(learner.player or "")
+    speed = LearningLoopTuner(settings).learning_speeds(state).get(game)
+    model = TrialCostModel(game, on_gpu, speed, current.arch if current else FIRST_SIZE)
+    fixed_s, block_s = _estimate_trial_cost(model, arms, key.players)
+    plan_size = _plan_seeds_and_blocks if request.variants else _plan_trials_and_blocks
+    trials, blocks = plan_size(request, key.players, fixed_s, block_s)
+    trial_s = fixed_s + blocks * block_s
+    if trials * trial_s > (limit_s := request.budget_s or ESTIMATE_MAX_S):
+        needed, limit = (format_cost(seconds, "GPU" if on_gpu else "core") for seconds in (trials * trial_s, limit_s))
+        raise InvalidArgumentError(
+            f"this experiment needs about {needed}, but its budget is {limit}; raise the budget, or choose fewer "
+            "seeds, steps, games or simulations"
+        )
+    design = TrialDesign(
+        game=game,
+        players=tuple(arm.player for arm in arms),
+        runs=tuple(arm.run for arm in arms if arm.run is not None),
+        trials=trials,
+        blocks=blocks,
+        seed=derive_seed(f"{settings.seed}/experiment", state.seq),
+        needs_gpu=on_gpu,
+    )
+    variants = "; ".join(arm.arm.label for arm in arms[1:])
+    return ExperimentPlan(
+        name=request.name or (variants if request.variants else f"{variants} against {arms[0].arm.label}"),
+        arms=tuple(arm.arm for arm in arms),
+        design=design,
+        share=request.share,
+        budget_s=request.budget_s or max(BUDGET_MIN_S, BUDGET_FACTOR * trials * trial_s),
+        trial_s=trial_s,
+    )
+
+
+def format_cost(seconds: float, unit: str) -> str:
+    """Slot time for people, such as "2.5 GPU-hours"."""
+    return f"{seconds / 60:.1f} {unit}-minutes" if seconds < 3600 else f"{seconds / 3600:,.1f} {unit}-hours"
+
+
+def _estimate_trial_cost(model: TrialCostModel, arms: Sequence[PlannedArm], players: int) -> tuple[float, float]:
+    """The seconds of a trial before its games, and for each block of games."""
+    runs_s = sum(model.training_s(arm.run, arm.size) for arm in arms if arm.run and arm.size)
+    decisions_s = [model.decision_s(arm.size, parse_player(EXPERT + arm.player.search)[1] or 0) for arm in arms]
+    return model.startup_s + runs_s, model.game_block_s(decisions_s, players)
+
+
+def _plan_seeds_and_blocks(request: ExperimentRequest, players: int, fixed_s: float, block_s: float) -> tuple[int, int]:
+    """Seeds, and blocks for each. A budget buys seeds, and then as many games as fit."""
+    blocks = ceil((request.games or SEED_GAMES) / players)
+    if request.budget_s is None:
+        return request.seeds or SEEDS, blocks
+    planned_s = PLANNED_SHARE * request.budget_s
+    if request.games is None:  # few seeds cost more precision than few games, so games get half of the time at most
+        blocks = min(blocks, ceil(fixed_s / block_s))
+    seeds = request.seeds or min(TRIALS_MAX, max(SEEDS_MIN, int(planned_s / (fixed_s + blocks * block_s))))
+    if request.games is None:
+        blocks = min(GAMES_MAX // players, max(1, int((planned_s / seeds - fixed_s) / block_s)))
+    return seeds, blocks
+
+
+def _plan_trials_and_blocks(
+    request: ExperimentRequest, players: int, fixed_s: float, block_s: float
+) -> tuple[int, int]:
+
+    def count_trials(total_s: float) -> int:
+        return min(TRIALS_MAX, max(MATCH_TRIALS_MIN, round(total_s / MATCH_TRIAL_S)))
+
+    if request.games is None and request.budget_s is not None:
+        trials = count_trials(planned_s := PLANNED_SHARE * request.budget_s)
+        return trials, min(GAMES_MAX // players // trials, max(1, int((planned_s / trials - fixed_s) / block_s)))
+    blocks = ceil((request.games or MATCH_GAMES) / players)
+    trials = min(blocks, count_trials(blocks * block_s))
+    return trials, ceil(blocks / trials)

@@ -1,0 +1,243 @@
+"""ShardTable: all that a node knows of its shards. The exchange, the count of games and a training's inputs read it.
+
+It has a row, a `FileRef`, for each shard in the node's folders, and nothing else there scans them. An own shard is
+*announced* once enough nodes hold it. Then it enters the index, which remembers it after a restart and after it is
+deleted. Only what is in the index counts, so a kill at any moment neither loses a count nor repeats one.
+
+Methods that are not async may be called by any thread; those that say so block on the disk.
+"""
+
+import asyncio
+import hashlib
+import re
+import time
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from threading import Lock
+
+from managers.files.file_ref import FileRef
+from managers.files.guest_shards import GuestShardLog
+from managers.files.scanned_folder import SCAN_S, ScannedFolder, file_stamp
+from managers.machine.node_folder import NodeFolder
+from managers.state.records.base import StateRecord
+from ringrift_core.errors import StorageError
+from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.selfplay import shard_manifest
+from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
+from ringrift_core.storage import UnreadableError, list_folder, read_bounded, walk_files
+
+# Both keep a count short: one that takes minutes would be taken for one that hangs.
+INDEXED_MAX = 1000  # shards that enter the index in one count
+WAIT_S = 10.0  # for a scan; the first one reads every manifest
+DELETE_ERROR_S = 900.0  # for which a failed deletion is reported: longer than between two attempts
+WINDOW_STEMS = re.compile(f'"sha256": *"([0-9a-f]{{{shard_manifest.STEM_DIGITS}}})')  # in the file of a window
+
+
+class MissingShards(StateRecord):
+    """Shards that no living node holds, as far as this node knows what the others had."""
+
+    game: str
+    nodes: tuple[str, ...]  # silent ones that held them last
+    shards: int
+    games: int
+    rows: int
+
+
+@dataclass(frozen=True, slots=True)
+class OwnShardCounts:
+    """The own shards of a configuration."""
+
+    total: ShardTotals  # of those that were ever announced
+    pending: int  # shards that are not announced yet
+    is_complete: bool = True  # False: further announced shards enter the index with the next count
+
+
+class ShardTable:
+    """The shards of one node."""
+
+    def __init__(
+        self,
+        folder: NodeFolder,
+        monotonic: Callable[[], float] = time.monotonic,
+        has_job_ended: Callable[[str], bool] = lambda _job: False,
+    ) -> None:
+        self._folder = folder
+        self._monotonic = monotonic
+        self._has_job_ended = has_job_ended
+        self._index = ShardIndex(folder.shard_index)
+        self._own = {game: self._new_scanner(game, own=True) for game in map(str, CONFIG_KEYS)}
+        self._copied = [self._new_scanner(game, own=False) for game in self._own]
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="shards")  # those who wait for a scan take no other
+        self._scanned_at: float | None = None
+        self._refs: tuple[FileRef, ...] = ()
+        self._by_digest: dict[str, FileRef] = {}  # also by the digests of the manifests
+        self._lock = Lock()  # for changes of `announced`
+        self._counted: dict[str, tuple[object, OwnShardCounts]] = {}  # by configuration, with what was counted
+        self._delete_error = "", 0.0  # of the latest deletion, with its monotonic time
+        self.announced = frozenset[str]()  # names of own shards
+        self.guests = GuestShardLog(folder.guest_games)
+        self.false_merges: set[str] = set()  # merged shards that lack games of shards that they name
+        self.rejected: dict[str, None] = {}  # digests of guests' shards that cannot be verified, the oldest first
+        self.deleted_until: dict[str, int] = {}  # `at` of the newest shard that retention has deleted, by configuration
+        self.missing: tuple[MissingShards, ...] = ()
+
+    async def list_shards(self, *, at_once: bool = False) -> tuple[FileRef, ...]:
+        """The shards that are here, newest first; the same object until they change.
+
+        They are as of a scan at most SCAN_S old, or with `at_once` a new one. Invalid shards are left out.
+        """
+        return await asyncio.wrap_future(self._thread.submit(self._scan, at_once=at_once))
+
+    def list_shards_blocking(self) -> tuple[FileRef, ...]:
+        """As `list_shards`; blocks."""
+        return self._thread.submit(self._scan).result()
+
+    def find_path(self, sha256: str) -> Path | None:
+        """The path of a shard, or of a manifest, as of the last scan; None when it is not here."""
+        ref = self._by_digest.get(sha256)
+        if ref is None:
+            return None
+        suffix = shard_manifest.ARRAYS_SUFFIX if sha256 == ref.sha256 else shard_manifest.MANIFEST_SUFFIX
+        return self._shard_folder(ref.game, own=ref.own) / f"{ref.stem}{suffix}"
+
+    def mark_replicated(self, stems: Iterable[str]) -> None:
+        """Let the games of own shards count, for good."""
+        new = frozenset(stems)
+        with self._lock:
+            if not new <= self.announced:  # else it stays the same object, which is quick to compare
+                self.announced |= new
+
+    def index_and_count(self, game: str, *, is_alone: bool) -> OwnShardCounts | None:
+        """Add announced shards to the index, and count it; None during a long scan. Blocks; for one thread at a time.
+
+        A node that `is_alone` announces all. StorageError or OSError when the folder or the index cannot be used.
+        """
+        scan, folder = self._thread.submit(self._scan, at_once=True), self._folder.shards(game)
+        if not wait([scan], WAIT_S).done:
+            return None
+        refs, known = scan.result(), self._counted.get(game)
+        if self._own[game].problem:
+            raise StorageError(self._own[game].problem)
+        if known is None:
+            self.mark_replicated(self._index.names_in(folder))
+            # Earlier releases list their announced shards there. They would trust an outdated list, but make a new one.
+            self._folder.announced.unlink(missing_ok=True)
+        elif known[0] == (refs, self.announced, is_alone):
+            return known[1]
+        here = {ref.stem for ref in refs if ref.own and ref.game == game}
+        self.mark_replicated(here if is_alone else ())
+        announced = self.announced
+        found = self._index.scan(folder, INDEXED_MAX, here & announced)
+        counted = OwnShardCounts(found.of(ConfigKey.parse(game)), len(here - announced), found.is_complete)
+        self._counted[game] = (refs, announced, is_alone) if found.is_complete else None, counted
+        return counted
+
+    def delete(self, refs: Iterable[FileRef]) -> int:
+        """Delete shards, and return the number of bytes that this frees; blocks.
+
+        Those in the window of a training run stay until its job has ended, because a stopped run resumes with them.
+        """
+        refs, freed, errors = list(refs), 0, list[Exception]()
+        try:
+            used = self._shards_in_replay_windows() if refs else set()
+        except (UnreadableError, OSError) as error:  # any shard may be in that window
+            refs, used, errors = [], set(), [error]
+        for ref in refs:
+            if ref.stem not in used:
+                try:
+                    remove_shard(shard_path(self._folder, ref.game, ref.stem))
+                    freed += ref.size_bytes
+                except OSError as error:  # a later pass tries again
+                    errors.append(error)
+        if refs or errors:
+            self._delete_error = (f"old games cannot be deleted: {errors[0]}" if errors else ""), self._monotonic()
+        return freed
+
+    @property
+    def io_errors(self) -> list[str]:
+        """What failed in the latest scan and in a recent deletion; does not read the disk."""
+        errors = [folder.problem or folder.read_error for folder in (*self._own.values(), *self._copied)]
+        error, at = self._delete_error
+        if error and self._monotonic() - at < DELETE_ERROR_S:
+            errors.append(error)
+        return [error for error in errors if error]
+
+    def _shards_in_replay_windows(self) -> set[str]:
+        stems = set[str]()
+        for job in list_folder(self._folder.jobs):
+            if self._has_job_ended(job.name):  # its folder stays for a while, but nothing reads its shards again
+                continue
+            for path in walk_files(self._folder.run(job.name)):
+                if path.name == "window.json":
+                    with suppress(FileNotFoundError):  # its job was removed since the listing
+                        stems.update(WINDOW_STEMS.findall(path.read_text("utf-8", "replace")))
+        return stems
+
+    def _scan(self, *, at_once: bool = False) -> tuple[FileRef, ...]:
+        now, is_first = self._monotonic(), self._scanned_at is None
+        if self._scanned_at is not None and now - self._scanned_at < SCAN_S and not at_once:
+            return self._refs
+        folders = [*self._copied, *self._own.values()]  # the last wins: an own shard rather than a copy of it
+        changed = [scanned.scan(now) for scanned in folders]
+        if any(changed) or is_first:
+            found = {ref.sha256: ref for scanned in folders for _, ref in scanned}
+            self._by_digest = found | {ref.manifest: ref for ref in found.values() if ref.manifest}
+            self._refs = tuple(sorted(found.values(), key=lambda ref: ref.newest_first_key))
+        if is_first and not self._folder.shard_index.exists():  # it is lost, and old shards may have no copies any more
+            self.mark_replicated(ref.stem for ref in self._refs if ref.own)
+        self._scanned_at = self._monotonic()
+        return self._refs
+
+    def _shard_folder(self, game: str, *, own: bool) -> Path:
+        return self._folder.shards(game) if own else self._folder.fetched_shards(game)
+
+    def _new_scanner(self, game: str, *, own: bool) -> ScannedFolder:
+        read = partial(self._read_manifest, game, own=own)
+        return ScannedFolder(self._shard_folder(game, own=own), read, shard_manifest.MANIFEST_SUFFIX, never_change=True)
+
+    def _read_manifest(self, game: str, path: Path, *, own: bool) -> FileRef | None:
+        """A shard as its manifest at `path` describes it; None when it is invalid."""
+        if not shard_manifest.STEM.fullmatch(path.stem):
+            return None
+        try:
+            content = read_bounded(path, shard_manifest.MANIFEST_BYTES_MAX)
+            manifest = shard_manifest.ShardManifest.parse(content)
+        except UnreadableError:
+            raise
+        except StorageError:
+            return None
+        blob, stamp = manifest.blob, file_stamp(path.with_suffix(shard_manifest.ARRAYS_SUFFIX))
+        identity = manifest.stem, str(manifest.header.config_key), manifest.rules_digest
+        if identity != (path.stem, game, RULES_DIGEST) or stamp is None or stamp[0] != blob.size_bytes:
+            return None
+        return FileRef(
+            kind="shard",
+            game=game,
+            sha256=blob.sha256,
+            size_bytes=blob.size_bytes,
+            chunks=blob.chunks,
+            at=max(0, int(manifest.header.created_at.timestamp())),
+            own=own,
+            rows=manifest.counts.samples,
+            games=manifest.counts.games,
+            manifest=hashlib.sha256(content).hexdigest(),
+            parts=tuple(part.stem for part in manifest.parts),
+            guest=None if own else self.guests.find_producer(game, path.stem),
+        )
+
+
+def shard_path(folder: NodeFolder, game: str, stem: str) -> Path:
+    """Where the arrays of a shard are, or belong if it is not here; blocks."""
+    own = folder.shards(game) / f"{stem}{shard_manifest.ARRAYS_SUFFIX}"
+    return own if own.with_suffix(shard_manifest.MANIFEST_SUFFIX).exists() else folder.fetched_shards(game) / own.name
+
+
+def remove_shard(arrays: Path) -> None:
+    """Remove both files of a shard, the manifest first: without it the rest is no longer a shard."""
+    for path in (arrays.with_suffix(shard_manifest.MANIFEST_SUFFIX), arrays):
+        path.unlink(missing_ok=True)

@@ -1,0 +1,186 @@
+"""The GPU memory that jobs need, the processes on one GPU, and whether another one may join them; pure."""
+
+from dataclasses import dataclass, field
+from math import ceil, inf
+
+from managers.deciders.scheduling.job_resources import job_devices_max
+from managers.machine.gpu_probe import Gpu
+from managers.state.records.tasks import TrainingTask
+from ringrift_core.backoff import backoff_s
+from ringrift_core.errors import RulesError
+from ringrift_core.game import geometry
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.architecture_presets import NetArch
+from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
+
+GIB = 1 << 30
+PROCESS_BYTES = GIB  # of a process that only evaluates positions; its CUDA context takes half
+TRAINING_BYTES_MIN = 3 * GIB  # with which any net trains, if need be by splitting its batches
+WEIGHT_COPIES = 6  # the net, its average, gradients, DDP's buckets and AdamW's two moments
+ACTIVATION_BYTES = 10  # per sample, cell, channel and block, in 16 bits, with the padding of hex boards and some slack
+OUTER_BLOCKS = 2  # the inputs and the heads take as much as this many blocks
+COOLDOWN_S = 300.0  # after a failure on a GPU; it doubles while training keeps failing there
+COOLDOWN_MAX_S = 3600.0
+PROBE_S = 5.0  # until the node's next probe shows the memory of an ended process as free
+FULL_PERCENT = 95.0
+FULL_S = 10.0  # for which a full GPU still counts as full: its load dips with each new net
+SELFPLAY_MIN = 3  # processes that start whatever the load, which may be that of a run or of another program
+STARTING_MAX = 4  # selfplay processes whose load and memory no probe has seen yet
+RESERVE_SHARE_MAX = 0.5  # of a GPU's memory; a run that could use more splits its batches
+
+
+def required_gpu_bytes(kind: str) -> int:
+    """Free memory without which a job of a kind does not start on a GPU."""
+    return TRAINING_BYTES_MIN if kind == "training" else PROCESS_BYTES
+
+
+def estimate_training_bytes(task: TrainingTask, parent_size: str | None, gpus: int) -> int:
+    """Memory on each GPU with which a run need not split its batches, on a node with this many GPUs."""
+    size = task.rival_size or task.size or parent_size or ""
+    try:
+        arch = NetArch.parse(size)
+    except RulesError:
+        return TRAINING_BYTES_MIN
+    cells = len(geometry.list_cells(geometry.SHAPES[ConfigKey.parse(task.game).board_type]))
+    samples = task.batch // max(1, min(gpus, job_devices_max(task)))
+    activations = ACTIVATION_BYTES * samples * cells * arch.channels * (arch.blocks + OUTER_BLOCKS)
+    weights = WEIGHT_COPIES * WEIGHT_BYTES * count_parameters(task.game, size)
+    return max(TRAINING_BYTES_MIN, PROCESS_BYTES + weights + activations)
+
+
+@dataclass(slots=True)
+class GpuGrant:
+    """The GPUs that were granted to a process."""
+
+    gpus: tuple[Gpu, ...]
+    kind: str  # of the job
+    preemptible: bool = False  # selfplay that the node may stop and start again
+    settled_at: float = inf  # when it first computed; from then on the driver's free memory includes its use
+    on_gpu: bool = False  # it has reported that its net computes there
+    revoked: bool = False  # it should save its games and exit
+    is_exclusive: bool = False  # a run beside which no selfplay may start
+    out_of_memory: bool = False
+
+
+@dataclass(slots=True)
+class GpuLedger:
+    """One GPU; times are monotonic seconds."""
+
+    gpu: Gpu  # as last probed
+    grants: dict[str, GpuGrant] = field(default_factory=dict)  # by process, oldest first
+    reserve_bytes: int = TRAINING_BYTES_MIN  # that selfplay leaves free: what the latest run could use
+    released_at: float = -inf
+    full_at: float = -inf
+    has_cuda: bool = True  # False: the processes that were granted this GPU computed on the CPU
+    is_low_on_memory: bool = False  # the latest run had too little memory even without selfplay
+    cooldown_until: float = -inf  # for all but training
+    training_cooldown_until: float = -inf
+    training_cooldown_s: float = COOLDOWN_S
+
+    @property
+    def is_training(self) -> bool:
+        """Whether a run, helper or rival has this GPU."""
+        return any(grant.kind == "training" for grant in self.grants.values())
+
+    @property
+    def preemptible_grants(self) -> list[GpuGrant]:
+        """The selfplay that can be preempted, oldest first."""
+        return [grant for grant in self.grants.values() if grant.preemptible]
+
+    def free_bytes(self, without: str = "") -> float:
+        """Free memory, less that promised to starting processes other than `without`; infinite if unknown."""
+        if self.gpu.memory_free_bytes is None:
+            return inf
+        starting = (grant for name, grant in self.grants.items() if grant.settled_at == inf and name != without)
+        return self.gpu.memory_free_bytes - sum(required_gpu_bytes(grant.kind) for grant in starting)
+
+    def is_healthy(self, now: float) -> bool:
+        """Whether selfplay and matches may use this GPU."""
+        return not self.gpu.trouble and now >= self.cooldown_until
+
+    def is_recently_used(self, now: float) -> bool:
+        """Whether the latest probe may include processes of this node."""
+        return bool(self.grants) or now - self.released_at < PROBE_S
+
+    def cannot_train_reason(self, now: float) -> str:
+        """Why no run can use this GPU even if the node's other jobs leave it, and what to do; "" if one can."""
+        if self.gpu.trouble:
+            return f"cannot be used ({self.gpu.trouble}): check dmesg and restart the machine"
+        if not self.has_cuda:
+            return "cannot be used by PyTorch: install a CUDA build that supports this machine's driver"
+        if now < self.training_cooldown_until:
+            return "failed in a recent training run: see the node's log, and run `ringrift-p2p doctor --gpu`"
+        if (self.gpu.memory_bytes or inf) < TRAINING_BYTES_MIN:
+            return f"has less than the {TRAINING_BYTES_MIN // GIB} GiB of memory that training needs"
+        if self.free_bytes() < TRAINING_BYTES_MIN and (self.is_low_on_memory or not self.is_recently_used(now)):
+            return (
+                f"has less than {TRAINING_BYTES_MIN // GIB} GiB of free memory: stop other programs that use it "
+                "(nvidia-smi lists them)"
+            )
+        return ""
+
+    def can_admit(self, kind: str, slots: int, now: float) -> bool:
+        """Whether a process may start here; for all but selfplay, if need be after preempting selfplay."""
+        if self.cannot_train_reason(now) if kind == "training" else not self.is_healthy(now):
+            return False
+        if kind == "selfplay":
+            reserve = self.reserve_bytes if self.grants else 0  # a small GPU still plays between runs
+            is_exclusive = self.gpu.exclusive or any(grant.is_exclusive for grant in self.grants.values())
+            has_slot = len(self.grants) < (1 if is_exclusive else slots)
+            return has_slot and self.free_bytes() >= PROCESS_BYTES + reserve
+        others = [grant for grant in self.grants.values() if grant.kind != "selfplay"]
+        if len(others) >= slots or (self.gpu.exclusive and len(self.grants) > len(self.preemptible_grants)):
+            return False
+        matches = sum(grant.kind != "training" for grant in others)
+        spare_bytes = (self.gpu.memory_bytes or inf) - self.reserve_bytes
+        if kind != "training" and matches and (matches + 1) * PROCESS_BYTES > spare_bytes:
+            return False
+        may_get_more = bool(self.preemptible_grants) or now - self.released_at < PROBE_S
+        return self.free_bytes() >= required_gpu_bytes(kind) or may_get_more
+
+    def needs_more_selfplay(self, now: float) -> bool:
+        """Whether one more selfplay process would get more work out of this GPU."""
+        if len(playing := self.preemptible_grants) < SELFPLAY_MIN:
+            return True
+        if now - self.full_at < FULL_S:
+            return False
+        if (busy := self.gpu.busy_percent) is None:
+            return True
+        starting = sum(now - grant.settled_at < PROBE_S for grant in playing)
+        measured = len(playing) - starting
+        would_fill = measured > 0 and busy * len(playing) / measured >= FULL_PERCENT
+        return starting < STARTING_MAX and not would_fill
+
+    def record_probe(self, gpu: Gpu, now: float) -> None:
+        """Record the latest probe."""
+        self.gpu = gpu
+        if self.is_training or (gpu.busy_percent or 0.0) >= FULL_PERCENT:  # paused selfplay hides its load
+            self.full_at = now
+
+    def reserve_training_memory(self, wanted_bytes: int) -> None:
+        """Keep this much memory free of selfplay from now on, as far as the GPU's size allows."""
+        limit = int(RESERVE_SHARE_MAX * (self.gpu.memory_bytes or 0))
+        self.reserve_bytes = max(TRAINING_BYTES_MIN, min(wanted_bytes, limit))
+
+    def preempt_selfplay(self, process: str, now: float) -> bool:
+        """Revoke the newest selfplay until a process has its memory; True once nothing is left to wait for."""
+        playing = self.preemptible_grants
+        wanted_bytes = self.reserve_bytes if self.grants[process].kind == "training" else PROCESS_BYTES
+        if playing and (self.gpu.exclusive or self.grants[process].is_exclusive):
+            surplus = playing
+        elif (free_bytes := self.free_bytes(process)) >= wanted_bytes:
+            return True
+        elif any(grant.revoked for grant in playing) or now - self.released_at < PROBE_S:
+            return False
+        else:
+            surplus = playing[-ceil((wanted_bytes - free_bytes) / PROCESS_BYTES) :]
+        for grant in surplus:
+            grant.revoked = True
+        return not surplus
+
+    def record_failure(self, kind: str, now: float) -> None:
+        """Start a cooldown after a process has failed on the GPU; only a failed run keeps runs away."""
+        self.cooldown_until = now + COOLDOWN_S
+        if kind == "training" and now >= self.training_cooldown_until:  # each rank reports the same failure
+            self.training_cooldown_until = now + self.training_cooldown_s
+            self.training_cooldown_s = backoff_s(self.training_cooldown_s, 1, COOLDOWN_MAX_S)

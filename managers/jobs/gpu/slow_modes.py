@@ -1,0 +1,49 @@
+"""GpuSlowModeTracker: conditions for jobs that have fallen back to a slower way of using their GPU."""
+
+from collections.abc import Callable, Mapping
+
+from managers.runtime.condition import Condition, ConditionType, Severity
+from managers.state.ports import JobMessage
+from ringrift_core.fallback_reports import FALLBACK_EVENT, ComputeFallback
+
+LINGER_S = 600.0  # after the job's last report: the next job probably falls back too, and must not raise a new alarm
+REMEDIES: Mapping[str, str] = {
+    ComputeFallback.COMPILE: (
+        "install Triton, a C compiler and Python's headers, then check with `ringrift-p2p doctor --gpu`"
+    ),
+    ComputeFallback.PRECISION: "results stay correct; if this persists with later nets, lower the learning rate",
+    ComputeFallback.BATCH: "stop other programs on the GPU, or lower jobs.gpu_slots_per_device",
+    ComputeFallback.PRIORITY: "check the free space and the permissions of the data folder",
+}
+
+
+class GpuSlowModeTracker:
+    """The latest fallback of each kind on one node."""
+
+    def __init__(self, node: str, monotonic: Callable[[], float]) -> None:
+        self._node, self._monotonic = node, monotonic
+        self._latest: dict[str, Condition] = {}  # by kind
+        self._reported_at: dict[tuple[str, str], float] = {}  # by kind and affected job
+
+    def record_report(self, job: str, report: JobMessage) -> None:
+        """Record any report of a job that runs on a GPU."""
+        now, kind = self._monotonic(), str(report.get(FALLBACK_EVENT))
+        recent = {key: at for key, at in self._reported_at.items() if now - at < LINGER_S}
+        self._reported_at = {key: now if key[1] == job else at for key, at in recent.items()}
+        if report.get("event") == FALLBACK_EVENT and kind in REMEDIES:
+            self._reported_at[kind, job] = now
+            self._latest[kind] = Condition(
+                type=ConditionType.GPU_FALLBACK,
+                reason=kind,
+                severity=Severity.INFO if kind == ComputeFallback.BATCH else Severity.WARNING,  # normal on a shared GPU
+                message=f"job {job} is not using its GPU at full speed",
+                detail=str(report.get("warning")),
+                remedy=REMEDIES[kind],
+                node=self._node,
+                subject=kind,
+            )
+
+    def active_warnings(self) -> list[Condition]:
+        """The fallbacks of jobs that are running or have ended recently."""
+        recent = {kind for (kind, _), at in self._reported_at.items() if self._monotonic() - at < LINGER_S}
+        return [condition for kind, condition in self._latest.items() if kind in recent]

@@ -1,0 +1,97 @@
+"""SelfplayNetUpdater: gives running selfplay jobs the next net of their configuration, so that none has to end for it.
+
+A job follows a link in its folder to its net (ringrift_core/jobs/runtime/net_reloader.py).
+Jobs that run on another machine through Slurm share this folder, too.
+"""
+
+import asyncio
+import logging
+import secrets
+from collections.abc import Collection
+from dataclasses import dataclass
+from pathlib import Path
+
+from managers.machine.node_folder import NodeFolder
+from managers.state.cluster_state import ClusterState
+from managers.state.ports import JobInputs
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask
+from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.storage import TEMP_PREFIX
+
+LINK_FILE = "player.pth"  # in the folder of a job
+FETCH_S = 600.0  # for one net
+RETRY_S = 60.0  # after a net that could not be fetched
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class NetSymlink:
+    """The net that a selfplay job was given."""
+
+    game: str
+    link: Path  # where the job looks for it
+    net: str  # its digest
+
+
+def initial_net_symlink(job: Job, folder: NodeFolder) -> NetSymlink | None:
+    """The net that a job starts with, if it can switch nets while it runs: open-ended selfplay by a net."""
+    task = job.task
+    if not isinstance(task, SelfplayTask) or task.games or task.model in NET_FREE_EVALUATORS:
+        return None
+    return NetSymlink(job.game, folder.job(job.id) / LINK_FILE, task.model)
+
+
+def repoint_symlink(link: Path, net: Path) -> None:
+    """Atomically point a link at a net's file; StorageError if the file is missing or linking fails."""
+    staging = link.with_name(f"{TEMP_PREFIX}{link.name}-{secrets.token_hex(4)}")
+    try:
+        net.stat()
+        staging.symlink_to(net.absolute())
+        staging.replace(link)
+    except OSError as error:
+        raise StorageError(f"{link}: cannot be linked to {net} ({error.strerror})") from error
+
+
+class SelfplayNetUpdater:
+    """Follows the nets that selfplay should play with; call `update` with every new state and `close` at the end."""
+
+    def __init__(self, folder: NodeFolder) -> None:
+        self._folder = folder
+        self._tasks: dict[str, asyncio.Task[None]] = {}  # by configuration
+        self._failed: dict[str, tuple[str, float]] = {}  # by configuration: the net, and when to try it again
+
+    def update(
+        self, state: ClusterState, links: Collection[NetSymlink], group: asyncio.TaskGroup, inputs: JobInputs
+    ) -> None:
+        """Begin to give running jobs the nets that are current now; returns at once."""
+        now = asyncio.get_running_loop().time()
+        for game in {it.game for it in links}:
+            net = state.learner(game).player
+            behind = [it for it in links if it.game == game and it.net != net]
+            failed, retry_at = self._failed.get(game, ("", 0.0))
+            if net is not None and behind and game not in self._tasks and (net != failed or now >= retry_at):
+                relink = self._fetch_and_relink(game, net, behind, inputs)
+                self._tasks[game] = group.create_task(relink, name=f"next net of {game}")
+
+    def close(self) -> None:
+        """Stop fetching nets."""
+        for task in self._tasks.values():
+            task.cancel()
+
+    async def _fetch_and_relink(self, game: str, net: str, to: Collection[NetSymlink], inputs: JobInputs) -> None:
+        try:
+            async with asyncio.timeout(FETCH_S):
+                await inputs.fetch_net(game, net)
+            for entry in to:
+                await asyncio.to_thread(repoint_symlink, entry.link, self._folder.net(net))
+                entry.net = net
+            self._failed.pop(game, None)
+        except (RingriftError, TimeoutError) as error:
+            if self._failed.get(game, ("",))[0] != net:
+                reason = str(error) or f"it did not arrive within {FETCH_S:g} s"
+                logger.warning("selfplay of %s cannot continue with net %s yet: %s", game, net[:16], reason)
+            self._failed[game] = (net, asyncio.get_running_loop().time() + RETRY_S)
+        finally:
+            del self._tasks[game]

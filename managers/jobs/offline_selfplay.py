@@ -1,0 +1,165 @@
+"""NoQuorumSelfplay: keeps the free cores of a node busy with selfplay while the cluster cannot assign jobs.
+
+A node that cannot reach a majority keeps its running jobs, but gets no new ones. So once the state has been unwritable
+for a while, each free core continues the latest selfplay that the state records for this node: same configuration, same
+net. The games count as all others do, by their shards. This selfplay ends when the state can be written again, and
+after six hours: then the nets are too old, and assigned selfplay jobs pause too.
+"""
+
+import asyncio
+import logging
+import shutil
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import count
+
+from managers.deciders.decision import wait_condition
+from managers.jobs.job_manager import JobManager
+from managers.jobs.node_context import LOCAL_JOB_PREFIX
+from managers.jobs.progress_summary import format_progress
+from managers.machine.local_machine import LocalMachine
+from managers.runtime.condition import Condition
+from managers.state.cluster_state import ClusterState
+from managers.state.ports import JobProcess, LaunchError
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask
+from ringrift_core.errors import RingriftError
+
+START_DELAY_S = 10.0  # before it begins: an election takes 2 s, the start of a node 5 s
+OFFLINE_MAX_S = 6 * 3600.0  # without a writable state, before it ends
+RETRY_S = 60.0  # after a process that failed, before another one is started
+# Followed by node, session and number: a job's name seeds its games, and so must be unique.
+JOB_PREFIX = f"{LOCAL_JOB_PREFIX}selfplay"
+ENDED_S = 5.0  # to remove the folders of processes that have ended
+TOO_LONG = "the cluster state has not been saved for six hours, so this node's nets are too old to keep playing"
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class NoQuorumSelfplayProcess:
+    """A selfplay process of this node that is not in the state."""
+
+    job: Job
+    child: JobProcess
+    task: asyncio.Task[None] | None = None
+    report: dict[str, object] = field(default_factory=dict)
+
+
+class NoQuorumSelfplay:
+    """Starts selfplay on free cores while no leader can assign jobs, because the state cannot be written.
+
+    Call `start_or_stop_processes` each second, and `close` when the node stops.
+    """
+
+    def __init__(self, jobs: JobManager, machine: LocalMachine, monotonic: Callable[[], float]) -> None:
+        self._jobs, self._host = jobs, jobs.host
+        self._machine, self._monotonic = machine, monotonic
+        self._since_s: float | None = None  # since when the state cannot be written
+        self._failed_s = -RETRY_S
+        self._numbers = count(1)
+        self._processes: dict[str, NoQuorumSelfplayProcess] = {}
+        self._swept = False
+        self.waits: tuple[Condition, ...] = ()
+
+    @property
+    def processes(self) -> Mapping[str, NoQuorumSelfplayProcess]:
+        """The running processes, by the name of their job."""
+        return self._processes
+
+    async def start_or_stop_processes(self, state: ClusterState, write_error: str, group: asyncio.TaskGroup) -> None:
+        """Start or stop processes as needed; `write_error` is why the state cannot be written, "" when it can."""
+        if not self._swept:
+            await asyncio.to_thread(self._remove_stale_folders)
+            self._swept = True
+        now = self._monotonic()
+        self._since_s = None if not write_error else now if self._since_s is None else self._since_s
+        silent_s = 0.0 if self._since_s is None else now - self._since_s
+        self._jobs.selfplay_pause_reason = TOO_LONG if silent_s >= OFFLINE_MAX_S else ""
+        if not START_DELAY_S <= silent_s < OFFLINE_MAX_S or state.halt is not None or self._machine.unfit_message:
+            await self._stop_processes()
+        elif (task := self._task_for_free_core(state)) is not None and now - self._failed_s >= RETRY_S:
+            await self._start_process(await asyncio.to_thread(self._with_current_net, task, state), group)
+        playing = [(it.job.game, format_progress("selfplay", it.report)) for it in self._processes.values()]
+        self.waits = tuple(
+            wait_condition(game, "selfplay", f"playing independently ({text}): {write_error}") for game, text in playing
+        )
+
+    async def close(self) -> None:
+        """Stop all processes; waits at most ENDED_S for their folders to be removed."""
+        tasks = [it.task for it in self._processes.values() if it.task is not None]
+        await self._stop_processes()
+        if tasks:
+            _, late = await asyncio.wait(tasks, timeout=ENDED_S)
+            for task in late:
+                task.cancel()
+
+    async def _stop_processes(self) -> None:
+        """Stop all processes; their games are on the disk afterwards."""
+        await asyncio.gather(*(it.child.stop(self._jobs.stop_timeout_s) for it in tuple(self._processes.values())))
+
+    def _task_for_free_core(self, state: ClusterState) -> SelfplayTask | None:
+        """The selfplay to continue, if a core is free for another process; else None."""
+        member = state.members.get(self._host.node)
+        if member is None or member.draining:
+            return None
+        busy = sum(it.cores for it in self._jobs.running.values() if not it.ended)
+        task = latest_selfplay_task(state, member.node) if busy + len(self._processes) < member.cores else None
+        if task is None or state.settings is None:  # without cluster settings, only the leader knows the games
+            return task
+        return task if task.game in self._host.settings.active_games else None
+
+    def _with_current_net(self, task: SelfplayTask, state: ClusterState) -> SelfplayTask:
+        """The task with the net that its job has changed to since; with its own where the file of that is not here."""
+        net = state.learner(task.game).player
+        if net is None or task.model in NET_FREE_EVALUATORS or not self._host.folder.net(net).exists():
+            return task
+        return task.model_copy(update={"model": net})
+
+    async def _start_process(self, task: SelfplayTask, group: asyncio.TaskGroup) -> None:
+        name = f"{JOB_PREFIX}-{self._host.node}-{self._host.session}-{next(self._numbers)}"
+        job = Job(id=name, task=task, priority=0, cores=1, attempts_max=1, queued_at=0.0)
+        try:
+            child = await self._jobs.start_selfplay_process(job)
+        except (LaunchError, RingriftError) as error:
+            self._jobs.release_gpus(name)
+            self._record_failure(name, str(error))
+            return
+        game, net = task.game, task.model[:16]
+        logger.warning("%s: continuing selfplay of %s with %s until the cluster can assign jobs again", name, game, net)
+        process = self._processes[name] = NoQuorumSelfplayProcess(job, child)
+        process.task = group.create_task(self._monitor_process(process), name=name)
+
+    async def _monitor_process(self, process: NoQuorumSelfplayProcess) -> None:
+        """Read the reports of a process until it ends, then remove its folder."""
+        child, name = process.child, process.job.id
+        try:
+            async for report in child.reports():
+                process.report.update(report)
+                self._jobs.gpus.check_device_report(name, report)
+            if error := (await child.wait()).error:
+                self._record_failure(name, error)
+            logger.info("%s: ended, %s", name, format_progress("selfplay", process.report))
+        finally:
+            self._jobs.release_gpus(name)
+            del self._processes[name]
+        with suppress(OSError):
+            await asyncio.to_thread(shutil.rmtree, self._host.folder.job(name))
+
+    def _record_failure(self, name: str, reason: str) -> None:
+        self._failed_s = self._monotonic()
+        logger.warning("%s: %s", name, reason)
+
+    def _remove_stale_folders(self) -> None:
+        """Remove the folders of earlier sessions, whose processes have been ended already."""
+        for path in self._host.folder.jobs.glob(f"{JOB_PREFIX}-*"):
+            shutil.rmtree(path, ignore_errors=True)
+
+
+def latest_selfplay_task(state: ClusterState, node: str) -> SelfplayTask | None:
+    """The latest selfplay task of a node in the state; None when there is none."""
+    for job in (*reversed(state.jobs.active.values()), *reversed(state.jobs.finished.values())):
+        if job.node == node and isinstance(job.task, SelfplayTask):
+            return job.task
+    return None

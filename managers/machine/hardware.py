@@ -1,0 +1,42 @@
+"""The hardware of this node; read once, because it does not change while the node runs."""
+
+import platform
+import re
+from dataclasses import dataclass
+from pathlib import Path
+
+from ringrift_core.system.cgroups import FS_ROOT
+from ringrift_core.system.resources import machine_cores
+
+BOOT_ID = "proc/sys/kernel/random/boot_id"
+PROCESSORS = "proc/cpuinfo"
+MODEL = re.compile(r"^model name\s*:\s*(.+)$", re.MULTILINE)
+NOISE = re.compile(r"\((R|TM|r|tm)\)|\b(CPU|Processor|[0-9]+-Core)\b|@.*$")  # in names of processors
+
+
+@dataclass(frozen=True, slots=True)
+class CpuAndBootInfo:
+    """The processor and boot id of a machine."""
+
+    processor: str = ""  # its model; "": not known
+    cores: int = 0  # all of them, whatever this process may use
+    boot_id: str = ""  # of the running system, so the same for all containers on a machine; "": it has none
+
+
+def read_cpu_and_boot_id(root: Path = FS_ROOT) -> CpuAndBootInfo:
+    """The machine of this process; reads files."""
+    match = MODEL.search(_read_text(root / PROCESSORS))
+    model = platform.machine() if match is None else NOISE.sub(" ", match[1])
+    return CpuAndBootInfo(" ".join(model.split()), machine_cores(), read_boot_id(root))
+
+
+def read_boot_id(root: Path = FS_ROOT) -> str:
+    """An id that changes with every boot of the machine; empty where the system has none."""
+    return _read_text(root / BOOT_ID).strip()
+
+
+def _read_text(path: Path) -> str:
+    try:
+        return path.read_text(encoding="utf-8")
+    except (OSError, UnicodeError):
+        return ""

@@ -1,0 +1,46 @@
+"""LocalMachine: the machine of this node as last measured, and whether it may run jobs."""
+
+from dataclasses import dataclass
+
+from managers.machine.gpu_probe import Gpu
+from managers.machine.node_pause import NodePause
+from managers.machine.resource_monitor import ResourceSnapshot
+from managers.runtime.condition import Condition, ConditionType
+
+
+@dataclass(slots=True)
+class LocalMachine:
+    """The service RESOURCE_WATCH updates `resources`, and STATE_MANAGER `history_conditions`."""
+
+    pause: NodePause
+    resources: ResourceSnapshot | None = None  # None before the first measurement
+    history_conditions: tuple[Condition, ...] = ()  # derived from stored samples
+
+    @property
+    def unfit_message(self) -> str:
+        """Why it cannot run jobs; "" when it can, or before its first measurement."""
+        return self.pause.reason or ("" if self.resources is None else self.resources.unfit)
+
+    @property
+    def unfit_reason(self) -> str:
+        """The same for programs (unschedulable_reasons.py)."""
+        if (paused := self.pause.condition) is not None:
+            return paused.reason
+        return "" if self.resources is None else self.resources.unfit_reason
+
+    @property
+    def conditions(self) -> tuple[Condition, ...]:
+        """What stops the machine or slows it down. A full disk needs no forecast."""
+        if self.resources is None:
+            return ()
+        is_full = self.resources.is_disk_low
+        trends = (it for it in self.history_conditions if not (is_full and it.type is ConditionType.DISK_FILLING))
+        return (*self.resources.conditions, *trends)
+
+    def memory_bytes(self) -> int | None:
+        """All its memory; None before the first measurement."""
+        return None if self.resources is None else self.resources.memory_bytes
+
+    def gpus(self) -> tuple[Gpu, ...]:
+        """Its GPUs as last probed."""
+        return () if self.resources is None else self.resources.gpus.devices

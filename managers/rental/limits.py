@@ -1,0 +1,78 @@
+"""Releases machines when the budget is spent, or when they are too many or too expensive. Pure.
+
+Machines drain while there is money left for it, and are destroyed at once when there is only just enough for that. All
+of them count at their full price with traffic, whatever their phase.
+"""
+
+from itertools import accumulate
+
+from managers.rental.ledger import HOUR_S, STAYING, Ledger, Rental, RentalPhase
+from managers.rental.ledger_updates import record_failed_start, with_phase
+from ringrift_core.config.rental_section import RentalSettings
+
+ENDING_PROOFS = 10  # times `proof_seconds` for which the money must last when machines begin to end: providers fail
+RELEASE_S = 1.0  # by which each further machine delays the average end: providers limit listings and deletions
+MINUTE_S = 60.0
+ALIVE = frozenset({RentalPhase.STARTING, RentalPhase.JOINED, RentalPhase.DRAINING})
+
+
+def release_over_limits(ledger: Ledger, settings: RentalSettings, now: float) -> Ledger:
+    """Drain or destroy the machines that may not stay."""
+    left_s, ending_s = budget_runway_s(ledger), shutdown_reserve_s(settings, len(ledger.rentals))
+    if ledger.end_all_at:
+        return _end_all_machines(ledger, now, "all machines are being shut down")
+    if left_s <= ending_s + MINUTE_S * settings.drain_minutes:
+        if not surplus_machines(ledger):  # or else the money may be short only because of machines that leave anyway
+            ledger = ledger.model_copy(update={"exhausted_budget": ledger.plan.budget_dollars})
+        if left_s <= ending_s:
+            return _end_all_machines(ledger, now, "the budget is used up")
+        staying = [it for it in ledger.rentals.values() if it.phase in STAYING]
+        return _release_machines(ledger, staying, now, "the budget is almost used up")
+    surplus = surplus_machines(ledger)
+    for rental in surplus:
+        if _is_too_expensive(rental) and rental.phase in ALIVE:  # or else the same offer would be rented again
+            ledger = record_failed_start(ledger, rental, now)
+    return _release_machines(ledger, surplus, now, "the rented machines exceed the plan's limit on number or price")
+
+
+def shutdown_reserve_s(settings: RentalSettings, machines: int) -> float:
+    """For how long the money must still last when this many machines begin to be destroyed."""
+    return ENDING_PROOFS * settings.proof_seconds + RELEASE_S * max(0, machines - 1)
+
+
+def budget_runway_s(ledger: Ledger, more: float = 0.0) -> float:
+    """For how long all machines can run until the budget is used up, with others for `more` dollars per hour."""
+    rate = ledger.running_hourly_price + ledger.hourly_traffic_cost + more
+    left = ledger.plan.budget_dollars - ledger.spent_dollars
+    return max(0.0, left) / rate * HOUR_S if rate else float("inf")
+
+
+def surplus_machines(ledger: Ledger) -> list[Rental]:
+    """The machines to return so that the rest fit the plan: too expensive ones, then the newest."""
+    plan, staying = ledger.plan, [it for it in ledger.rentals.values() if it.phase in STAYING]
+    surplus = [it for it in staying if _is_too_expensive(it)]
+    kept = [it for it in staying if not _is_too_expensive(it)]
+    kept.sort(key=lambda it: (it.phase is not RentalPhase.JOINED, it.planned_at))
+    rates = accumulate(rental.running_hourly_price for rental in kept[: plan.max_nodes])
+    fitting = sum(not exceeds_limit(rate, plan.max_dollars_per_hour) for rate in rates)
+    return [*surplus, *reversed(kept[fitting:])]
+
+
+def exceeds_limit(dollars: float, limit: float) -> bool:
+    """Whether a sum of prices is above a limit by more than its rounding error."""
+    return dollars > limit + 1e-9
+
+
+def _is_too_expensive(rental: Rental) -> bool:
+    return 0 < rental.dollars_per_hour_max < rental.running_hourly_price
+
+
+def _release_machines(ledger: Ledger, rentals: list[Rental], now: float, reason: str) -> Ledger:
+    """Drain machines that work, and end those that have not begun."""
+    ends = {RentalPhase.JOINED: RentalPhase.DRAINING, RentalPhase.STARTING: RentalPhase.ENDING}
+    return ledger.with_rentals(*(with_phase(it, ends[it.phase], now, reason) for it in rentals if it.phase in ends))
+
+
+def _end_all_machines(ledger: Ledger, now: float, reason: str) -> Ledger:
+    alive = (it for it in ledger.rentals.values() if it.phase in ALIVE)
+    return ledger.with_rentals(*(with_phase(it, RentalPhase.ENDING, now, reason) for it in alive))

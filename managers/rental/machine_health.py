@@ -1,0 +1,142 @@
+"""Finds rented machines that do not start, are lost or faulty, or have been idle for too long. Pure.
+
+A machine counts as working while its node has finished games since the last check, or runs a job such as a training
+run. A running process alone proves nothing. Copying files, compiling and joining count as startup, which has its own
+limit.
+"""
+
+from collections.abc import Sequence
+
+from managers.rental.cluster_view import ClusterView, RentedNodeActivity
+from managers.rental.ledger import Ledger, Rental, RentalPhase
+from managers.rental.ledger_updates import apply_traffic_costs, is_confirmed_gone, penalize_hosts, with_phase
+from managers.rental.limits import ALIVE
+from managers.rental.provider import MachineStatus
+from ringrift_core.config.rental_section import RentalSettings
+
+SILENT_LAGS = 2  # times `lag_seconds` for which a node may be silent while its machine runs or may come back
+MINUTE_S = 60.0
+TRAFFIC_GB_PER_HOUR_MAX = 500  # three times that of a trainer with seven helpers and the largest net
+FAULT_FAILURES = 2  # failed starts that a faulty machine counts as, so that its host is avoided for a day
+DEAD = frozenset({MachineStatus.FAILED, MachineStatus.STOPPED})  # no machine that starts is in these
+
+
+def update_rental_phases(ledger: Ledger, cluster: ClusterView, settings: RentalSettings, now: float) -> Ledger:
+    """Advance each machine that has joined, does not start, is lost or idle, or is confirmed to be gone."""
+    if ledger.rentals:
+        before = cluster.elo if ledger.elo_before is None else ledger.elo_before
+        ledger = ledger.model_copy(update={"elo": cluster.elo, "elo_before": before})
+    ended, faulty, starting, running = list[Rental](), list[Rental](), list[Rental](), list[Rental]()
+    for rental in ledger.rentals.values():
+        node = cluster.nodes.get(rental.node_name)
+        gone = is_confirmed_gone(rental, ledger.account_status(rental.provider), settings.proof_seconds)
+        if gone and rental.phase in {RentalPhase.REQUESTED, RentalPhase.ENDING}:
+            ended.append(rental)
+        elif rental.phase is RentalPhase.STARTING:
+            starting.append(_update_starting_phase(_apply_node_activity(rental, node, now), settings, now, gone=gone))
+        elif rental.phase in {RentalPhase.JOINED, RentalPhase.DRAINING}:
+            updated = _apply_node_activity(rental, node, now)
+            if released := _release_if_faulty(updated, node, settings, now):
+                faulty.append(released)
+            else:
+                running.append(_update_running_phase(updated, cluster, settings, now, gone=gone))
+    ledger = _record_unproductive(ledger, running, len(faulty), now).with_rentals(*starting, *running, *faulty)
+    ledger = penalize_hosts(_record_failed_starts(ledger, starting, now), faulty, now, FAULT_FAILURES)
+    return ledger.with_rentals_closed(*ended) if ended else ledger
+
+
+def extend_deadlines_after_pause(ledger: Ledger, pause_s: float, now: float) -> Ledger:
+    """Extend the machines' deadlines by a time in which they were not watched, as when the owner slept."""
+
+    def postpone(rental: Rental) -> Rental:
+        times = {name: getattr(rental, name) for name in ("since", "heard_at", "worked_at", "gpu_idle_since")}
+        return rental.model_copy(update={name: at + pause_s for name, at in times.items() if 0 < at < now - pause_s})
+
+    if pause_s <= 0:
+        return ledger
+    return ledger.with_rentals(*(postpone(rental) for rental in ledger.rentals.values() if rental.phase in ALIVE))
+
+
+def _record_unproductive(ledger: Ledger, running: Sequence[Rental], faulty: int, now: float) -> Ledger:
+    """Count machines that are released as faulty, or as idle although there was work, until one does something."""
+    if any(rental.worked_at == now and not rental.gpu_idle_since for rental in running):
+        return ledger.model_copy(update={"useless": 0})
+    leaving = (rental for rental in running if rental.phase is RentalPhase.DRAINING and not rental.may_return)
+    count = faulty + sum(ledger.rentals[rental.name].phase is RentalPhase.JOINED for rental in leaving)
+    return ledger.model_copy(update={"useless": ledger.useless + count, "failed_at": now}) if count else ledger
+
+
+def _record_failed_starts(ledger: Ledger, starting: Sequence[Rental], now: float) -> Ledger:
+    """Count failed starts in a row, in the order of renting: the failures of a large batch all time out together."""
+    failed = [rental for rental in starting if rental.phase is RentalPhase.ENDING]
+    joined = (rental.planned_at for rental in ledger.rentals.values() if rental.phase is RentalPhase.JOINED)
+    latest = max(joined, default=0.0)
+    count = sum(rental.planned_at >= latest for rental in failed)
+    earlier = 0 if any(rental.phase is RentalPhase.JOINED for rental in starting) else ledger.failed_starts
+    changes = {"failed_starts": earlier + count, "failed_at": now if count else ledger.failed_at}
+    return penalize_hosts(ledger, failed, now).model_copy(update=changes)
+
+
+def _apply_node_activity(rental: Rental, node: RentedNodeActivity | None, now: float) -> Rental:
+    if node is None or not node.is_heard:
+        return rental
+    if node.traffic is not None:
+        rental = apply_traffic_costs(rental, rental.traffic.record(node.traffic), now)
+    works = node.is_busy or node.games > rental.games
+    changes = {"heard_at": now, "games": node.games, "worked_at": now if works else rental.worked_at}
+    if rental.gpus and node.gpu_computes is not None:
+        changes["gpu_idle_since"] = 0.0 if node.gpu_computes else rental.gpu_idle_since or now
+    elif rental.gpu_idle_since:  # time in which the GPU was not needed does not count
+        changes["gpu_idle_since"] = min(now, rental.gpu_idle_since + now - rental.heard_at)
+    return rental.model_copy(update=changes)
+
+
+def _release_if_faulty(
+    rental: Rental, node: RentedNodeActivity | None, settings: RentalSettings, now: float
+) -> Rental | None:
+    """The rental on its way out if its host is at fault; None otherwise."""
+    if node is not None and node.is_withdrawn:  # it has nothing worth handing over
+        return with_phase(rental, RentalPhase.ENDING, now, "its games failed verification")
+    rate, price = rental.hourly_traffic_cost, rental.traffic.price
+    if rate > max(rental.running_hourly_price, TRAFFIC_GB_PER_HOUR_MAX * max(price.download, price.upload)):
+        meter = rental.traffic.model_copy(
+            update={"dollars_per_hour": rental.running_hourly_price}
+        )  # or it ends the others too
+        ending = with_phase(rental, RentalPhase.ENDING, now, f"its traffic costs {rate:.2f} dollars per hour")
+        return ending.model_copy(update={"traffic": meter})
+    gpu_idle_s = rental.heard_at - rental.gpu_idle_since if rental.gpu_idle_since else 0.0
+    if rental.phase is RentalPhase.JOINED and gpu_idle_s >= MINUTE_S * settings.idle_minutes:
+        reason = f"its GPU has not computed for {gpu_idle_s / MINUTE_S:.0f} minutes"
+        return with_phase(rental, RentalPhase.DRAINING, now, reason)
+    return None
+
+
+def _update_starting_phase(rental: Rental, settings: RentalSettings, now: float, *, gone: bool) -> Rental:
+    """A machine that starts: its node joins, or it is given up."""
+    if rental.heard_at == now:
+        return with_phase(rental, RentalPhase.JOINED, now)
+    if rental.status in DEAD:
+        reason = f"the provider reported it as {rental.status} before its node joined"
+    elif gone:
+        reason = "the provider does not list it"
+    elif now - rental.since >= MINUTE_S * settings.start_minutes:
+        reason = f"its node has not joined within {settings.start_minutes:g} minutes"
+    else:
+        return rental
+    return with_phase(rental, RentalPhase.ENDING, now, reason)
+
+
+def _update_running_phase(
+    rental: Rental, cluster: ClusterView, settings: RentalSettings, now: float, *, gone: bool
+) -> Rental:
+    """A machine whose node has joined: it continues, drains because it is idle, or is lost."""
+    silent_s, idle_s = now - rental.heard_at, now - max(rental.worked_at, rental.since)
+    is_lost = gone or rental.status is MachineStatus.FAILED
+    if silent_s >= (settings.proof_seconds if is_lost else SILENT_LAGS * settings.lag_seconds):
+        return with_phase(rental, RentalPhase.ENDING, now, f"its node has been silent for {silent_s:.0f} s")
+    if rental.phase is RentalPhase.DRAINING and now - rental.since >= MINUTE_S * settings.drain_minutes:
+        return with_phase(rental, RentalPhase.ENDING, now, rental.why)
+    if rental.phase is RentalPhase.JOINED and idle_s >= MINUTE_S * settings.idle_minutes + cluster.count_delay_s:
+        drained = with_phase(rental, RentalPhase.DRAINING, now, f"it has been idle for {idle_s / MINUTE_S:.0f} minutes")
+        return drained.model_copy(update={"may_return": not cluster.work})
+    return rental

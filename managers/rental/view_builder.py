@@ -1,0 +1,68 @@
+"""Builds the ClusterView from the replicated state and the renting node's own observations. Pure."""
+
+from collections.abc import Container, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from managers.cluster.gpu_efficiency import GpuEfficiency
+from managers.cluster.heartbeat_table import NodeReport
+from managers.deciders.scheduling.job_resources import uses_gpu
+from managers.rental.cluster_view import ClusterView, RentedNodeActivity
+from managers.rental.traffic_costs import TrafficReading
+from managers.rental.useful_machines import count_node_games, find_demand_limit, game_counting_delay_s
+from managers.state.cluster_state import ClusterState
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.members import Member
+from managers.state.records.rating_lookups import search_adjusted_elo
+from ringrift_core.config.schema import Settings
+
+FIRST_ELO = 1200.0  # of what plays before there is a champion
+
+
+@dataclass(frozen=True, slots=True)
+class RenterObservations:
+    """What the renting node knows besides the state, by node; only the leader has `reports` and `efficiency`."""
+
+    silent: Container[str] = ()
+    withdrawn: Container[str] = ()  # guests whose games failed verification
+    reports: Mapping[str, NodeReport] = field(default_factory=dict)
+    traffic: Mapping[str, TrafficReading] = field(default_factory=dict)
+    efficiency: GpuEfficiency | None = None
+
+
+def build_cluster_view(
+    state: ClusterState, settings: Settings, observed: RenterObservations, join_problem: str = ""
+) -> ClusterView:
+    """The view for renting decisions, in time linear in members and jobs; `join_problem`: why no machine could join."""
+    jobs, limit = state.jobs.assigned_by_node(), find_demand_limit(state, settings, observed.efficiency)
+    nodes = {
+        node: RentedNodeActivity(
+            is_heard=node not in observed.silent,
+            is_busy=any(job.kind != "selfplay" for job in jobs.get(node, ())),
+            games=count_node_games(state, node),
+            is_withdrawn=node in observed.withdrawn,
+            gpu_computes=_is_gpu_active(member, jobs.get(node, ()), observed.reports.get(node)),
+            traffic=observed.traffic.get(node),
+        )
+        for node, member in state.members.items()
+        if member.is_guest
+    }
+    return ClusterView(
+        nodes=nodes,
+        work="selfplay" if limit is None or limit.machines else "",
+        elo=sum((search_adjusted_elo(learner) or FIRST_ELO) - FIRST_ELO for learner in state.learners.values()),
+        join_problem=join_problem,
+        useful_machines=None if limit is None else limit.machines,
+        limit_reason="" if limit is None else limit.reason,
+        count_delay_s=game_counting_delay_s(state),
+    )
+
+
+def _is_gpu_active(member: Member, jobs: Sequence[Job], report: NodeReport | None) -> bool | None:
+    """Whether any GPU of a node is computing; None if that is unknown, or no job needs one."""
+    if report is None or report.session != member.session or report.gpus is None:
+        return None if member.gpus else False
+    usable = [device for device in report.gpus.devices if not device.trouble]
+    if usable and not any(job.status is JobStatus.RUNNING and uses_gpu(job.task) for job in jobs):
+        return None
+    loads = [device.busy_percent for device in usable if device.jobs]
+    return any(not report.gpus.astray if load is None else load > 0 for load in loads)

@@ -1,0 +1,225 @@
+"""Renders the conditions of a status as `/advice`: what is wrong, what that costs and what to do; pure.
+
+Similar conditions share one row. Rows are ordered by the share of the cluster's work that they cost.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import Literal, NamedTuple
+
+from managers.cluster.gpu_efficiency import WasteCause
+from managers.report.diagnostics.advice_records import RESUME, Advice, AdviceRow, RemedyButton
+from managers.report.diagnostics.headline import choose_headline
+from managers.report.diagnostics.problems import LEARNING, join_reasons, list_conditions
+from managers.report.diagnostics.slowdowns import main_slowdown_cause
+from managers.report.status_lists import FINDING_KINDS
+from managers.report.status_records import NodeRow, NodeStatus
+from managers.report.text_format import add_period, as_sentence, count_with_noun, join_names, spell_number, upper_first
+from managers.runtime.condition import Condition, ConditionType, Severity
+
+ADVICE_MAX = 20  # rows in a response
+MEMBER_ROW = "member"  # how the ids of forwarded conditions begin
+
+MACHINES = RemedyButton(label="View machines", view="machines")
+MODELS = RemedyButton(label="View models", view="models")
+JOBS = RemedyButton(label="View jobs", view="jobs")
+FETCH = RemedyButton(label="Fetch it now", method="POST", path="/admin/sync", body={"what": "models"})
+
+
+class AdviceStyle(NamedTuple):
+    """How conditions of one type are shown."""
+
+    id: str  # a template over `node`, `game` and `subject`; conditions with equal ids share a row
+    level: Literal["bad", "warn"] = "warn"
+    button: RemedyButton | None = None
+    plural: str = ""  # the text for several: a template over `count`, `node`, `games` and `work`
+
+
+STYLES = {  # the ids are released. Types without a style are shown if they need attention
+    **{type_: AdviceStyle(f"danger {kind} {{node}}{{game}}") for type_, kind in FINDING_KINDS.items()},
+    ConditionType.HALTED: AdviceStyle("halted", "bad", RESUME),
+    ConditionType.QUORUM_LOST: AdviceStyle("majority", "bad", MACHINES),
+    ConditionType.NODE_FAILING: AdviceStyle("failing", "bad"),
+    ConditionType.NO_COMPUTE: AdviceStyle("machines", "bad", MACHINES),
+    ConditionType.NODE_DOWN: AdviceStyle("machines down", "warn", MACHINES, "{count} machines are down."),
+    ConditionType.NODE_UNSCHEDULABLE: AdviceStyle(
+        "machines", "warn", MACHINES, "{count} machines are not accepting jobs."
+    ),
+    ConditionType.NODE_SLOW: AdviceStyle("slow", "warn", MACHINES, "{count} machines are slower than they should be."),
+    ConditionType.SERVICE_DOWN: AdviceStyle("services {node}", plural="{count} services of {node} are down."),
+    ConditionType.PEER_MISCONFIGURED: AdviceStyle("danger peers"),
+    ConditionType.GPU_TIME_WASTED: AdviceStyle("waste", "warn", MACHINES),
+    ConditionType.GPU_DEGRADED: AdviceStyle("gpus", "warn", MACHINES, "{count} problems with GPUs."),
+    ConditionType.CHAMPION_NOT_INSTALLED: AdviceStyle("canonical {game} {node}"),
+    ConditionType.RESULTS_REJECTED: AdviceStyle("doubted {node}", "bad", MACHINES),
+    ConditionType.NET_UNAVAILABLE: AdviceStyle("lost {game}", "warn", MODELS),
+    ConditionType.SHARED_TRAINING_DEGRADED: AdviceStyle("helpers {node}"),
+    ConditionType.CANDIDATES_REJECTED: AdviceStyle("stuck", "bad", MODELS, "{count} boards are not improving."),
+    ConditionType.CHAMPION_REGRESSED: AdviceStyle("regression {game}", "bad", MODELS),
+    ConditionType.CHAMPION_FAILS_BASELINE: AdviceStyle("danger baseline {game}", "warn", MODELS),
+    ConditionType.SELFPLAY_STALLED: AdviceStyle("waits selfplay", "bad", JOBS),
+    ConditionType.TRAINING_STALLED: AdviceStyle("waits training", "bad", JOBS),
+    ConditionType.EVALUATION_STALLED: AdviceStyle("waits gauntlet", "bad", JOBS),
+    ConditionType.PROMOTION_STALLED: AdviceStyle("waits promotion", "bad", MODELS),
+    ConditionType.WORK_STUCK: AdviceStyle("waits {subject}", "bad", JOBS, "{work} of {games} is stuck."),
+    ConditionType.GAMES_UNAVAILABLE: AdviceStyle("missing {game} {subject}", "warn", MACHINES),
+    ConditionType.ROLLBACKS_PAUSED: AdviceStyle("held {game}", "warn", MODELS),
+}
+HEADLINE_TYPES = frozenset({ConditionType.NO_IMPROVEMENT, ConditionType.CHAMPION_ROLLED_BACK})  # they have no row
+FIXED_COSTS = {ConditionType.HALTED: "all work", ConditionType.QUORUM_LOST: "all training and promotions"}
+
+
+def build_advice(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> Advice:
+    """The headline and the advice for a status; slow machines are named where the rows of `/nodes` are given."""
+    status = status.model_copy(update={"conditions": tuple(list_conditions(status))})
+    rows = build_advice_rows(status, machines)
+    hints = (it.summary for it in status.conditions if it.type is ConditionType.UPGRADE_PENDING and not it.forwarded)
+    headline, more = choose_headline(status, rows), max(0, len(rows) - ADVICE_MAX)
+    return Advice(at=status.at, headline=headline, advice=rows[:ADVICE_MAX], more=more, hints=tuple(hints))
+
+
+def build_advice_rows(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:
+    """The rows for everything that is wrong, the most costly first."""
+    groups = defaultdict[str, list[Condition]](list)
+    for condition in _filter_shown_conditions([*list_conditions(status), *slow_node_conditions(machines)]):
+        row_id = _choose_style(condition).id.format(node=condition.node, game=condition.game, subject=condition.subject)
+        groups[row_id.strip()].append(condition)
+    costs = {row_id: _estimate_lost_work(status, machines, group) for row_id, group in groups.items()}
+    ordered = sorted(groups, key=lambda row_id: -costs[row_id][0])
+    return tuple(_build_advice_row(status, row_id, groups[row_id], costs[row_id][1]) for row_id in ordered)
+
+
+def slow_node_conditions(rows: Sequence[NodeRow]) -> Iterator[Condition]:
+    """Machines that take jobs but are slowed down; the value is the games per hour that each fails to play."""
+    for row in rows:
+        if (cause := main_slowdown_cause(row)) is not None:
+            yield Condition(
+                type=ConditionType.NODE_SLOW,
+                message=f"{row.node_id} is slower than it should be.",
+                detail=cause.text,
+                node=row.node_id,
+                value=max(0.0, (row.expected_per_h or 0.0) - (row.games_per_h or 0.0)),
+            )
+
+
+def _filter_shown_conditions(conditions: Sequence[Condition]) -> Iterator[Condition]:
+    """The conditions that get a row. NoCompute and NodeDown already say that machines accept no jobs."""
+    down = {condition.node for condition in conditions if condition.type is ConditionType.NODE_DOWN}
+    has_compute = all(condition.type is not ConditionType.NO_COMPUTE for condition in conditions)
+    for condition in conditions:
+        if condition.type is ConditionType.NODE_UNSCHEDULABLE and (condition.node in down or not has_compute):
+            continue
+        if condition.type in STYLES or (condition.needs_attention and condition.type not in HEADLINE_TYPES):
+            yield condition
+
+
+def _choose_style(condition: Condition) -> AdviceStyle:
+    if condition.forwarded:  # a member chooses neither the headline nor a button
+        return AdviceStyle(f"{MEMBER_ROW} {condition.type}", "warn", MACHINES)
+    if condition.type is ConditionType.WORK_STUCK and condition.subject not in LEARNING:
+        return STYLES[condition.type]._replace(level="warn")
+    if condition.type is ConditionType.SELFPLAY_STALLED and condition.reason == "Overdue":
+        return STYLES[condition.type]._replace(id="no games")
+    level: Literal["bad", "warn"] = "bad" if condition.severity is Severity.CRITICAL else "warn"
+    return STYLES.get(condition.type) or AdviceStyle(f"danger {condition.type} {{node}}", level)
+
+
+def _build_advice_row(status: NodeStatus, row_id: str, group: Sequence[Condition], cost: str) -> AdviceRow:
+    first, style = group[0], _choose_style(group[0])
+    nodes, games = {condition.node for condition in group}, {condition.game for condition in group}
+    text, detail = _describe_condition(first) if len(group) == 1 else _describe_group(style, group)
+    return AdviceRow(
+        id=row_id,
+        level=style.level,
+        text=text,
+        why=f"{detail} {as_sentence(first.remedy)}",
+        cost=cost,
+        game=first.game if len(games) == 1 and any(game.game in games for game in status.games) else None,
+        node=first.node if len(nodes) == 1 and first.node else None,
+        remedy=_choose_action_button(status, group) or style.button,
+    )
+
+
+def _describe_condition(condition: Condition) -> tuple[str, str]:
+    """The text of a row, which names the affected node, and the cause."""
+    node, message = condition.node, condition.message
+    if condition.type is ConditionType.CHAMPION_NOT_INSTALLED and not condition.forwarded:
+        text = f"The installed champion of {condition.game} on {node} is {condition.reason.lower()}."
+        return text, as_sentence(message)
+    if (node and re.match(f"{re.escape(node)}[ :]", message)) or condition.type is ConditionType.HALTED:
+        text = add_period(message)  # names keep their letter case
+    elif condition.forwarded or (node and condition.type not in STYLES):
+        text = add_period(f"{node}: {message}")
+    else:
+        text = as_sentence(message)
+    return text, as_sentence(condition.detail)
+
+
+def _describe_group(style: AdviceStyle, group: Sequence[Condition]) -> tuple[str, str]:
+    first = group[0]
+    if not style.plural:
+        text, detail = _describe_condition(first)
+        names = (other.node if other.node != first.node else other.game or other.subject for other in group[1:])
+        others = [name for name in dict.fromkeys(names) if name not in {"", first.game}]
+        if first.reason == "Overdue":  # a controller may know what the duty is waiting for
+            detail = as_sentence(next((it.detail for it in group if it.detail and it.game == first.game), ""))
+        return text, f"{detail} Also affected: {join_names(others)}." if others else detail
+    games = join_names([condition.game for condition in group])
+    count = upper_first(spell_number(len(group)))
+    text = style.plural.format(count=count, node=first.node, games=games, work=upper_first(first.subject))
+    reasons = [f"{it.game or it.subject or it.node}: {it.detail}" if it.detail else it.message for it in group]
+    return text, join_reasons(reasons)
+
+
+def _choose_action_button(status: NodeStatus, group: Sequence[Condition]) -> RemedyButton | None:
+    """The button of a row, where it depends on more than the type."""
+    first, efficiency = group[0], status.gpu_efficiency
+    match None if first.forwarded else first.type:
+        case ConditionType.SERVICE_DOWN if len(group) == 1:
+            path = f"/admin/daemons/{first.subject}/restart"
+            return RemedyButton(label="Restart the service", method="POST", path=path, body={})
+        case ConditionType.CHAMPION_NOT_INSTALLED if first.reason == "Missing":
+            return FETCH
+        case ConditionType.CHAMPION_REGRESSED:
+            if any(game.game == first.game and game.champion and game.champion.previous for game in status.games):
+                body: dict[str, object] = {"model_id": first.game}
+                return RemedyButton(label="Roll back", method="POST", path="/admin/rollback", body=body)
+        case ConditionType.WORK_STUCK if first.subject in {"promotion", "rollback"}:
+            return MODELS
+        case ConditionType.GPU_TIME_WASTED if efficiency is not None:
+            return JOBS if efficiency.bottleneck in {WasteCause.TRAINING_BEHIND, WasteCause.TRAINING_STALLED} else None
+    return None
+
+
+def _estimate_lost_work(
+    status: NodeStatus, machines: Sequence[NodeRow], group: Sequence[Condition]
+) -> tuple[float, str]:
+    """The share of the cluster's work that a row costs (0: none, or unknown), and the cost as text."""
+    first, lost = group[0], sum(condition.value or 0.0 for condition in group)
+    total = 1 + status.alive_peer_count + sum(not peer.alive for peer in status.peers)
+    games = [game for game in status.games if any(game.game == condition.game for condition in group)]
+    share, text = 0.0, ""
+    match None if first.forwarded else first.type:
+        case ConditionType.NODE_UNSCHEDULABLE | ConditionType.NODE_DOWN:
+            share = min(1.0, len(group) / total)
+            text = f"{len(group)} of {count_with_noun(max(total, len(group)), 'machine')}"
+        case ConditionType.GPU_DEGRADED:
+            share = min(1.0, len(group) / total)
+        case ConditionType.NODE_SLOW:
+            share = lost / (sum(row.expected_per_h or 0.0 for row in machines) or 1.0)
+            text = f"{count_with_noun(round(lost), 'game')} per hour" if lost >= 1 else ""
+        case ConditionType.GPU_TIME_WASTED if (efficiency := status.gpu_efficiency) is not None:
+            share = 1 - efficiency.share
+            text = f"{share * efficiency.gpu_hours:,.1f} of {efficiency.gpu_hours:,.1f} GPU hours"
+        case ConditionType.GAMES_UNAVAILABLE:
+            played = max(1, lost, *(game.games for game in games))
+            share, text = lost / played / max(1, len(status.games)), f"{lost:,.0f} of {played:,.0f} games"
+        case _ if _choose_style(first).level != "bad" or first.type is ConditionType.RESULTS_REJECTED:
+            pass
+        case _ if first.game:
+            share = sum(1 / len(status.games) if game.selfplay_share is None else game.selfplay_share for game in games)
+            text = f"{100 * share:.0f} % of selfplay" if share else ""
+        case _:
+            share, text = 1.0, FIXED_COSTS.get(first.type, "")
+    return share, text

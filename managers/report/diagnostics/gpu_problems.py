@@ -1,0 +1,93 @@
+"""Finds problems with the GPUs of a cluster that a person should fix; pure.
+
+These are a GPU that idles while work waits for it, a job that is not running on the GPU it was granted, and
+what the nodes themselves have noticed (managers/machine/gpu_problems.py).
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from managers.cluster.hardware_reports import GpuReport, MachineReport, NodeGpus
+from managers.deciders.scheduling.job_resources import uses_gpu
+from managers.jobs.gpu.memory_ledger import required_gpu_bytes
+from managers.runtime.condition import Condition, ConditionType
+from managers.state.cluster_state import ClusterState
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.tasks import is_child_task
+
+IDLE_S = 60.0  # how long work may wait while a GPU is idle before that is reported: a job takes seconds to start
+GB = 1e9
+
+
+def find_gpu_conditions(
+    state: ClusterState, now: float, gpus: Mapping[str, NodeGpus], machines: Mapping[str, MachineReport] | None = None
+) -> Iterator[Condition]:
+    """The conditions about the GPUs that this node knows; `gpus` and `machines` are by node."""
+    for node, machine in (machines or {}).items():
+        for index, row in enumerate(row for row in machine.lacks if row.kind == "gpu"):
+            yield _degraded_condition(node, f"device {index}", f"{node}: {row.text}")
+    jobs = [job for job in state.jobs.active.values() if uses_gpu(job.task)]
+    waiting = (job for job in jobs if job.status is JobStatus.QUEUED and not is_child_task(job.task))  # for any GPU
+    queued = next((job for job in waiting if queue_wait_s(job, now) >= IDLE_S), None)
+    running: dict[str | None, list[Job]] = {}
+    for job in jobs:
+        if job.started_at is not None and now - job.started_at >= IDLE_S:
+            running.setdefault(job.node, []).append(job)
+    for node, known in gpus.items():
+        if known.astray:
+            yield _degraded_condition(node, "placement", f"{node}: {known.astray}")
+        member = state.members.get(node)
+        if state.halt is None and member is not None and member.cores and not member.draining:
+            idle = [device for device in known.devices if not device.jobs and not device.trouble]
+            text = _describe_idle_gpus(node, idle, find_job_running_on_cpu(running.get(node, ()), known), queued)
+            if text:
+                yield _degraded_condition(node, "idle", text)
+
+
+def _degraded_condition(node: str, subject: str, message: str) -> Condition:
+    remedy = "run `ringrift-p2p doctor --gpu` on the machine for details"
+    return Condition(type=ConditionType.GPU_DEGRADED, message=message, remedy=remedy, node=node, subject=subject)
+
+
+def describe_gpu(gpu: GpuReport) -> str:
+    """A short text about a GPU; figures that its driver does not give are "unknown"."""
+    if gpu.trouble:
+        return f"GPU {gpu.index} {gpu.name}: {gpu.trouble}"
+    busy = "load unknown" if gpu.busy_percent is None else f"{gpu.busy_percent:.0f} % busy"
+    memory = "memory unknown"
+    if gpu.memory_bytes is not None and gpu.memory_free_bytes is not None:
+        memory = f"{(gpu.memory_bytes - gpu.memory_free_bytes) / GB:.1f} of {gpu.memory_bytes / GB:.1f} GB in use"
+    return f"GPU {gpu.index} {gpu.name}: {busy}, {memory}, {', '.join(gpu.jobs) or 'no job'}"
+
+
+def find_job_running_on_cpu(running: Iterable[Job], gpus: NodeGpus) -> Job | None:
+    """The first of a node's running jobs that has no GPU, so that its net computes on cores; None if all have one."""
+    granted = {name for device in gpus.devices for name in device.jobs}
+    return next((job for job in running if job.id not in granted), None)
+
+
+def queue_wait_s(job: Job, now: float) -> float:
+    """How long a queued job has been ready to start."""
+    return now - max(job.queued_at, job.not_before)
+
+
+def _describe_idle_gpus(node: str, idle: list[GpuReport], cpu_job: Job | None, queued: Job | None) -> str:
+    """The text of a condition about a node's idle GPUs; "" when no work waits for them."""
+    job = cpu_job or queued
+    if job is None or not idle:
+        return ""
+    names = ", ".join(str(device.index) for device in idle)
+    activity = "is running on CPU cores there" if job is cpu_job else "is waiting"
+    free_bytes = max((device.memory_free_bytes or 0 for device in idle), default=0)
+    if all(it.memory_free_bytes is not None for it in idle) and free_bytes < required_gpu_bytes(job.process_kind):
+        reason = (
+            f"only {free_bytes / GB:.1f} GB of its memory is free: stop other programs that use it (nvidia-smi "
+            "lists them)"
+        )
+    elif job is cpu_job:
+        reason = (
+            "the GPU had failed or was in use when the job started; the next job will use it. See the node's log "
+            "for the failure"
+        )
+    else:
+        reason = f"`ringrift-p2p jobs {job.id}` shows what it is waiting for"
+    return f"GPU {names} of {node} is idle while {job.id} {activity}; {reason}"

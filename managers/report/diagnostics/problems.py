@@ -1,0 +1,315 @@
+"""Derives conditions from a status; pure.
+
+A status is a snapshot, so it cannot tell a restart or a retry from an outage. Such conditions are informational here:
+`/advice` shows them at once, and the outage monitor or a duty raises the alarm if they last.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from managers.deciders.decision import INSUFFICIENT_MEMORY
+from managers.deciders.learning.signal_computer import CANDIDATES_STUCK
+from managers.events.transition_text import short_digest
+from managers.report import text_format
+from managers.report.status_lists import findings_to_conditions
+from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
+from managers.report.text_format import add_period, as_sentence, format_ago, format_since, join_names
+from managers.runtime.condition import Condition, ConditionType, Severity, dedupe_conditions
+from managers.runtime.health import HEALTHY_STATES
+from managers.runtime.unschedulable_reasons import INTENDED, SILENT, infer_reason_code
+from managers.state.records.members import CLOCK_SESSION_MIN
+from managers.state.schema import FINALIZE_HINT
+
+RECENT_S = 6 * 3600.0  # in which something should have got stronger
+LEARNING = frozenset({"selfplay", "training", "gauntlet", "promotion"})  # without these a game learns nothing new
+FAILING_GRACE_S = 30.0  # during an election, no node can save the state
+STARTUP_GRACE_S = 90.0  # for the other voters to start
+REASONS_MAX = 3  # that one line gives for several similar problems
+SEE_MACHINES = "Fix the cause on the machine, or remove it (`ringrift-p2p nodes`)."
+SEE_JOBS = "See `ringrift-p2p jobs` for details."
+PLATEAU_REMEDY = "Add machines, or train a larger net."
+
+
+def derive_conditions(status: NodeStatus) -> tuple[Condition, ...]:
+    """The conditions that follow from the other fields of a status."""
+    checks = (
+        *(_check_halt, _check_quorum, _check_node_failing, _check_no_workers),
+        *(_check_rejected_candidates, _check_regressions, _check_plateau, _check_stuck_work, _check_gpu_waste),
+        *(_check_offline_shards, _check_paused_rollbacks, _check_services, _check_pending_upgrade),
+        _check_no_net_baseline,
+    )
+    return tuple(condition for check in checks for condition in check(status))
+
+
+def escalate_severity(condition: Condition, status: NodeStatus) -> Condition:
+    """Raise the severity of a node's condition once neither an election nor a start explains it."""
+    has_lasted = status.at - (condition.since or status.at) >= FAILING_GRACE_S and status.uptime_s >= STARTUP_GRACE_S
+    if has_lasted and condition.type is ConditionType.NODE_FAILING:
+        return condition.model_copy(update={"severity": Severity.CRITICAL})
+    if has_lasted and condition.type is ConditionType.NODE_UNSCHEDULABLE and condition.reason != SILENT:
+        return condition.model_copy(update={"severity": Severity.WARNING})
+    return condition
+
+
+def list_conditions(status: NodeStatus) -> list[Condition]:
+    """All conditions of a status of any release, the most severe first."""
+    reported = status.conditions or findings_to_conditions(status.findings, status.node_id)
+    return dedupe_conditions((*reported, *derive_conditions(status)))
+
+
+def unpaused_games(status: NodeStatus) -> tuple[GameStatus, ...]:
+    """The games that are expected to improve."""
+    return tuple(game for game in status.games if not game.paused)
+
+
+def count_live_voters(status: NodeStatus) -> int:
+    """How many voters respond, as far as this node knows."""
+    return len(set(status.voters) - set(status.missing_voters))
+
+
+def has_majority(status: NodeStatus) -> bool:
+    """Whether more than half of the voters respond; a cluster of one has no voters and needs none."""
+    return not status.voters or 2 * count_live_voters(status) > len(status.voters)
+
+
+def cluster_up_since(status: NodeStatus) -> float:
+    """When the oldest session of the nodes that are alive began: since then the cluster has worked."""
+    sessions = [it.session / 1000 for it in status.peers if it.alive and it.session >= CLOCK_SESSION_MIN]
+    return min([status.at - status.uptime_s, *sessions])
+
+
+def champion_label(champion: ChampionStatus) -> str:
+    """A champion by its version, or by its digest if it has none."""
+    return f"v{champion.version}" if champion.version else short_digest(champion.sha256)
+
+
+def plateau_start(champion: ChampionStatus) -> float:
+    """Since when a game has had no measured gain."""
+    return champion.plateau_since or champion.since
+
+
+def unschedulable_nodes(status: NodeStatus) -> dict[str, str]:
+    """Machines that get no jobs, and why, unless their owners want it so."""
+    return {condition.node: condition.detail for condition in _check_unschedulable(status)}
+
+
+def has_schedulable_workers(status: NodeStatus) -> bool:
+    """Whether any machine with cores for jobs takes some; a status lists unhealthy ones first, and not all others."""
+    if status.self.cores and not status.self.unfit:
+        return True
+    alive = [it for it in status.peers if it.alive]
+    return len(alive) < status.alive_peer_count or any(it.cores and not it.unfit and not it.draining for it in alive)
+
+
+def join_reasons(texts: Sequence[str]) -> str:
+    """The first few of several reasons."""
+    more = f"; and {len(texts) - REASONS_MAX} more" if len(texts) > REASONS_MAX else ""
+    return add_period("; ".join(text.rstrip(".") for text in texts[:REASONS_MAX]) + more)
+
+
+# ---- the whole cluster, or this node ----
+
+
+def _check_halt(status: NodeStatus) -> Iterator[Condition]:
+    if (halt := status.halt) is not None:
+        yield Condition(
+            type=ConditionType.HALTED,
+            message=f"{halt.by} halted everything {format_ago(halt.at, status.at)}: {add_period(halt.reason)}",
+            remedy="No jobs will run until someone resumes them.",
+            since=halt.at,
+        )
+
+
+def _check_quorum(status: NodeStatus) -> Iterator[Condition]:
+    if not has_majority(status):
+        missing = join_names(sorted(set(status.missing_voters) & set(status.voters)))
+        yield Condition(
+            type=ConditionType.QUORUM_LOST,
+            severity=Severity.INFO,
+            message=f"No majority: {count_live_voters(status)} of {len(status.voters)} voters responding.",
+            detail="Selfplay continues, but no net can be promoted.",
+            remedy=f"Restart {missing}, or fix the connection to this node.",
+        )
+
+
+def _check_node_failing(status: NodeStatus) -> Iterator[Condition]:
+    if status.health.reasons and has_majority(status):
+        yield Condition(
+            type=ConditionType.NODE_FAILING,
+            severity=Severity.INFO,  # see `escalate_severity`
+            message=f"{status.node_id} is failing.",
+            detail=as_sentence("; ".join(status.health.reasons)),
+            remedy="Run `ringrift-p2p doctor` on that machine.",
+            node=status.node_id,
+        )
+
+
+def _check_unschedulable(status: NodeStatus) -> Iterator[Condition]:
+    rows = [(peer.node_id, peer.unfit_reason, peer.unfit, peer.alive) for peer in status.peers if not peer.draining]
+    rows.append((status.node_id, status.self.unfit_reason, status.self.unfit, True))
+    for node, sent_reason, text, is_alive in rows:
+        if (text or not is_alive) and (reason := infer_reason_code(sent_reason, text)) not in INTENDED:
+            yield Condition(
+                type=ConditionType.NODE_UNSCHEDULABLE,
+                reason=reason if is_alive else SILENT,
+                severity=Severity.WARNING if is_alive and reason else Severity.INFO,  # see `escalate_severity`
+                message=f"{node} is not accepting jobs.",
+                detail=text or "silent",
+                remedy=SEE_MACHINES,
+                node=node,
+            )
+
+
+def _check_no_workers(status: NodeStatus) -> Iterator[Condition]:
+    yield from _check_unschedulable(status)
+    if not has_schedulable_workers(status) and (reasons := _unschedulable_reasons(status)):
+        yield Condition(
+            type=ConditionType.NO_COMPUTE,
+            severity=Severity.INFO,
+            message="No machine is accepting jobs.",
+            detail=reasons,
+            remedy=SEE_MACHINES,
+        )
+
+
+def _unschedulable_reasons(status: NodeStatus) -> str:
+    return join_reasons([f"{node}: {reason}" for node, reason in unschedulable_nodes(status).items()])
+
+
+def _check_services(status: NodeStatus) -> Iterator[Condition]:
+    for name, daemon in status.daemons.items():
+        if not daemon.critical and (daemon.state not in HEALTHY_STATES or daemon.stalled):
+            yield Condition(
+                type=ConditionType.SERVICE_DOWN,
+                message=f"{name} of {status.node_id} is down.",
+                detail=daemon.last_error or ("it is stalled" if daemon.stalled else daemon.state),
+                remedy=f"Run `ringrift daemons {name} restart` on that machine.",
+                node=status.node_id,
+                subject=name,
+            )
+
+
+def _check_gpu_waste(status: NodeStatus) -> Iterator[Condition]:
+    if (efficiency := status.gpu_efficiency) is not None and efficiency.needs_attention:
+        yield Condition(
+            type=ConditionType.GPU_TIME_WASTED, message=efficiency.text, detail=efficiency.why, remedy=efficiency.remedy
+        )
+
+
+def _check_pending_upgrade(status: NodeStatus) -> Iterator[Condition]:
+    if status.can_finalize:
+        message, _, remedy = FINALIZE_HINT.partition(". ")
+        yield Condition(
+            type=ConditionType.UPGRADE_PENDING, severity=Severity.INFO, message=f"{message}.", remedy=remedy
+        )
+
+
+# ---- games ----
+
+
+def _unpaused_training_s(status: NodeStatus, game: GameStatus) -> float:
+    return 0.0 if status.halt is not None else status.at - max(cluster_up_since(status), game.resumed_at or 0.0)
+
+
+def _check_rejected_candidates(status: NodeStatus) -> Iterator[Condition]:
+    for game in unpaused_games(status):
+        if game.stuck >= CANDIDATES_STUCK:
+            verdict = game.candidates[0].reason if game.candidates else ""
+            latest = f". The latest: {verdict}" if verdict else ""
+            yield Condition(
+                type=ConditionType.CANDIDATES_REJECTED,
+                message=f"{game.game} is not improving.",
+                detail=f"{text_format.spell_number(game.stuck)} candidates in a row did not pass{latest}",
+                remedy=PLATEAU_REMEDY,
+                game=game.game,
+            )
+
+
+def _check_regressions(status: NodeStatus) -> Iterator[Condition]:
+    for game in status.games:
+        if (champion := game.champion) is None:
+            continue
+        if game.regression:
+            yield Condition(
+                type=ConditionType.CHAMPION_REGRESSED,
+                severity=Severity.CRITICAL,
+                message=f"The champion of {game.game}, {champion_label(champion)}, is weaker than the one before it.",
+                detail="The rating difference is larger than the margin of error.",
+                remedy="Roll it back.",
+                game=game.game,
+            )
+        if champion.kind == "rollback" and status.at - champion.since < RECENT_S and not game.paused:
+            when, label = format_ago(champion.since, status.at), champion_label(champion)
+            yield Condition(
+                type=ConditionType.CHAMPION_ROLLED_BACK,
+                message=f"The champion of {game.game} was rolled back {when}: {label} is champion again.",
+                detail=as_sentence(champion.reason),
+                remedy="Review the nets in the dashboard's Models view.",
+                game=game.game,
+                since=champion.since,
+            )
+
+
+def _check_no_net_baseline(status: NodeStatus) -> Iterator[Condition]:
+    for game in status.games:
+        if game.champion is not None and game.champion.fails_no_net_baseline:
+            label = champion_label(game.champion)
+            yield Condition(
+                type=ConditionType.CHAMPION_FAILS_BASELINE,
+                message=f"The champion of {game.game}, {label}, fails the tests for a first champion.",
+                detail="It must clearly beat the search without a net, and the heuristic with the solver off.",
+                remedy="Keep training until a candidate replaces it, or promote a stronger net (`ringrift promote`).",
+                game=game.game,
+            )
+
+
+def _check_plateau(status: NodeStatus) -> Iterator[Condition]:
+    games = unpaused_games(status)
+    latest = max((plateau_start(game.champion) for game in games if game.champion is not None), default=status.at)
+    stalled = [game for game in games if _unpaused_training_s(status, game) >= RECENT_S]
+    if status.at - latest >= RECENT_S and stalled:
+        when, names = format_since(latest, status.at), join_names([game.game for game in stalled])
+        message = f"{names} has not improved {when}." if len(stalled) == 1 else f"No net has improved {when}: {names}."
+        remedy = "Fix any other condition first; otherwise add machines, or train a larger net."
+        yield Condition(type=ConditionType.NO_IMPROVEMENT, message=message, remedy=remedy)
+
+
+def _check_stuck_work(status: NodeStatus) -> Iterator[Condition]:
+    for wait in status.waits:
+        if wait.is_trouble:
+            idle = _unschedulable_reasons(status) if wait.lacks_memory else ""  # one of them may have enough
+            yield Condition(
+                type=ConditionType.WORK_STUCK,
+                reason=INSUFFICIENT_MEMORY if wait.lacks_memory else "",
+                severity=Severity.INFO if wait.what in {*LEARNING, "data"} else Severity.WARNING,
+                message=f"{text_format.upper_first(wait.what)} of {wait.game} is stuck.",
+                detail=wait.why,
+                remedy=f"Machines without jobs: {idle}" if idle else SEE_JOBS,
+                game=wait.game,
+                subject=wait.what,
+            )
+
+
+def _check_offline_shards(status: NodeStatus) -> Iterator[Condition]:
+    for missing in status.missing:
+        games, nodes = f"{missing.games:,} games of {missing.game} ({missing.shards:,} shards)", missing.nodes
+        yield Condition(
+            type=ConditionType.GAMES_UNAVAILABLE,
+            severity=Severity.INFO,  # the alarm is NodeDown
+            message=f"{games} are only on machines that are offline.",
+            remedy=f"They were last seen on {join_names(nodes)}: restart {'it' if len(nodes) == 1 else 'them'}.",
+            game=missing.game,
+            subject=" ".join(nodes),
+            value=missing.games,
+        )
+
+
+def _check_paused_rollbacks(status: NodeStatus) -> Iterator[Condition]:
+    for game in status.games:
+        if game.held:
+            yield Condition(
+                type=ConditionType.ROLLBACKS_PAUSED,
+                message=f"Automatic rollbacks of {game.game} are paused until someone reviews them.",
+                detail=as_sentence(game.held),
+                remedy="Promote a net or roll back by hand.",
+                game=game.game,
+            )

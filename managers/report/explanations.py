@@ -1,0 +1,105 @@
+"""The explanatory sentences of a status: where paid GPU time went, and how each configuration learns; pure."""
+
+import math
+
+from managers.cluster.gpu_efficiency import GpuEfficiency, WasteCause
+from managers.deciders.learning.growth import find_rival_net_to_train
+from managers.deciders.learning.pacing import GROUP_BATCH_MAX, SIMS_MIN, LearningLoopTuner
+from managers.deciders.scheduling.ddp_groups import DdpGroupPlanner
+from managers.deciders.scheduling.training_groups import ENGINE_NAMES
+from managers.deciders.scheduling.training_limits import diloco_machines_max
+from managers.report.status_records import GpuEfficiencyStatus
+from managers.report.text_format import count_with_noun
+from managers.state.cluster_state import ClusterState
+from managers.state.records.tasks import TrainingChildTask
+from ringrift_core.config.schema import Settings
+
+BOTTLENECKS = {  # what the time was lost to, and the remedy
+    WasteCause.STARTING: (
+        "machines that were still starting",
+        "Check that rented machines can reach this cluster (`ringrift-p2p doctor`), or rent hosts with faster links.",
+    ),
+    WasteCause.SILENT: (
+        "machines that were not responding",
+        "Check the leader's network connection. If spot machines are often reclaimed, rent on-demand machines.",
+    ),
+    WasteCause.DRAINING: (
+        "machines that were being drained",
+        "Run `ringrift-p2p nodes` to see which machines are still handing over their files.",
+    ),
+    WasteCause.IDLE: (
+        "machines without jobs",
+        "Run `ringrift-p2p nodes` to see why they get no jobs, or rent fewer machines.",
+    ),
+    WasteCause.DOWNLOADING: (
+        "jobs that were waiting for downloads",
+        "Rent hosts with faster links, and check that the machines can reach each other (`ringrift-p2p nodes`).",
+    ),
+    WasteCause.GPU_UNUSED: (
+        "jobs that hardly used their GPUs",
+        "Run `ringrift-p2p nodes` to check for GPU faults. Otherwise rent more cores per GPU, or use a larger net.",
+    ),
+    WasteCause.UNCOUNTED: (
+        "games that were played but not counted",
+        "Run `ringrift-p2p nodes` to check for full disks and outdated nodes. If jobs.trained_by excludes rented "
+        "machines, your own must verify every game: change it, or rent fewer.",
+    ),
+    WasteCause.RETRACTED: (
+        "machines whose games were retracted",
+        "Remove the machines that failed verification (`ringrift-p2p nodes remove`), and rent from other hosts.",
+    ),
+    WasteCause.TRAINING_BEHIND: (
+        "games that training could not keep up with",
+        "Leave selfplay.sims and training.steps on auto, or rent fewer machines.",
+    ),
+    WasteCause.TRAINING_STALLED: (
+        "games that no training run used in time",
+        "Run `ringrift-p2p jobs` to see why training is waiting or failing.",
+    ),
+}
+
+
+def describe_gpu_efficiency(efficiency: GpuEfficiency) -> GpuEfficiencyStatus:
+    """The measurement with its sentences."""
+    minutes = round(efficiency.period_s / 60)
+    period = count_with_noun(minutes, "minute") if minutes > 1 else "minute"
+    percent = math.floor(round(100 * efficiency.share, 6))  # so that a share below the target never reads as 80 %
+    text, detail, remedy = f"{percent} % of the paid GPU time reached training in the last {period}.", "", ""
+    if efficiency.bottleneck is not None:
+        lost_to, remedy = BOTTLENECKS[WasteCause(efficiency.bottleneck)]
+        detail = f"{100 * efficiency.wasted[efficiency.bottleneck]:.0f} % went to {lost_to}."
+    remedy = remedy if efficiency.needs_attention else ""
+    return GpuEfficiencyStatus(**dict(efficiency), text=text, why=detail, remedy=remedy)
+
+
+def describe_learning_settings(state: ClusterState, pace: LearningLoopTuner, game: str) -> str:
+    """What the loop has chosen for selfplay and training; "" before there is a net."""
+    learner = state.learner(game)
+    net = learner.nets.get(learner.player or "")
+    if net is None:
+        return ""
+    settings, size = pace.settings, net.arch
+    sims, run = pace.choose_sims(state, game), pace.choose_run_size(state, game)
+    searches = f"A {size} net is playing with {sims} simulations per decision"
+    if settings.selfplay.sims == "auto" and sims > SIMS_MIN:
+        searches += ", because training could not keep up if games were played faster"
+    shared = _describe_multi_node_training(state, settings, game)
+    if settings.training.steps == "auto":
+        return f"{searches}. Training uses each new position about twice.{shared}"
+    steps = f"{run.steps} steps" if run.steps else "as many steps as the games allow"
+    return f"{searches}. Training runs have {steps}, as set in training.steps.{shared}"
+
+
+def _describe_multi_node_training(state: ClusterState, settings: Settings, game: str) -> str:
+    """Further sentences where more than one machine trains."""
+    if state.schema_version < TrainingChildTask.SINCE:
+        return ""
+    batch = GROUP_BATCH_MAX if settings.training.batch_size == "auto" else settings.training.batch_size
+    most, engine = DdpGroupPlanner(state, settings).machines_max(batch), "ddp"
+    if most == 1:
+        most, engine = diloco_machines_max(state, settings), "diloco"
+    when = " when it would take one machine too long" if settings.training.machines == "auto" else ""
+    shared = "" if most == 1 else f" Up to {most} machines share a run through {ENGINE_NAMES[engine]}{when}."
+    rival = find_rival_net_to_train(state, game, settings)
+    larger = "" if rival is None else f" A {rival.size} net on {rival.node} will take over if it becomes stronger."
+    return shared + larger

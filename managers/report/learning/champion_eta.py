@@ -1,0 +1,233 @@
+"""The stage that a configuration's next champion has reached, and when the following ones are expected; pure.
+
+Each time has a range. The best source comes first: what the running job has measured, then the latest jobs of its
+kind or the recent rate of games, then a first guess from the settings and the cores.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+from managers.jobs.progress_summary import ProgressMetrics, format_compile_progress
+from managers.report.learning.durations import (
+    FEW_SAMPLES_FACTOR,
+    NOW,
+    UNKNOWN,
+    FallbackDurationModel,
+    TimeEstimate,
+)
+from managers.report.status_records import CandidateStage, PredictedMilestone
+from managers.report.text_format import upper_first
+from managers.state.cluster_state import ClusterState
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.learners import Learner, NetStatus
+from managers.state.records.tasks import GauntletTask, is_dry_run_gauntlet
+
+DURATIONS_MAX = 5  # latest jobs of a kind that its duration is taken from
+SCANNED_JOBS_MAX = 2_000  # latest ended jobs that are searched for them
+VERDICTS_MAX = 20  # latest candidates from which the pass probability is estimated
+VERDICTS_MIN = 5
+PASSED_STATUSES = frozenset({NetStatus.PASSED, NetStatus.PROMOTED, NetStatus.ROLLED_BACK})
+LATE = 0.25  # a job that takes longer than expected is given this share of its time so far
+NO_GAUGE = ProgressMetrics()
+
+
+@dataclass(frozen=True, slots=True)
+class SelfplayRate:
+    """Games per hour as measured recently, and the slowest and the fastest part of that time."""
+
+    per_h: float | None = None
+    spread: tuple[float, float] | None = None
+
+    def time_to_play(self, games: int) -> TimeEstimate:
+        """Until this many games are played."""
+        if not self.per_h:
+            return UNKNOWN
+        slow, fast = self.spread or (self.per_h / FEW_SAMPLES_FACTOR, self.per_h * FEW_SAMPLES_FACTOR)
+        work = games * 3600
+        return TimeEstimate(work / self.per_h, work / fast if slow else None, work / slow if slow else None)
+
+
+@dataclass(frozen=True, slots=True)
+class EtaEstimator:
+    """The data from which the times of coming events, such as the next promotion, are predicted."""
+
+    state: ClusterState
+    now: float
+    gauges: Mapping[str, ProgressMetrics] = field(default_factory=dict)  # of running jobs, by id
+    guess: FallbackDurationModel | None = None
+    _measured_s: dict[tuple[str, str], list[float]] = field(default_factory=dict)  # durations that were looked up
+
+    def job_progress_metrics(self, job: Job) -> ProgressMetrics:
+        """What is measured of a job; nothing unless it is running."""
+        return self.gauges.get(job.id, NO_GAUGE) if job.status is JobStatus.RUNNING else NO_GAUGE
+
+    def typical_job_duration(self, game: str, kind: str, job: Job | None = None) -> TimeEstimate:
+        """How long a job of a kind takes, by the latest that succeeded."""
+        before_s = self._recent_durations_s(game, kind)
+        if before_s or self.guess is None:
+            return TimeEstimate.from_durations(before_s)
+        return self.guess.job_duration(game, kind, job)
+
+    def time_left(self, job: Job) -> TimeEstimate:
+        """How long a job will still take; unknown for selfplay, which continues until it is stopped."""
+        run, spent_s = self.job_progress_metrics(job).run, self.elapsed_s(job)
+        if run is not None:
+            low_s, likely_s, high_s = sorted((run.low_s, run.likely_s, run.high_s))
+            return TimeEstimate(likely_s, low_s, high_s).minus_elapsed(spent_s)
+        if job.kind == "selfplay":
+            return UNKNOWN
+        compiled = self.job_progress_metrics(job).compiled
+        if compiled is not None and self.guess is not None:  # its work has not begun
+            compile_time = self.guess.compile_time_left(compiled)
+            return compile_time.followed_by(self.typical_job_duration(job.game, job.kind, job))
+        if longer_s := [it for it in self._recent_durations_s(job.game, job.kind) if it > spent_s]:
+            return TimeEstimate.from_durations(longer_s).minus_elapsed(spent_s)
+        expected = self.typical_job_duration(job.game, job.kind, job).minus_elapsed(spent_s)
+        return expected.in_parallel(TimeEstimate(LATE * spent_s, 0.0, spent_s))
+
+    def kernel_compile_progress(self, game: str) -> float | None:
+        """The share of the kernels that is ready, while all selfplay of a configuration is waiting for them."""
+        jobs = self.state.jobs.active_for_game(game, "selfplay")
+        shares = [self.job_progress_metrics(job).compiled for job in jobs if job.started_at]
+        return None if None in shares else max((it for it in shares if it is not None), default=None)
+
+    def time_to_play_games(self, game: str, count: int, rate: SelfplayRate) -> TimeEstimate:
+        """Until this many games are played."""
+        if rate.per_h or self.guess is None:
+            return rate.time_to_play(count)
+        compiled = self.kernel_compile_progress(game)
+        compiling = NOW if compiled is None else self.guess.compile_time_left(compiled)
+        return self.guess.selfplay_time(game, count).followed_by(compiling)
+
+    def elapsed_s(self, job: Job) -> float:
+        """How long a job has run."""
+        return 0.0 if job.started_at is None else max(0.0, self.now - job.started_at)
+
+    def _recent_durations_s(self, game: str, kind: str) -> list[float]:
+        if (game, kind) in self._measured_s:
+            return self._measured_s[game, kind]
+        durations_s = self._measured_s[game, kind] = []
+        for number, job in enumerate(reversed(self.state.jobs.finished.values())):
+            if number >= SCANNED_JOBS_MAX or len(durations_s) >= DURATIONS_MAX:
+                break
+            if (job.game, job.kind, job.status) == (game, kind, JobStatus.SUCCEEDED) and job.started_at is not None:
+                durations_s.append((job.ended_at or job.started_at) - job.started_at)
+        return durations_s
+
+
+def predict_milestones(
+    eta: EtaEstimator, game: str, missing: int, rate: SelfplayRate, *, held: bool = False
+) -> tuple[PredictedMilestone, ...]:
+    """The next steps in their order; the next training needs `missing` more games, which come at this rate.
+
+    `held`: something else delays the training, too, for an unknown time.
+    """
+    if eta.state.halt is not None:
+        return ()
+    return tuple(_iter_milestones(eta, game, missing, rate, held=held))
+
+
+def candidate_stage(
+    eta: EtaEstimator, game: str, new_games: int, games_wanted: int, progress: Mapping[str, str]
+) -> CandidateStage:
+    """The furthest step that a candidate has reached; `progress` describes the running jobs, by id."""
+    learner, jobs = eta.state.learner(game), eta.state.jobs
+    passed = [it for it in learner.nets.values() if it.status is NetStatus.PASSED and it.against == learner.champion]
+    if passed:
+        return CandidateStage(number=3, share=None, text=f"v{passed[-1].version} has passed its gauntlet")
+    gauntlets = (job for job in jobs.active_for_game(game, "gauntlet") if not is_dry_run_gauntlet(job.task))
+    if (gauntlet := next(gauntlets, None)) is not None:
+        text = _describe_job_progress(f"Testing {_candidate_label(learner, gauntlet)}", gauntlet, progress)
+        return CandidateStage(number=2, share=_done_share(eta, gauntlet), text=text, job=gauntlet.id)
+    if (training := next(iter(jobs.active_for_game(game, "training")), None)) is not None:
+        text = _describe_job_progress("Training a candidate", training, progress)
+        return CandidateStage(number=1, share=_done_share(eta, training), text=text, job=training.id)
+    if not new_games and (compiled := eta.kernel_compile_progress(game)) is not None:
+        return CandidateStage(number=0, share=0.0, text=upper_first(format_compile_progress(compiled)))
+    share = min(1.0, max(0.0, new_games / games_wanted)) if games_wanted else 1.0
+    return CandidateStage(number=0, share=share, text=f"{new_games:,} of {games_wanted:,} new games")
+
+
+def _iter_milestones(
+    eta: EtaEstimator, game: str, missing: int, rate: SelfplayRate, *, held: bool
+) -> Iterator[PredictedMilestone]:
+    learner = eta.state.learner(game)
+    ordinal, pass_rate = "next" if learner.has_learning_started else "first", pass_probability(learner)
+    gauntlet_time = eta.typical_job_duration(game, "gauntlet")
+    training = next(iter(eta.state.jobs.active_for_game(game, "training")), None)
+    gauntlets = eta.state.jobs.active_for_game(game, "gauntlet")
+    gauntlet = next((job for job in gauntlets if not is_dry_run_gauntlet(job.task)), None)
+    if training is not None:
+        trained = eta.time_left(training)
+        yield _build_milestone("candidate", f"{ordinal} candidate", trained)
+        yield _build_milestone("verdict", "gauntlet result", trained.followed_by(gauntlet_time), pass_rate)
+        return
+    evaluated = NOW
+    if gauntlet is not None:
+        evaluated = eta.time_left(gauntlet)
+        yield _build_milestone("verdict", "gauntlet result", evaluated, pass_rate)
+    played = eta.time_to_play_games(game, missing, rate)
+    if missing <= 0:
+        played = UNKNOWN if held and gauntlet is None else NOW
+    begins = played.in_parallel(evaluated)
+    trained = begins.followed_by(eta.typical_job_duration(game, "training"))
+    yield _build_milestone("training", f"{ordinal} training starts", begins)
+    yield _build_milestone("candidate", f"{ordinal} candidate", trained)
+    if gauntlet is None:
+        yield _build_milestone("verdict", "gauntlet result", trained.followed_by(gauntlet_time), pass_rate)
+
+
+def pass_probability(learner: Learner) -> float | None:
+    """The probability that a candidate passes, by the latest that were evaluated; None while those are few."""
+    evaluated = [net for net in learner.nets.values() if net.status in PASSED_STATUSES | {NetStatus.NOT_PASSED}]
+    latest = [net.status in PASSED_STATUSES for net in evaluated[-VERDICTS_MAX:]]
+    if len(latest) < VERDICTS_MIN:
+        return None
+    return (sum(latest) + 1) / (len(latest) + 2)  # Laplace's rule: never 0 or 1
+
+
+def format_short_duration(seconds: float) -> str:
+    """A duration as a short text, in seconds, minutes or hours."""
+    if seconds < 90:
+        return f"{seconds:.0f} s"
+    return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
+
+
+def _build_milestone(what: str, text: str, when: TimeEstimate, chance: float | None = None) -> PredictedMilestone:
+    fields = {"in_s": when.likely_s, "in_s_low": when.low_s, "in_s_high": when.high_s, "chance": chance}
+    separator = ": " if when.likely_s is None else " "
+    return PredictedMilestone.model_validate({"what": what, "text": f"{text}{separator}{_format_eta(when)}", **fields})
+
+
+def _format_eta(when: TimeEstimate) -> str:
+    if when.likely_s is None:
+        return "not known yet"
+    if (when.high_s or when.likely_s) < 1:
+        return "any moment now"
+    about = f"in about {format_short_duration(when.likely_s)}"
+    if when.low_s is None or when.high_s is None:
+        return about
+    low, high = format_short_duration(when.low_s), format_short_duration(when.high_s)
+    if low == high:
+        return about
+    if when.low_s < 1:
+        return f"within {high}"
+    number, unit = low.split()
+    return f"in {number if high.endswith(unit) else low} to {high}"
+
+
+def _candidate_label(learner: Learner, job: Job) -> str:
+    net = learner.nets.get(job.task.candidate) if isinstance(job.task, GauntletTask) else None
+    return "a candidate" if net is None else f"v{net.version}"
+
+
+def _describe_job_progress(what: str, job: Job, progress: Mapping[str, str]) -> str:
+    if job.started_at is None:
+        return f"{what}: waiting for a free machine"
+    state = progress.get(job.id, "")
+    return f"{what}: {state}" if state else what
+
+
+def _done_share(eta: EtaEstimator, job: Job) -> float | None:
+    """The share of a job's work that is done; None while its node has not measured it."""
+    return 0.0 if job.started_at is None else eta.job_progress_metrics(job).share

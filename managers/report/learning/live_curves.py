@@ -1,0 +1,114 @@
+"""LiveCurves: games, loss and the win rate against the heuristic of one configuration over time; pure.
+
+Finished training runs and gauntlets come from the replicated state. What changes from second to second is sampled by
+each node since its start, at a decreasing rate, so that a curve has at most POINTS_MAX points.
+"""
+
+from collections.abc import Iterator
+
+from managers.report.learning.net_history import win_rate_thresholds
+from managers.report.status_records import GameStatus, JobStatusRow
+from managers.state.cluster_state import ClusterState
+from managers.state.records.base import StateRecord
+from managers.state.records.tasks import GauntletOptions, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
+
+POINTS_MAX = 120  # a page polls them every few seconds
+RESULTS_MAX = 60  # the latest training runs, and the latest gauntlets
+EVERY_S = 4.0  # between the first samples
+
+
+class CurveSample(StateRecord):
+    """A configuration at one moment; None: not measured then."""
+
+    at: int  # unix seconds
+    games: int  # ever played, with those that running jobs have not saved yet
+    games_per_h: int | None = None
+    loss: float | None = None  # of the training that was running
+    heuristic_share: float | None = None  # of the games won so far in the gauntlet that was running
+
+
+class TrainingPoint(StateRecord):
+    """A finished training."""
+
+    at: int
+    version: int
+    games: int  # that had been played when it was queued
+    queued_at: int
+    loss: float | None  # on games that are never trained on
+
+
+class HeuristicWinRatePoint(StateRecord):
+    """The games of a finished gauntlet against the heuristic."""
+
+    at: int
+    version: int | None
+    share: float
+    low: float  # 95 % interval
+    high: float
+
+
+class LiveCurves(StateRecord):
+    """How a configuration has developed; each list has the oldest first."""
+
+    game: str
+    samples: tuple[CurveSample, ...]
+    trainings: tuple[TrainingPoint, ...]
+    gauntlets: tuple[HeuristicWinRatePoint, ...]
+    heuristic_needed: float | None  # the share that a candidate must exceed
+
+
+class CurveSampler:
+    """Keeps the samples of one configuration."""
+
+    def __init__(self) -> None:
+        self.samples: tuple[CurveSample, ...] = ()
+        self._every_s = EVERY_S
+
+    def record(self, at: float, game: GameStatus, jobs: tuple[JobStatusRow, ...]) -> None:
+        """Take a sample if one is due; `jobs` are the active ones of all configurations."""
+        if self.samples and at - self.samples[-1].at < self._every_s:
+            return
+        own = [it for it in jobs if it.game == game.game]
+        loss = next((it.loss for it in own if it.loss is not None), None)
+        share = next((it.heuristic_share for it in own if it.heuristic_share is not None), None)
+        sample = CurveSample(
+            at=int(at),
+            games=game.games + game.unsaved_games,
+            games_per_h=None if game.games_per_h is None else round(game.games_per_h),
+            loss=None if loss is None else round(loss, 3),
+            heuristic_share=None if share is None else round(share, 3),
+        )
+        if len(self.samples) >= POINTS_MAX:
+            self.samples, self._every_s = self.samples[::2], 2 * self._every_s
+        self.samples = (*self.samples, sample)
+
+
+def build_live_curves(
+    state: ClusterState, game: str, samples: tuple[CurveSample, ...], gate: GauntletOptions
+) -> LiveCurves:
+    """The curves of a configuration; scans all finished jobs, so call it in a thread."""
+    points = list(_finished_job_points(state, game))
+    return LiveCurves(
+        game=game,
+        samples=samples,
+        trainings=tuple(it for it in points if isinstance(it, TrainingPoint))[-RESULTS_MAX:],
+        gauntlets=tuple(it for it in points if isinstance(it, HeuristicWinRatePoint))[-RESULTS_MAX:],
+        heuristic_needed=win_rate_thresholds(game, gate).get("heuristic"),
+    )
+
+
+def _finished_job_points(state: ClusterState, game: str) -> Iterator[TrainingPoint | HeuristicWinRatePoint]:
+    for job in (it for it in state.jobs.finished.values() if it.game == game):
+        at = int(job.ended_at or job.queued_at)
+        match job.task, job.outcome:
+            case TrainingTask() as task, TrainingOutcome() as outcome:
+                loss = outcome.losses.get("total")
+                yield TrainingPoint(
+                    at=at, version=outcome.version, games=task.games_made, queued_at=int(job.queued_at),
+                    loss=None if loss is None else round(loss, 3),
+                )  # fmt: skip
+            case GauntletTask() as task, GauntletOutcome() as outcome:
+                version = state.learner(game).net_version(task.candidate)
+                for matchup in (it for it in outcome.rows if it.opponent == "heuristic"):
+                    shares = {name: round(getattr(matchup, name), 3) for name in ("share", "low", "high")}
+                    yield HeuristicWinRatePoint(at=at, version=version, **shares)

@@ -1,0 +1,186 @@
+"""Explains why a net was or was not promoted, and its lineage; from the state, or else from local files."""
+
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Literal
+
+from managers.machine.node_folder import NodeFolder
+from managers.state.cluster_state import ClusterState
+from managers.state.printable_line import Line
+from managers.state.records import tasks
+from managers.state.records.base import StateRecord
+from managers.state.records.jobs import Job
+from managers.state.records.learners import NetRecord
+from ringrift_core.errors import RulesError
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet
+from ringrift_core.evaluation.gate.thresholds import ABLATIONS, GateThresholds, OpponentRole, matchup_rules
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.registry import ModelRegistry
+from ringrift_core.registry.record_types import ModelVersion
+
+ANCESTORS_MAX = 500
+RESULT_FIELDS = {"opponent", "games", "wins", "share", "low", "high", "outcome"}  # the same in files and in reports
+
+
+class GateMatchup(tasks.OpponentResult):
+    """The games of a candidate against one opponent, and the share of first places that it had to exceed."""
+
+    threshold: float | None  # None: the gauntlet was played with settings that are not a valid gate
+
+
+class GateAblation(tasks.AblationResult):
+    """A matchup that isolates a first net, and the share of first places that the net had to exceed."""
+
+    label: Line  # the opponent, for people
+    threshold: float | None
+
+
+class GateReport(StateRecord):
+    """The latest gauntlet of a net."""
+
+    sha256: str
+    game: str
+    version: int | None  # generation along its parents
+    outcome: Literal["passed", "failed", "undecided"]
+    reason: Line
+    at: float  # when it ended, unix seconds
+    rows: tuple[GateMatchup, ...]
+    ablations: tuple[GateAblation, ...] = ()  # played after `rows`, where released clients reject further opponents
+
+
+class NetAncestor(StateRecord):
+    """A net and what it was trained on; None: not known to this node."""
+
+    sha256: str
+    version: int | None  # generation along its parents
+    game: str
+    steps: int | None
+    games: int | None  # in the window of its training run, as the next two
+    rows: int | None
+    shards: int | None
+    seed: int | None
+    rules: str | None  # digest of the rules that it was trained by
+    at: float | None  # when it was trained
+
+
+def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateReport | None:
+    """The latest gauntlet of a net whose job the state still has."""
+    net = state.learner(game).nets.get(sha256)
+    for job in reversed(state.jobs.finished.values()):
+        task, outcome = job.task, job.outcome
+        if not isinstance(task, tasks.GauntletTask) or task.candidate != sha256:
+            continue
+        if isinstance(outcome, tasks.GauntletOutcome):
+            limits = win_rate_thresholds(game, task.form)
+            matchups = tuple(
+                GateMatchup(threshold=limits.get(it.opponent), **it.model_dump(exclude={"blocks"}))
+                for it in outcome.rows
+            )
+            ablations = tuple(
+                GateAblation(
+                    label=OpponentRole(ablation.opponent).label,
+                    threshold=limits.get(ablation.opponent),
+                    **dict(ablation),
+                )
+                for ablation in outcome.ablations
+            )
+            return GateReport(
+                sha256=sha256,
+                game=game,
+                version=None if net is None else net.version,
+                outcome=outcome.verdict,
+                reason=outcome.reason,
+                at=job.ended_at or job.queued_at,
+                rows=matchups,
+                ablations=ablations,
+            )
+    return None
+
+
+def gate_report_from_file(folder: NodeFolder, game: str, stem: str) -> GateReport:
+    """A stored gauntlet; StorageError if this node does not have it, or it is damaged."""
+    result: GauntletResult = read_gauntlet(folder.gauntlet(game, stem))
+    matchups = (
+        GateMatchup(
+            sha256=matchup.agent.sha256, threshold=matchup.h0, **matchup.model_dump(mode="json", include=RESULT_FIELDS)
+        )
+        for matchup in result.rows
+        if matchup.opponent not in ABLATIONS
+    )
+    ablations = (
+        GateAblation(
+            label=matchup.opponent.label, threshold=matchup.h0, **matchup.model_dump(mode="json", include=RESULT_FIELDS)
+        )
+        for matchup in result.rows
+        if matchup.opponent in ABLATIONS
+    )
+    return GateReport(
+        sha256=result.candidate.sha256,
+        game=game,
+        version=result.candidate.version,
+        outcome=result.verdict.value,
+        reason=result.reason,
+        at=result.created_at.timestamp(),
+        rows=tuple(matchups),
+        ablations=tuple(ablations),
+    )
+
+
+def win_rate_thresholds(game: str, gate: tasks.GauntletOptions) -> dict[str, float]:
+    """The share of first places that a candidate must exceed, by opponent; {} for an invalid gate."""
+    try:
+        thresholds = GateThresholds(random=gate.random, heuristic=gate.heuristic, champion=gate.champion)
+        matchups = matchup_rules(ConfigKey.parse(game).players, thresholds)
+    except RulesError:
+        return {}
+    return {role.value: matchups[role].h0 for role in OpponentRole}
+
+
+def trace_lineage(state: ClusterState, registry: ModelRegistry, game: str, sha256: str) -> tuple[NetAncestor, ...]:
+    """A net and its ancestors, the net first. Reads the registry's index; StorageError if that fails."""
+    present = registry.files.root.exists()
+    known = {it.sha256: it for it in registry.versions(ConfigKey.parse(game))} if present else {}
+    learner, lineage = state.learner(game), dict[str, NetAncestor]()
+    next_digest: str | None = sha256
+    while next_digest is not None and next_digest not in lineage and len(lineage) < ANCESTORS_MAX:
+        net, version = learner.nets.get(next_digest), known.get(next_digest)
+        job = None if net is None or net.job is None else state.jobs.get(net.job)
+        lineage[next_digest] = _build_ancestor(game, next_digest, version, net, job)
+        next_digest = net.parent if net is not None else version.parent if version is not None else None
+    return tuple(lineage.values())
+
+
+def _build_ancestor(
+    game: str, sha256: str, version: ModelVersion | None, net: NetRecord | None, job: Job | None
+) -> NetAncestor:
+    """What the checkpoint says, else what the state still knows."""
+    metadata = dict(_training_metadata(job)) if version is None else {**version.train, **version.data}
+    at = None if net is None else net.at
+    return NetAncestor(
+        sha256=sha256,
+        version=net.version if net is not None else None if version is None else version.label,
+        game=game,
+        **{name: _int_or_none(metadata.get(name)) for name in ("steps", "games", "rows", "shards", "seed")},
+        rules=None if version is None else version.rules_digest,
+        at=_parse_iso_time(version.trained_at) if at is None and version is not None else at,
+    )
+
+
+def _training_metadata(job: Job | None) -> Iterator[tuple[str, object]]:
+    if job is not None and isinstance(job.task, tasks.TrainingTask):
+        yield "seed", job.task.seed
+        if isinstance(job.outcome, tasks.TrainingOutcome):
+            yield "steps", job.outcome.steps
+            yield "rows", job.outcome.rows
+
+
+def _int_or_none(value: object) -> int | None:
+    """A number in the metadata of a checkpoint, which may hold anything."""
+    return value if type(value) is int else None
+
+
+def _parse_iso_time(text: str) -> float | None:
+    try:
+        return datetime.fromisoformat(text).timestamp()
+    except ValueError:
+        return None

@@ -1,0 +1,511 @@
+"""Builds the status of a node from a snapshot of its inputs; pure.
+
+Takes a few milliseconds per configuration, so call it in a thread.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from itertools import islice
+
+from managers.cluster.download_reports import NO_REPORTS, ChampionInstallReports
+from managers.cluster.gpu_efficiency import GpuEfficiency
+from managers.cluster.hardware_reports import OWN_VERSIONS, NodeVersions
+from managers.cluster.heartbeat_table import EMPTY_SNAPSHOT, NodesSnapshot
+from managers.cluster.self_description import build_gpu_reports
+from managers.deciders.learning.measured_gains import find_gains
+from managers.deciders.learning.pacing import LearningLoopTuner
+from managers.deciders.learning.signal_computer import UnifiedSignalComputer
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.events.event_journal import JournalEntry
+from managers.events.transition_text import ActivityLine
+from managers.files.shard_table import MissingShards
+from managers.jobs.progress_summary import JobProgress, ProgressMetrics
+from managers.machine.resource_monitor import ResourceSnapshot
+from managers.pipeline import PASS_S, Pipeline
+from managers.promotion.request_tickets import PromotionTicket
+from managers.promotion.results import opponent_results
+from managers.report import cluster_status as builders
+from managers.report import status_records
+from managers.report.diagnostics.gpu_problems import find_gpu_conditions
+from managers.report.diagnostics.problems import derive_conditions, escalate_severity
+from managers.report.explanations import describe_gpu_efficiency, describe_learning_settings
+from managers.report.learning.champion_eta import EtaEstimator, SelfplayRate, candidate_stage, predict_milestones
+from managers.report.learning.champion_strength import explain_missing_rating
+from managers.report.learning.durations import UNKNOWN, FallbackDurationModel
+from managers.report.learning.listings import superseded_elo
+from managers.report.status_lists import NOTE_TYPES, render_findings, render_wait_row
+from managers.runtime.condition import Condition, ConditionKey, ConditionType, dedupe_conditions, pick_top_conditions
+from managers.runtime.duties import DutyStatus
+from managers.runtime.health import Health
+from managers.runtime.service import ServiceStatus
+from managers.state.cluster_state import ClusterState
+from managers.state.ports import JobMessage, JobUsage
+from managers.state.printable_line import one_line
+from managers.state.reason_messages import describe_job_end_reason, net_status_reason
+from managers.state.records import tasks
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.ladder_ratings import RatingTask
+from managers.state.records.learners import Learner, Reign
+from managers.state.records.members import LEADER, RoleLease
+from managers.state.records.rating_lookups import elo_at_promotion
+from managers.state.reducers.counters import count_promotions
+from ringrift_core.config.schema import Settings
+from ringrift_core.players.ladder import EXPERT_ELOS
+
+HEALTHY = Health(status="ok")
+LOOPS = {  # documented loop: the service that does its work; EloSyncLoop needs none
+    "JobReaperLoop": "JOB_REAPER",
+    "QueuePopulatorLoop": "QUEUE_POPULATOR",
+    "IdleDetectionLoop": "DISPATCHER",
+    "ValidationLoop": "FEEDBACK_LOOP",
+    "AutoScalingLoop": "AUTO_SCALING",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class JobActivity:
+    """What is known about a running job of this node or another one."""
+
+    report: JobMessage = field(default_factory=dict)  # its latest reports, merged; {} for a job of another node
+    usage: JobUsage | None = None
+    job_progress: JobProgress = field(default_factory=JobProgress)
+    gpus: tuple[int, ...] = ()  # that it was granted; this and the next only for a job of this node
+    device: str = ""  # where its net has computed
+
+
+@dataclass(frozen=True, slots=True)
+class StatusInputs:
+    """All that a status is made of, at one moment; nothing in it changes later."""
+
+    state: ClusterState
+    settings: Settings
+    now: float
+    games: tuple[str, ...]  # configurations to report
+    session: int = 0
+    running: bool = False
+    pid: int | None = None
+    uptime_s: float = 0.0
+    health: Health = HEALTHY
+    clock_apart_s: float = 0.0
+    services: tuple[ServiceStatus, ...] = ()
+    waits: tuple[Condition, ...] = ()
+    conditions: tuple[Condition, ...] = ()  # of components and members; the status adds those that follow from it
+    resources: ResourceSnapshot | None = None
+    work: Mapping[str, JobActivity] = field(default_factory=dict)
+    games_per_h: Mapping[str, float | None] = field(default_factory=dict)
+    games_spread: Mapping[str, tuple[float, float] | None] = field(default_factory=dict)  # lowest and highest rates
+    recent: tuple[ActivityLine, ...] = ()
+    events: tuple[JournalEntry, ...] = ()
+    promotions: Mapping[int, PromotionTicket] = field(default_factory=dict)  # requests that this node has accepted
+    nets: ChampionInstallReports = NO_REPORTS
+    silent: Mapping[str, str] = field(default_factory=dict)  # other nodes without heartbeats, and for how long
+    known_nodes: NodesSnapshot = EMPTY_SNAPSHOT  # as far as this node knows them; the leader has their heartbeats
+    voters: tuple[str, ...] = ()  # nodes that vote in the consensus now
+    missing_voters: tuple[str, ...] = ()  # those that this node, as a voter, is not connected to
+    addresses: tuple[str, ...] = ()
+    versions: NodeVersions = OWN_VERSIONS
+    notes: tuple[str, ...] = ()
+    can_finalize: bool = False
+    missing: tuple[MissingShards, ...] = ()
+    withdrawn: frozenset[str] = frozenset()  # guests whose games are not used, and so not shown in the counts
+    before: tuple[status_records.GameStatus, ...] = ()  # in the previous status
+    gpu_efficiency: GpuEfficiency | None = None
+    condition_since: Mapping[ConditionKey, float | None] = field(default_factory=dict)  # of the registry's conditions
+    resumed_at: Mapping[str, float] = field(default_factory=dict)  # by game
+    duties: tuple[DutyStatus, ...] = ()
+
+
+def collect_job_activity(pipeline: Pipeline) -> Mapping[str, JobActivity]:
+    """The running jobs of all nodes, as far as this node knows."""
+    usage, running = pipeline.node.jobs.usage(), pipeline.node.jobs.running
+    return {
+        name: JobActivity(dict(it.progress), usage.get(name), progress, it.gpus, it.device)
+        if (it := running.get(name)) is not None
+        else JobActivity(job_progress=progress)
+        for name, progress in pipeline.node.membership.job_progress(pipeline.consensus.state).items()
+    }
+
+
+def build_eta_estimator(
+    state: ClusterState, settings: Settings, now: float, work: Mapping[str, JobActivity]
+) -> EtaEstimator:
+    """What the forecasts of a node are made from."""
+    gauges = {name: it.job_progress.gauge for name, it in work.items() if it.job_progress.gauge is not None}
+    return EtaEstimator(state, now, gauges, FallbackDurationModel(state, settings))
+
+
+def build_node_status(sight: StatusInputs) -> status_records.NodeStatus:
+    """The status of a node."""
+    return build_status_and_conditions(sight)[0]
+
+
+def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.NodeStatus, tuple[Condition, ...]]:
+    """The status of a node, and the conditions that were derived while building it."""
+    status, seen = _status_without_conditions(inputs), inputs.known_nodes
+    gpu_conditions = find_gpu_conditions(inputs.state, inputs.now, seen.gpus, seen.machines)
+    dated = (
+        condition.model_copy(update={"since": condition.since or inputs.condition_since.get(condition.key, inputs.now)})
+        for condition in (*derive_conditions(status), *gpu_conditions)
+    )
+    derived = tuple(escalate_severity(condition, status) for condition in dated)
+    conditions = dedupe_conditions((*derived, *inputs.conditions))
+    own = [condition for condition in conditions if not condition.forwarded]
+    update: dict[str, object] = {
+        "conditions": pick_top_conditions(conditions, status_records.CONDITIONS_MAX),
+        "findings": tuple(islice(render_findings(own), status_records.FINDINGS_MAX)),
+        "notes": (*(one_line(condition.summary) for condition in own if condition.type in NOTE_TYPES), *status.notes),
+    }
+    games = tuple(explain_missing_rating(inputs.state, status, game) for game in status.games)
+    if any(condition.type is ConditionType.NO_COMPUTE for condition in own):  # no forecast holds
+        games = tuple(game.model_copy(update={"milestones": ()}) for game in games)
+    update["games"] = games
+    return status.model_copy(update=update), derived
+
+
+def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatus:
+    state, node, seen = inputs.state, inputs.settings.node.node_id, inputs.known_nodes
+    games = _GameStatusBuilder(inputs)
+    rows = tuple(games.build_game_status(game) for game in inputs.games)
+    nodes = builders.build_node_rows(state, node, inputs.silent, inputs.versions, seen)
+    others = tuple(it for it in nodes if not it.self)
+    alive = tuple(it for it in others if it.alive)
+    leader = state.roles.get(LEADER)
+    return status_records.NodeStatus(
+        running=inputs.running,
+        node_id=node,
+        role=_consensus_role(inputs, leader),
+        leader_id=None if leader is None or not inputs.running else leader.node,
+        term=leader.term if leader is not None and state.voters else None,
+        epoch=0 if leader is None else leader.seq,
+        cluster_id=state.cluster_id or None,
+        schema_version=state.schema_version,
+        can_finalize=inputs.can_finalize,
+        voters=inputs.voters,
+        missing_voters=inputs.missing_voters,
+        alive_peers=tuple(it.node_id for it in alive),
+        alive_hosts=tuple(it.addresses[0] for it in alive if it.addresses),
+        alive_peer_count=len(alive),
+        peers=select_listed_peers(others),
+        self=_build_self_status(inputs),
+        versions=inputs.versions,
+        session=inputs.session,
+        pid=inputs.pid,
+        data_dir=str(inputs.settings.node.data_dir.absolute()),
+        at=inputs.now,
+        uptime_s=inputs.uptime_s,
+        seq=state.seq,
+        health=inputs.health,
+        halt=state.halt,
+        clock_apart_s=inputs.clock_apart_s,
+        games=rows,
+        champions=builders.build_champion_rows(rows),
+        current_net={row.game: row.current for row in rows if row.current is not None},
+        elo={game: builders.build_elo_status(state.learner(game)) for game in inputs.games},
+        jobs=tuple(games.build_job_status(job) for job in sort_active_jobs(state)[: status_records.JOBS_MAX]),
+        jobs_total=len(state.jobs.active),
+        work_queue=_summarize_work_queue(state),
+        gpu_efficiency=None if inputs.gpu_efficiency is None else describe_gpu_efficiency(inputs.gpu_efficiency),
+        duties=inputs.duties,
+        promotion_status=builders.build_promotion_status(state, inputs.settings, inputs.games, inputs.promotions),
+        model_distribution=builders.champion_install_statuses(state, inputs.nets, inputs.settings),
+        sync_strategy=inputs.settings.exchange.strategy,
+        daemons={it.name: build_daemon_row(it) for it in inputs.services[: status_records.DAEMONS_MAX]},
+        loops=dict(_build_loop_rows(inputs)),
+        waits=tuple(map(render_wait_row, inputs.waits[: status_records.WAITS_MAX])),
+        findings=(),
+        missing=inputs.missing,
+        recent=inputs.recent[-status_records.OUTCOMES_MAX :],
+        recent_events=tuple(entry.row for entry in inputs.events[-status_records.EVENTS_MAX :]),
+        notes=inputs.notes,
+    )
+
+
+def select_listed_peers(others: tuple[status_records.NodeRow, ...]) -> tuple[status_records.NodeRow, ...]:
+    """The other nodes that fit into a status: the unhealthy ones, then those that joined first."""
+    unhealthy_first = sorted(others, key=lambda it: it.alive and not it.unfit)[: status_records.PEERS_MAX]
+    names = {it.node_id for it in unhealthy_first}
+    return tuple(it for it in others if it.node_id in names)
+
+
+class _GameStatusBuilder:
+    """Builds the records of the configurations in a status."""
+
+    def __init__(self, inputs: StatusInputs) -> None:
+        self._inputs = inputs
+        self._signals = UnifiedSignalComputer(inputs.settings)
+        self._scheduler = SelfplayScheduler(inputs.settings)
+        self._pace = LearningLoopTuner(inputs.settings)
+        self._progress = {name: it.job_progress.progress for name, it in inputs.work.items()}
+        self._shares = self._scheduler.target_shares(inputs.state, inputs.now)
+        self._ended: dict[str, dict[str, Job]] = {game: {} for game in inputs.games}
+        for name, job in inputs.state.jobs.finished.items():
+            if job.kind != "selfplay" and job.game in self._ended:
+                self._ended[job.game][name] = job
+        self._estimators = {
+            game: build_eta_estimator(self._prune_state_for_game(game), inputs.settings, inputs.now, inputs.work)
+            for game in inputs.games
+        }
+
+    def build_job_status(self, job: Job) -> status_records.JobStatusRow:
+        eta = self._estimators.get(job.game) or EtaEstimator(self._inputs.state, self._inputs.now)
+        return build_job_row(job, self._inputs.work.get(job.id), eta)
+
+    def build_game_status(self, game: str) -> status_records.GameStatus:
+        inputs, eta = self._inputs, self._estimators[game]
+        state, learner = eta.state, eta.state.learner(game)
+        playing = [eta.job_progress_metrics(job) for job in state.jobs.active_for_game(game, "selfplay")]
+        signals = self._signals.compute_signals(state, game, inputs.now)
+        per_h, total = inputs.games_per_h.get(game), learner.total_data_without_nodes(inputs.withdrawn)
+        if not (per_h and learner.has_learning_started):  # the first counts include the wait for the compiler
+            per_h = _reported_games_per_h(playing) or per_h
+        unsaved = self._uncounted_games(game, total.games, playing)
+        missing = signals.games_wanted - signals.new_games
+        missing = max(1, missing - unsaved) if missing > 0 else missing
+        known, paused = game in inputs.settings.active_games, game in inputs.settings.paused_games
+        rate = SelfplayRate(per_h, inputs.games_spread.get(game))
+        active, played = inputs.running and not paused, signals.new_games + unsaved
+        return status_records.GameStatus(
+            game=game,
+            phase="learning" if learner.has_learning_started else "bootstrap",
+            champion=_build_champion_status(state, learner),
+            current=learner.current,
+            selfplay_with=self._scheduler.choose_model(state, game),
+            candidates=_recent_candidates(learner),
+            nets=len(learner.nets),
+            champions=count_promotions(learner),
+            games=total.games,
+            rows=total.rows,
+            evaluations=total.evaluations,
+            new_games=signals.new_games,
+            unsaved_games=unsaved,
+            games_wanted=signals.games_wanted,
+            games_per_h=per_h,
+            freshness_h=signals.freshness_h,
+            rows_per_new_row=signals.rows_per_new_row,
+            elo_per_h=signals.elo_per_h,
+            urgency=signals.urgency.value,
+            stuck=signals.stuck,
+            regression=signals.regression,
+            losses=_latest_training_losses(state, game),
+            training=signals.reason,
+            selfplay_share=0.0 if paused else self._shares.get(game),
+            share_parts=dict(self._scheduler.score_components(inputs.state, game, inputs.now)) if known else {},
+            pace=describe_learning_settings(inputs.state, self._pace, game) if known else "",
+            held=learner.held,
+            blocked=len(learner.blocked),
+            milestones=predict_milestones(eta, game, missing, rate, held=not signals.should_train) if active else (),
+            paused=paused,
+            bundled_elo=EXPERT_ELOS.get(game) if learner.elo_scale == "ladder" else None,
+            resumed_at=inputs.resumed_at.get(game),
+            step=None if paused else candidate_stage(eta, game, played, signals.games_wanted, self._progress),
+            tally=dict(learner.tally),
+        )
+
+    def _uncounted_games(self, game: str, counted: int, playing: list[ProgressMetrics]) -> int:
+        """The games that running jobs have finished and the state has not counted.
+
+        A shard is counted some seconds after it was saved. Meanwhile the sum of both stays what it was.
+        """
+        before = next((it for it in self._inputs.before if it.game == game), None)
+        shown = before.games + before.unsaved_games if before is not None and playing and before.games <= counted else 0
+        return max(sum(it.unsaved_games for it in playing), shown - counted)
+
+    def _prune_state_for_game(self, game: str) -> ClusterState:
+        """The state without ended jobs of selfplay and of other configurations, which are most of up to 10,000."""
+        state = self._inputs.state
+        return state.model_copy(update={"jobs": state.jobs.model_copy(update={"finished": self._ended[game]})})
+
+
+def _reported_games_per_h(playing: list[ProgressMetrics]) -> float | None:
+    """Games per hour as the jobs report them, long before their first shards are counted."""
+    return 3600 * sum(it.per_s or 0.0 for it in playing) or None
+
+
+def _build_champion_status(state: ClusterState, learner: Learner) -> status_records.ChampionStatus | None:
+    reign = learner.current_reign
+    if reign is None:
+        return None
+    rating, net = learner.rating(reign.sha256), learner.nets.get(reign.sha256)
+    gauntlet = _find_champion_gauntlet(state, learner.game, reign)
+    on_ladder = learner.ladder_ratings.get(reign.sha256)
+    old_elo_at_start = reign.elo if learner.is_elo_comparable(reign.search) else None
+    improved_at = max((gain.at for gain in find_gains(learner)), default=None)
+    return status_records.ChampionStatus(
+        sha256=reign.sha256,
+        version=0 if net is None else net.version,
+        kind=reign.kind,
+        since=reign.at,
+        reason=reign.reason,
+        elo=elo_at_promotion(learner, reign.sha256) if rating is None else rating.elo,
+        elo_margin=None if rating is None else rating.margin,
+        elo_at_start=old_elo_at_start if on_ladder is None else on_ladder.elo,
+        win_rates=() if gauntlet is None else opponent_results(gauntlet),
+        ablations=() if gauntlet is None else gauntlet.ablations,
+        previous=learner.rollback_target,
+        vs_bundled=None if on_ladder is None else on_ladder.vs_bundled,
+        rated_at=None if on_ladder is None else on_ladder.at,
+        elo_scale=learner.elo_scale,
+        elo_bound=None if rating is None else rating.bound,
+        old_scale_elo=superseded_elo(learner, reign.sha256),
+        fails_no_net_baseline=on_ladder is not None and on_ladder.fails_no_net_baseline,
+        improved_at=improved_at,
+        plateau_since=improved_at or learner.reigns[0].at,
+    )
+
+
+def _find_champion_gauntlet(state: ClusterState, game: str, reign: Reign) -> tasks.GauntletOutcome | None:
+    """The results of the gauntlet by which the champion was promoted, while the state keeps that job."""
+    for job in reversed(state.jobs.finished.values()):
+        outcome = job.outcome
+        if job.game == game and isinstance(outcome, tasks.GauntletOutcome) and outcome.result == reign.evidence:
+            return outcome
+    return None
+
+
+def _latest_training_losses(state: ClusterState, game: str) -> dict[str, float]:
+    for job in reversed(state.jobs.finished.values()):
+        if job.game == game and isinstance(job.outcome, tasks.TrainingOutcome):
+            return {name: value for name, value in job.outcome.losses.items() if math.isfinite(value)}
+    return {}
+
+
+def _recent_candidates(learner: Learner) -> tuple[status_records.CandidateStatus, ...]:
+    latest = list(learner.nets.values())[: -status_records.CANDIDATES_MAX - 1 : -1]
+    ratings = {net.sha256: learner.rating(net.sha256) for net in latest}
+    return tuple(
+        status_records.CandidateStatus(
+            sha256=net.sha256,
+            version=net.version,
+            status=net.status.value,
+            at=net.at,
+            elo=None if (rating := ratings[net.sha256]) is None else rating.elo,
+            reason=net_status_reason(net),
+        )
+        for net in latest
+    )
+
+
+def sort_active_jobs(state: ClusterState) -> list[Job]:
+    """The active jobs: running ones first, and selfplay after the others, because lists are cut."""
+    jobs = state.jobs.active.values()
+    return sorted(jobs, key=lambda job: (job.started_at is None, job.kind == "selfplay", job.queued_at))
+
+
+def build_job_row(job: Job, work: JobActivity | None, eta: EtaEstimator) -> status_records.JobStatusRow:
+    """The row of a job in a list."""
+    usage, gauge = None if work is None else work.usage, eta.job_progress_metrics(job)
+    left = eta.time_left(job) if job.status is JobStatus.RUNNING else UNKNOWN
+    return status_records.JobStatusRow(
+        id=job.id,
+        kind=job.kind,
+        game=job.game,
+        status=job.status.value,
+        node=job.node,
+        queued_at=job.queued_at,
+        started_at=job.started_at,
+        attempts=job.attempts,
+        progress="" if work is None else work.job_progress.progress,
+        reason=describe_job_end_reason(job),
+        cpu_s=None if usage is None else usage.cpu_s,
+        rss_bytes=None if usage is None else usage.rss_bytes,
+        silent_s=None if work is None else work.job_progress.silent_s,
+        gpu=next(iter(work.gpus), None) if work is not None else None,
+        device="" if work is None else work.device,
+        ended_at=job.ended_at,
+        net=job_net_digest(job),
+        share=gauge.share,
+        left_s=left.likely_s,
+        left_s_low=left.low_s,
+        left_s_high=left.high_s,
+        per_s=gauge.per_s,
+        loss=gauge.loss,
+        heuristic_share=gauge.heuristic_share,
+    )
+
+
+def job_net_digest(job: Job) -> str | None:
+    """The digest of the net that a job has trained, or tests, or began to play with."""
+    match job.task:
+        case (
+            tasks.GauntletTask(candidate=net)
+            | tasks.GauntletPartTask(of=tasks.GauntletTask(candidate=net))
+            | tasks.CanaryTask(model=net)
+            | RatingTask(model=net)
+        ):
+            return net
+        case tasks.SelfplayTask(model=net):
+            return None if net in tasks.NET_FREE_EVALUATORS else net
+        case _:
+            return job.outcome.candidate if isinstance(job.outcome, tasks.TrainingOutcome) else None
+
+
+def build_daemon_row(service: ServiceStatus) -> status_records.DaemonRow:
+    """The row of a service in `daemons`."""
+    return status_records.DaemonRow(
+        state=service.state.value,
+        critical=service.critical,
+        stalled=service.stalled,
+        restarts=service.restarts,
+        last_error=service.last_error or "",
+    )
+
+
+def _consensus_role(inputs: StatusInputs, leader: RoleLease | None) -> str:
+    if not inputs.running or leader is None:
+        return "none"
+    is_self = (leader.node, leader.session) == (inputs.settings.node.node_id, inputs.session)
+    return "leader" if is_self else "follower"
+
+
+def _summarize_work_queue(state: ClusterState) -> status_records.WorkQueueCounts:
+    jobs = state.jobs.active.values()
+    counts = Counter(job.status for job in jobs)
+    return status_records.WorkQueueCounts(
+        queued=counts[JobStatus.QUEUED],
+        assigned=counts[JobStatus.LEASED],
+        running=counts[JobStatus.RUNNING],
+        by_kind=dict(Counter(job.kind for job in jobs)),
+    )
+
+
+def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, status_records.PeriodicLoopRow]]:
+    """The rows of the documented loops whose service runs on this node."""
+    services = {service.name: service for service in inputs.services}
+    for name, daemon in LOOPS.items():
+        if (service := services.get(daemon)) is not None:
+            age_s, state = service.progress_age_s, service.state.value
+            last = None if age_s is None else inputs.now - age_s
+            interval_s = inputs.settings.rental.check_seconds if daemon == "AUTO_SCALING" else PASS_S
+            row = status_records.PeriodicLoopRow(daemon=daemon, interval_s=interval_s, last_run_at=last, state=state)
+            yield name, row
+
+
+def _build_self_status(inputs: StatusInputs) -> status_records.OwnMachineStatus:
+    member, resources = inputs.state.members.get(inputs.settings.node.node_id), inputs.resources
+    cores, addresses = 0 if member is None else member.cores, inputs.addresses
+    if resources is None:
+        return status_records.OwnMachineStatus(
+            cores=cores,
+            addresses=addresses,
+            disk_free_bytes=None,
+            disk_bytes=None,
+            memory_free_bytes=None,
+            memory_bytes=None,
+            cpu_percent=None,
+        )
+    return status_records.OwnMachineStatus(
+        cores=cores,
+        addresses=addresses,
+        disk_free_bytes=resources.disk_free_bytes,
+        disk_bytes=resources.disk_bytes,
+        memory_free_bytes=resources.memory_free_bytes,
+        memory_bytes=resources.memory_bytes,
+        cpu_percent=resources.cpu_percent if math.isfinite(resources.cpu_percent) else 0.0,
+        unfit=resources.unfit,
+        unfit_reason=resources.unfit_reason,
+        gpus=build_gpu_reports(resources, {name: it.gpus for name, it in inputs.work.items()}),
+        gpus_total=len(resources.gpus.devices),
+        gpu_trouble=resources.gpus.trouble,
+    )

@@ -1,0 +1,151 @@
+"""Renders conditions as the released lists `findings`, `waits` and `notes` of `/status`, and `causes` of `/nodes`."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Literal
+
+from managers.deciders.decision import INSUFFICIENT_MEMORY
+from managers.report.diagnostics.advice_records import RESUME, RemedyButton
+from managers.runtime import unschedulable_reasons as unschedulable
+from managers.runtime.condition import Condition, ConditionType, join_clauses
+from managers.state.printable_line import Line
+from managers.state.records.base import StateRecord
+
+# nodes of version 0.1.0 cannot read a response with another kind
+CauseKind = Literal["silent", "heat", "quota", "disk", "clock", "twin", "network", "memory", "version", "work"]
+
+FINDING_KINDS = {
+    ConditionType.RESULTS_REJECTED: "member",
+    ConditionType.NODE_OUTDATED: "outdated",
+    ConditionType.SHARED_TRAINING_DEGRADED: "helpers",
+    ConditionType.NET_UNAVAILABLE: "net",
+    ConditionType.SETTINGS_UNUSABLE: "unusable_settings",
+    ConditionType.GAMES_UNVERIFIED: "audit",
+    ConditionType.PATH_MTU_TOO_SMALL: "mtu",
+    ConditionType.SETTINGS_CONFLICT: "settings_conflict",
+    ConditionType.STATE_NOT_REPLICATED: "copies",
+    ConditionType.VOTERS_PREEMPTIBLE: "spot",
+    ConditionType.LEADER_UNREACHABLE: "hidden",
+    ConditionType.IMPLAUSIBLE_DATA: "untrue",
+    ConditionType.MEMBER_LIMIT_NEAR: "members",
+    ConditionType.COUNT_LIMIT_NEAR: "counted",
+    ConditionType.PEER_MISCONFIGURED: "peers",
+    ConditionType.GPU_DEGRADED: "gpu",
+}
+CANONICAL = frozenset({"repaired", "damaged", "missing", "failed"})  # the kinds of ChampionNotInstalled: its reasons
+NOTE_TYPES = frozenset(
+    {
+        ConditionType.PEER_MISCONFIGURED,
+        ConditionType.NODE_UNREACHABLE,
+        ConditionType.NODE_ISOLATED,
+        ConditionType.NODE_DUPLICATED,
+        ConditionType.BACKUP_STALLED,
+        ConditionType.UPGRADE_PENDING,
+    }
+)
+CAUSE_KINDS: Mapping[str, CauseKind] = {  # by type, or by the reason of NodeUnschedulable
+    unschedulable.SILENT: "silent",
+    unschedulable.PAUSED: "work",
+    unschedulable.DUPLICATE_KEY: "twin",
+    unschedulable.PROTOCOL_TOO_OLD: "version",
+    unschedulable.RULES_DIFFER: "version",
+    unschedulable.DISK_PRESSURE: "disk",
+    unschedulable.MEMORY_PRESSURE: "memory",
+    ConditionType.OVERHEATING: "heat",
+    ConditionType.CPU_THROTTLED: "quota",
+    ConditionType.DISK_FILLING: "disk",
+    ConditionType.CLOCK_SKEW: "clock",
+    ConditionType.NODE_DUPLICATED: "twin",
+    ConditionType.NETWORK_DEGRADED: "network",
+    ConditionType.NODE_IDLE: "work",
+}
+
+
+class FindingRow(StateRecord):
+    """An entry of `findings`."""
+
+    what: str  # one of FINDING_KINDS or CANONICAL
+    text: Line
+    game: str = ""
+    sha256: str | None = None  # of a canonical file
+    advice: Line = ""
+    node: str = ""
+
+    @property
+    def text_with_advice(self) -> str:
+        """The text and the advice."""
+        return join_clauses(self.text, self.advice)
+
+
+class WaitReasonRow(StateRecord):
+    """An entry of `waits`."""
+
+    game: str
+    what: str  # selfplay, training, gauntlet, promotion, canary, rollback, data, jobs
+    why: Line
+    is_trouble: bool = False  # it keeps failing, or continues only after someone acts
+    lacks_memory: bool = False  # a machine with more memory could do it
+
+
+class SlowdownCause(StateRecord):
+    """Why a machine plays less than it should."""
+
+    kind: CauseKind
+    text: Line  # a sentence with the figure that proves it
+    value: float | None = None  # that figure, for sorting; docs/reference/http.md has the units
+    since: float | None = None  # unix seconds; None: not known
+    remedy: RemedyButton | None = None
+
+
+def render_findings(conditions: Iterable[Condition]) -> Iterator[FindingRow]:
+    """The rows for those of a node's own conditions that have a released kind."""
+    for condition in conditions:
+        text, game, advice = condition.message, condition.game, join_clauses(condition.detail, condition.remedy)
+        if condition.type is ConditionType.CHAMPION_NOT_INSTALLED:
+            sha256 = condition.subject or None
+            yield FindingRow(what=condition.reason.lower(), text=text, game=game, sha256=sha256, advice=advice)
+        elif kind := FINDING_KINDS.get(condition.type):
+            yield FindingRow(what=kind, text=text, game=game, advice=advice, node=condition.node)
+
+
+def findings_to_conditions(rows: Iterable[FindingRow], node: str) -> Iterator[Condition]:
+    """The conditions in the status of a `node` of an earlier release, which has only `findings`."""
+    types = {kind: condition_type for condition_type, kind in FINDING_KINDS.items()}
+    for index, row in enumerate(rows):
+        is_file = row.what in CANONICAL
+        yield Condition(
+            type=ConditionType.CHAMPION_NOT_INSTALLED if is_file else types.get(row.what, ConditionType.UNKNOWN),
+            reason=row.what.title() if is_file else "",
+            message=row.text,
+            remedy=row.advice,
+            node=node if is_file else row.node,
+            game=row.game,
+            subject=str(index),
+        )
+
+
+def render_wait_row(condition: Condition) -> WaitReasonRow:
+    """The row for a condition of a controller."""
+    return WaitReasonRow(
+        game=condition.game,
+        what=condition.subject,
+        why=condition.message,
+        is_trouble=condition.type is ConditionType.WORK_STUCK,
+        lacks_memory=condition.reason == INSUFFICIENT_MEMORY,
+    )
+
+
+def render_slowdown_causes(conditions: Iterable[Condition], node: str) -> Iterator[SlowdownCause]:
+    """The rows for those conditions of a machine that have a released kind."""
+    for condition in conditions:
+        if kind := CAUSE_KINDS.get(condition.type) or CAUSE_KINDS.get(condition.reason):
+            text, button = condition.summary, _remedy_button(condition, node)
+            yield SlowdownCause(kind=kind, text=text, value=condition.value, since=condition.since, remedy=button)
+
+
+def _remedy_button(condition: Condition, node: str) -> RemedyButton | None:
+    if condition.type is ConditionType.NODE_IDLE:
+        is_halted = condition.reason == ConditionType.HALTED
+        return RESUME if is_halted else RemedyButton(label="See waiting jobs", view="jobs")
+    if action := {unschedulable.SILENT: "remove", unschedulable.PAUSED: "resume"}.get(condition.reason):
+        return RemedyButton(label=action.title(), method="POST", path=f"/admin/nodes/{node}/{action}", body={})
+    return None

@@ -1,0 +1,88 @@
+"""Runs one of our modules as a child process whose standard input and output are a socket to this process.
+
+The child exits when the socket closes, so it never outlives this process. Nothing here blocks the event loop.
+"""
+
+import asyncio
+import socket
+import subprocess
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from managers.jobs.local.environment import THREAD_VARS
+from managers.jobs.local.process_group import OOM_SCORE
+from managers.runtime.cancellation import run_shielded
+from ringrift_core.config.environment import SECRETS, copy_environment
+from ringrift_core.errors import StorageError
+
+
+class SocketProcess(NamedTuple):
+    """A running child process and the connection to it."""
+
+    pid: int
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+
+
+@asynccontextmanager
+async def open_socket_process(
+    command: Sequence[str], variables: Mapping[str, str], log: Path | None, end_s: float
+) -> AsyncIterator[SocketProcess]:
+    """The process, with one thread and without secrets, until the block ends; StorageError if it cannot be started.
+
+    Its standard error goes to `log`, or without one to ours. It is killed if it still runs `end_s` after the block.
+    """
+    stack = AsyncExitStack()
+    try:
+        yield await run_shielded(stack.enter_async_context(_spawn_and_connect(command, variables, log, end_s)))
+    finally:
+        await run_shielded(stack.aclose())
+
+
+@asynccontextmanager
+async def _spawn_and_connect(
+    command: Sequence[str], variables: Mapping[str, str], log: Path | None, end_s: float
+) -> AsyncIterator[SocketProcess]:
+    mine, theirs = socket.socketpair()
+    try:
+        process = await asyncio.to_thread(_spawn, command, variables, log, theirs)
+    except OSError as error:
+        mine.close()
+        raise StorageError(f"cannot start the game process: {error.strerror}; free some memory") from error
+    reader, writer = await asyncio.open_unix_connection(sock=mine)
+    try:
+        yield SocketProcess(process.pid, reader, writer)
+    finally:
+        writer.transport.abort()
+        await asyncio.to_thread(_wait_or_kill, process, end_s)
+
+
+def _spawn(
+    command: Sequence[str], variables: Mapping[str, str], log: Path | None, connection: socket.socket
+) -> subprocess.Popen[bytes]:
+    inherited = {name: value for name, value in copy_environment().items() if name not in SECRETS}
+    with connection, ExitStack() as stack:
+        if log is not None:
+            log.parent.mkdir(parents=True, exist_ok=True)
+        process = subprocess.Popen(  # noqa: S603 - our own module
+            command,
+            env={**inherited, **dict.fromkeys(THREAD_VARS, "1"), **variables},
+            stdin=connection.fileno(),
+            stdout=connection.fileno(),
+            stderr=None if log is None else stack.enter_context(log.open("wb")),
+            process_group=0,  # in its own session, nice has no effect (ringrift_core/system/cpu_priority.py)
+        )
+    with suppress(OSError):  # Linux only
+        Path(f"/proc/{process.pid}/oom_score_adj").write_text(OOM_SCORE, encoding="ascii")
+    return process
+
+
+def _wait_or_kill(process: subprocess.Popen[bytes], end_s: float) -> None:
+    """Wait for the end of a process that has lost its connection, and kill it if it does not end."""
+    with suppress(subprocess.TimeoutExpired):
+        process.wait(end_s)
+        return
+    process.kill()
+    process.wait()

@@ -1,0 +1,135 @@
+"""The losses, hyperparameters and ratings of a game's training runs, from its first run to its latest.
+
+The history is part of the replicated state, so it outlives every machine and is in every backup. It stays bounded by
+thinning out: first the samples within runs, then the runs themselves.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import Annotated
+
+from pydantic import Field
+
+from managers.state.field_bounds import COUNT_MAX
+from managers.state.records.base import Count, Digest, Elo, Name, StateRecord, Time
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import AgentRating, TrainingOutcome, TrainingTask
+
+RUNS_MAX = 256
+RECENT_RUNS = 16  # are not thinned out, because their gauntlets may be pending
+RUN_SAMPLES_MAX = 32  # of one run
+SAMPLES_MAX = 1024  # of all runs
+LANDMARK_WEIGHT = 8  # how much wider a gap is accepted to keep a run that is rated or changed a hyperparameter
+LOSSES = ("total", "policy", "value")
+LOSS_MAX = 1e6
+
+Loss = Annotated[float, Field(ge=-LOSS_MAX, le=LOSS_MAX)]
+
+
+class LossSample(StateRecord):
+    """The training losses at one step of a run."""
+
+    SINCE = 2
+
+    step: Annotated[int, Field(ge=0, lt=1 << 31)]
+    total: Loss
+    policy: Loss
+    value: Loss
+    learning_rate: Annotated[float, Field(ge=0, le=100)]
+
+
+LossCurve = Annotated[tuple[LossSample, ...], Field(max_length=RUN_SAMPLES_MAX)]
+
+
+class RunSummary(StateRecord):
+    """A finished training run and its net."""
+
+    SINCE = 2
+
+    number: Count  # from 1; the numbers of runs that were thinned out are missing
+    job: Name
+    sha256: Digest
+    version: int
+    arch: str
+    started_at: Time
+    ended_at: Time
+    steps: Count
+    batch: Count
+    samples: Count  # that this run and all earlier ones have trained on
+    games: Count  # played before it was queued
+    hyperparameters: dict[str, bool | float | str | None]
+    validation: dict[str, float]  # by the names in LOSSES; empty without validation games
+    elo: Elo | None = None  # the latest rating; the state has only those of the old scale here
+    elo_margin: float | None = None  # 95 %
+
+
+class RunRecord(RunSummary):
+    """A run as the state keeps it."""
+
+    curve: LossCurve = ()
+
+
+RunHistory = tuple[RunRecord, ...]
+
+
+def append_run(history: RunHistory, job: Job, curve: Sequence[LossSample], rated: Collection[str] = ()) -> RunHistory:
+    """Add a training job that has succeeded; `rated` are the nets that have a rating on the ladder."""
+    runs = [*history, _build_record(history[-1] if history else None, job, curve)]
+    if len(runs) > RUNS_MAX:
+        del runs[min(range(1, len(runs) - RECENT_RUNS), key=lambda index: _thinning_cost(runs, index, rated))]
+    while sum(len(run.curve) for run in runs) > SAMPLES_MAX:
+        longest = max(range(len(runs) - 1), key=lambda index: len(runs[index].curve))
+        runs[longest] = runs[longest].model_copy(update={"curve": runs[longest].curve[::-2][::-1]})
+    return tuple(runs)
+
+
+def apply_ratings(history: RunHistory, ratings: Iterable[AgentRating]) -> RunHistory:
+    """Give each rated net its rating at the highest simulation count; the others keep theirs."""
+    changes = {
+        rating.sha256: {"elo": rating.elo, "elo_margin": rating.margin}
+        for rating in sorted(ratings, key=lambda rating: rating.sims or 0)
+    }
+    return tuple(run.model_copy(update=changes[run.sha256]) if run.sha256 in changes else run for run in history)
+
+
+def rebuild_history(finished: Iterable[Job], game: str) -> RunHistory:
+    """The history that finished jobs still show, for runs from before state schema 2; it has no training losses."""
+    runs, ratings = list[RunRecord](), list[AgentRating]()
+    for job in finished:
+        if job.game == game:
+            if isinstance(job.task, TrainingTask) and isinstance(job.outcome, TrainingOutcome):
+                runs.append(_build_record(runs[-1] if runs else None, job, ()))
+            ratings += getattr(job.outcome, "ratings", ())
+    stride = len(runs) // (RUNS_MAX - 1) + 1
+    return apply_ratings((*runs[:-1:stride], *runs[-1:]), ratings)
+
+
+def _build_record(previous: RunRecord | None, job: Job, curve: Sequence[LossSample]) -> RunRecord:
+    """A guest may have written the outcome and the curve, so the task limits their steps."""
+    task, outcome = job.task, job.outcome
+    assert isinstance(task, TrainingTask), "the job is a training"
+    assert isinstance(outcome, TrainingOutcome), "the job has succeeded"
+    steps, by_step = min(outcome.steps, task.steps), {sample.step: sample for sample in curve}
+    return RunRecord(
+        number=previous.number + 1 if previous else 1,
+        job=job.id,
+        sha256=outcome.candidate,
+        version=outcome.version,
+        arch=outcome.arch,
+        started_at=job.started_at or job.queued_at,
+        ended_at=job.ended_at or job.queued_at,
+        steps=steps,
+        batch=task.batch,
+        samples=min(COUNT_MAX, (previous.samples if previous else 0) + steps * task.batch),
+        games=task.games_made,
+        # As stored: a field that a later schema adds is left out at its default, so all releases agree.
+        hyperparameters=task.model_dump(include=set(task.hyperparameters)),
+        validation={name: round(outcome.losses[name], 6) for name in LOSSES if name in outcome.losses},
+        curve=tuple(by_step[step] for step in sorted(by_step) if step <= steps),
+    )
+
+
+def _thinning_cost(runs: Sequence[RunRecord], index: int, rated: Collection[str]) -> int:
+    before, run, after = runs[index - 1 : index + 2]
+    is_rated = run.elo is not None or run.sha256 in rated
+    is_landmark = is_rated or (run.arch, run.hyperparameters) != (before.arch, before.hyperparameters)
+    return (after.number - before.number) * (LANDMARK_WEIGHT if is_landmark else 1)

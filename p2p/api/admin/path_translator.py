@@ -1,0 +1,164 @@
+"""Translates file paths and version numbers of this node in commands that it forwards, and in the leader's responses.
+
+`model_path` names a file under `models/` of the node that received the command. The leader gets the digest of the file
+instead, as `versions/DIGEST.pth`, and fetches the net from this node. A version is sent as a digest too, because
+the leader may number its nets differently. In responses, paths become those of this node.
+"""
+
+import asyncio
+import json
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TypeVar
+
+from pydantic import BaseModel, ValidationError
+
+from managers.promotion.manual_rollback import RollbackResult
+from managers.promotion.net_importer import VERSION, model_path_for_digest
+from managers.promotion.net_versions import NetVersionResolver
+from managers.promotion.request_tickets import PromotionTicket, ticket_number
+from p2p.api.admin.champions import (
+    find_game_learner_for_net,
+    find_net_file,
+    require_net_exists,
+    require_sync_strategy_schema,
+)
+from p2p.api.leader_forwarder import ForwardedBodyRewriters
+from p2p.api.node_facade import NodeFacade
+from p2p.api.schemas.nets import AddNetRequest
+from p2p.api.schemas.requests import DistributeRequest, PromoteRequest, RollbackRequest
+from p2p.api.schemas.responses import PromotionsResponse
+from p2p.exchange.file_catalogue import FileCatalogue
+from p2p.transport.server.error_responses import parse_json_body
+from ringrift_core.game.config_key import ConfigKey
+
+INSTALL_S = 3.0  # for a champion to be installed here after the leader has it
+NOT_HERE_YET = "the net is now champion, but this node has not installed its file yet"
+OLD_LEADER_MESSAGE = (
+    "the leader runs an older version of RingRift that cannot handle this request from another node: update it, "
+    "or send the request to it directly (`ringrift-p2p status` shows the leader)"
+)
+OLD_LEADER_SIGNS = (b".pth: there is no such file", b"to_sha256")  # in refusals of a leader that knows no digests
+ResponseT = TypeVar("ResponseT", bound=BaseModel)
+
+
+class NetPathTranslator:
+    """Translates between one node and its leader."""
+
+    def __init__(self, node: NodeFacade, catalogue: FileCatalogue) -> None:
+        self._node = node
+        self._catalogue = catalogue
+        self._installer = node.local.installer
+
+    @property
+    def translations_by_route(self) -> Mapping[str, ForwardedBodyRewriters]:
+        """The translations, by route."""
+        localize, explain = self._localize_response_paths, rewrite_old_leader_error
+        return {
+            "POST /admin/promote": ForwardedBodyRewriters(self._rewrite_promote_body, localize, explain),
+            "GET /admin/promote": ForwardedBodyRewriters(response=self._localize_ticket_list),
+            "GET /admin/promote/{number}": ForwardedBodyRewriters(response=localize),
+            "POST /admin/distribute-model": ForwardedBodyRewriters(self._rewrite_distribute_body, localize, explain),
+            "POST /admin/models": ForwardedBodyRewriters(self._rewrite_add_net_body),
+            "POST /admin/rollback": ForwardedBodyRewriters(self._rewrite_rollback_body, localize, explain),
+        }
+
+    # ---- requests ----
+
+    async def _rewrite_promote_body(self, content: bytes) -> bytes:
+        body = parse_json_body(content, PromoteRequest, lenient=True)
+        if body.dry_run:
+            await require_net_exists(self._node, body)
+            return content
+        path, sha256 = await find_net_file(self._node, body.model_path, body.config_key)
+        self._node.promotion.log.remember_path(ticket_number(sha256), body.model_path)
+        return patch_json(content, {"model_path": await self._share_as_digest_path(path, sha256)})
+
+    async def _rewrite_add_net_body(self, content: bytes) -> bytes:
+        body = parse_json_body(content, AddNetRequest, lenient=True)
+        path, sha256 = await find_net_file(self._node, body.model_path, ConfigKey.parse_typed(body.game))
+        return patch_json(content, {"model_path": await self._share_as_digest_path(path, sha256)})
+
+    async def _rewrite_distribute_body(self, content: bytes) -> bytes:
+        body = parse_json_body(content, DistributeRequest, lenient=True)
+        require_sync_strategy_schema(self._node, body)  # an older leader would only report an unknown field
+        path, sha256 = await find_net_file(self._node, body.model_path)
+        key = ConfigKey.parse(find_game_learner_for_net(self._node, body, path, sha256).game)
+        if body.force:
+            self._node.promotion.log.remember_path(ticket_number(sha256), body.model_path)
+        game = {"board_type": key.board_type, "num_players": key.players}
+        return patch_json(content, {"model_path": await self._share_as_digest_path(path, sha256), **game})
+
+    async def _share_as_digest_path(self, path: Path, sha256: str) -> str:
+        """A path that names a net by its digest; it also lets other nodes fetch the file from now on."""
+        await asyncio.to_thread(self._node.intake.require_readable_by_members, path)  # fetching registers it there
+        self._catalogue.add_unlisted_file(sha256, path)
+        return model_path_for_digest(sha256)
+
+    async def _rewrite_rollback_body(self, content: bytes) -> bytes:
+        body = parse_json_body(content, RollbackRequest, lenient=True)
+        numbers = await self._load_version_numbers(str(ConfigKey.parse(body.game)))
+        sha256 = numbers.resolve_digest(body.to_version, body.to_sha256)
+        return patch_json(content, {"to_version": None, "to_sha256": sha256})
+
+    async def _load_version_numbers(self, game: str) -> NetVersionResolver:
+        return await asyncio.to_thread(NetVersionResolver, self._node.state.learner(game), self._installer.registry)
+
+    # ---- responses ----
+
+    async def _localize_response_paths(self, content: bytes) -> bytes:
+        """A ticket or the result of a rollback, with the files and versions of this node."""
+        if (ticket := try_parse_response(content, PromotionTicket)) is not None:
+            return (await self._localize_ticket_paths(ticket, INSTALL_S)).model_dump_json().encode()
+        if (result := try_parse_response(content, RollbackResult)) is None:
+            return content
+        numbers = await self._load_version_numbers(result.model_id)
+        here = {
+            "from_version": numbers.listed.get(result.from_sha256 or ""),
+            "to_version": numbers.listed.get(result.to_sha256 or ""),
+            "canonical_path": await self._installer.wait_installed(result.model_id, result.to_sha256 or "", INSTALL_S),
+        }
+        return result.model_copy(update=here).model_dump_json().encode()
+
+    async def _localize_ticket_list(self, content: bytes) -> bytes:
+        if (response := try_parse_response(content, PromotionsResponse)) is None:
+            return content
+        tickets = tuple([await self._localize_ticket_paths(ticket, 0.0) for ticket in response.requests])
+        return response.model_copy(update={"requests": tickets}).model_dump_json().encode()
+
+    async def _localize_ticket_paths(self, ticket: PromotionTicket, install_s: float) -> PromotionTicket:
+        named = VERSION.search(ticket.request.model_path)
+        number = ticket.number if named is None else ticket_number(named[1])
+        ticket = self._node.promotion.log.with_original_model_path(ticket, number)
+        path = None if named is None else self._catalogue.unlisted.get(named[1])
+        if named is not None and path is not None:
+            error = re.sub(rf"\S*{named[1]}[.]pth", lambda _: str(path), ticket.error)
+            ticket = ticket.model_copy(update={"error": error})
+        result = ticket.result
+        if result is None or result.canonical_path is None:
+            return ticket
+        installed = await self._installer.wait_installed(result.game, result.sha256 or "", install_s)
+        here = {"canonical_path": installed, "remark": "" if installed else NOT_HERE_YET}
+        return ticket.model_copy(update={"result": result.model_copy(update=here)})
+
+
+async def rewrite_old_leader_error(content: bytes) -> bytes:
+    """The leader's refusal, replaced by one that says what to do if the leader runs an earlier version."""
+    if not any(sign in content for sign in OLD_LEADER_SIGNS):
+        return content
+    return json.dumps({"error": {"code": "earlier_version", "message": OLD_LEADER_MESSAGE, "details": []}}).encode()
+
+
+def patch_json(content: bytes, changes: Mapping[str, object]) -> bytes:
+    """A JSON body with some fields changed; None removes a field."""
+    fields = {**json.loads(content), **changes}
+    return json.dumps({name: value for name, value in fields.items() if value is not None}).encode()
+
+
+def try_parse_response(content: bytes, schema: type[ResponseT]) -> ResponseT | None:
+    """Parse a response; None if it does not match the schema, as may happen with a node of another version."""
+    try:
+        return schema.model_validate_json(content)
+    except ValidationError:
+        return None

@@ -1,0 +1,121 @@
+"""Loads from the settings what protects a node's ports: tokens, TLS and accepted host names. Reads files."""
+
+import ssl
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+
+from managers.runtime.condition import Condition
+from p2p.api.auth_middleware import AuthDependencies
+from p2p.auth.access_tokens import ClusterTokenVerifier
+from p2p.auth.browser_sessions import BrowserSessions
+from p2p.auth.expiry_warnings import check_certificate_expiry
+from p2p.auth.request_signatures import RequestVerifier
+from p2p.auth.schema_fence import OutdatedNodeFence
+from p2p.auth.secret_reloader import SecretReloader, ignored_file_conditions
+from p2p.auth.token_credentials import ADMIN_VARIABLE, Credentials, load_credentials
+from p2p.transport.request_source import normalize_address
+from p2p.transport.server.cross_site import parse_public_origin
+from p2p.transport.server.refusal_log import RefusalLog
+from p2p.transport.tls.certificate_reloading import ReloadingTlsContexts
+from p2p.transport.tls.contexts import is_loopback_host, plain_http_warning
+from p2p.transport.tls.key_pins import create_node_key_context
+from p2p.transport.tls.pin_file import load_pins
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.node_section import NodeSettings, default_node_id
+
+
+@dataclass(frozen=True, slots=True)
+class ListenerSecurity:
+    """What protects a node's ports."""
+
+    credentials: Credentials
+    tls: ssl.SSLContext | None
+    allowed_hosts: frozenset[str]  # accepted in the `Host` of a request
+    warning: str | None  # to show to the user, if any
+    client_tls: ssl.SSLContext | None = None  # verifies the certificates of other nodes; None: plain HTTP
+    public_url: str | None = None
+    reloader: SecretReloader = field(default_factory=SecretReloader)  # reloads the tokens and both TLS contexts
+    tls_files: ReloadingTlsContexts | None = None
+
+    def tls_and_reload_problems(self, node: str, now: float) -> Iterator[Condition]:
+        """Files that cannot be reloaded, and certificates that expire."""
+        yield from self.reloader.failure_conditions(node)
+        yield from ignored_file_conditions(self.credentials, node)
+        if self.tls_files is not None:
+            yield from check_certificate_expiry(self.tls_files.chain, now, node)
+
+    def build_auth_context(
+        self,
+        wall: Callable[[], float],
+        monotonic: Callable[[], float],
+        *,
+        verifier: RequestVerifier | None = None,
+        epoch: Callable[[], int] = lambda: 0,
+        cluster: ClusterTokenVerifier | None = None,
+        fence: OutdatedNodeFence | None = None,
+    ) -> AuthDependencies:
+        """The auth middleware's settings; `wall` gives unix seconds. Without a verifier, signed requests are refused.
+
+        `cluster` checks the tokens of the cluster; without it, only those of this node are accepted.
+        """
+        return AuthDependencies(
+            credentials=self.credentials,
+            sessions=BrowserSessions(),
+            refusals=RefusalLog(monotonic),
+            names=self.allowed_hosts,
+            wall=wall,
+            monotonic=monotonic,
+            verifier=verifier,
+            epoch=epoch,
+            cluster=cluster or ClusterTokenVerifier(),
+            public_url=self.public_url,
+            fence=fence or OutdatedNodeFence(),
+        )
+
+
+def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -> ListenerSecurity:
+    """Load the access settings of a node.
+
+    ConfigError for invalid ones, and for a node that other machines can reach but that has no admin token.
+    """
+    credentials, reloader = Credentials(), SecretReloader()
+    token_files = [path for path in (node.admin_token_file, node.cluster_token_file) if path is not None]
+    reloader.watch_files("token file", token_files, lambda: credentials.replace(load_credentials(node, environment)))
+    if credentials.admin is None and not is_loopback_host(node.host):
+        raise ConfigError(
+            f"node.host is {node.host}, which other machines can reach, but no admin token is set: set "
+            f"{ADMIN_VARIABLE} (or node.admin_token_file), or listen on 127.0.0.1"
+        )
+    if credentials.admin is None and node.public_url is not None:
+        raise ConfigError(
+            f"node.public_url is set, so everyone needs a token, but no admin token is set: set {ADMIN_VARIABLE} "
+            "(or node.admin_token_file)"
+        )
+    tls: ssl.SSLContext | None = None
+    trust: ssl.SSLContext | None = None
+    files = None
+    hosts = list_allowed_hosts(node)
+    if node.tls_cert is not None and node.tls_key is not None:
+        files = ReloadingTlsContexts(reloader, (node.tls_cert, node.tls_key), hosts=hosts)
+        tls, trust = files.server, files.client
+    elif load_pins(node.data_dir) is not None:
+        trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts no CA, so only pins verify other nodes
+    if trust is not None:
+        tls = create_node_key_context(node.data_dir, tls)
+    warning = plain_http_warning(node.host, tls=tls is not None, token=credentials.admin is not None)
+    return ListenerSecurity(credentials, tls, hosts, warning, trust, node.public_url, reloader, files)
+
+
+def list_allowed_hosts(node: NodeSettings) -> frozenset[str]:
+    """The names accepted in `Host`, besides loopback and IP addresses.
+
+    The list of peers may contain this node under its fully qualified name.
+    """
+    names = {node.node_id, default_node_id(), node.host.strip("[]"), *node.allowed_hosts}
+    prefixes = (f"{node.node_id.lower()}.", f"{default_node_id().lower()}.")
+    names.update(peer.rpartition(":")[0] for peer in node.peers if peer.lower().startswith(prefixes))
+    if node.advertise is not None:
+        names.add(node.advertise.rpartition(":")[0].strip("[]"))
+    if (public := parse_public_origin(node.public_url)) is not None:
+        names.add(public[1].name)
+    return frozenset(normalize_address(name.lower()) for name in names)

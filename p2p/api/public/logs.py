@@ -1,0 +1,222 @@
+"""Handlers of logs: those of jobs, the saved tails that replace them when a machine is gone, and those of nodes."""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from datetime import UTC, datetime
+from functools import partial
+
+from aiohttp import web
+
+from managers.events.event_journal import EVENTS_KEPT_MAX
+from managers.jobs.job_log import read_log_page, read_log_tail
+from managers.jobs.log_tails import ATTEMPTS_MAX, LogTail, LogTailKey, LogTailStore, LogTailUpload
+from managers.report.job_details import ENDED, find_job_node
+from managers.runtime.redaction import redact_lines
+from managers.state.records.jobs import ASSIGNED, Job, JobStatus
+from p2p.api.auth_middleware import SENDER
+from p2p.api.node_facade import NodeFacade
+from p2p.api.public.events import LAST_ID, SSE_CONTENT_TYPE
+from p2p.api.public.jobs import require_job, require_job_node
+from p2p.api.public.nodes import require_member
+from p2p.api.public.ratings import run_in_thread
+from p2p.api.query_forwarder import PeerQueryForwarder
+from p2p.api.schemas.responses import JobLogResponse, LogTailsResponse, NodeLogResponse
+from p2p.api.sse_streams import EventStreams, write_with_timeout
+from p2p.file_services.log_shipper import rank_log_holders
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response, parse_int_param
+from ringrift_core.errors import StorageError
+
+BYTE_MAX = 10**15  # of a log
+FOLLOW_S = 2.0  # between polls of a followed log: a node accepts only about 30 calls a second from another one
+QUIET_POLLS = 7  # without a line, after which a comment shows that the stream is alive
+HOLDERS_QUERIED = 7  # more than get a copy, because the ranking changes as nodes come and go
+HOLDER_S = 2.0
+NODE_LINES, NODE_LINES_MAX = 200, 5000
+NODE_LOG_BYTES_MAX = 1 << 20
+NODE_LINE_CHARS_MAX = 16_500  # a line of a node's log may hold a whole traceback
+
+
+class LogsApi:
+    """The logs of all jobs and nodes, wherever they are."""
+
+    def __init__(
+        self,
+        source: NodeFacade,
+        peers: PeerQueryForwarder,
+        streams: EventStreams,
+        store: LogTailStore,
+        secrets: Callable[[], Iterable[str]],
+    ) -> None:
+        self._source = source
+        self._peers = peers
+        self._streams = streams
+        self._store = store
+        self._secrets = secrets
+        self._saving = asyncio.Lock()  # when many jobs fail at once, their tails take one thread
+
+    @property
+    def handlers(self) -> Handlers:
+        """The handlers, by route."""
+        return {
+            "GET /jobs/{id}/log": self._get_job_log,
+            "GET /jobs/{id}/log-tails": self._get_tails,
+            "POST /cluster/log-tails/{id}": self._store_uploaded_tail,
+            "GET /nodes/{node}/log": self._get_node_log,
+        }
+
+    # ---- the log of a job ----
+
+    async def _get_job_log(self, request: web.Request) -> web.StreamResponse:
+        first = parse_int_param(request, "from", 0, BYTE_MAX)
+        if SSE_CONTENT_TYPE not in request.headers.get("Accept", ""):
+            return json_response(await self._read_job_log_page(request, first))
+        if (last := request.headers.get(LAST_ID, "")).isdecimal():
+            first = int(last)
+        # The first page is read here, because a stream that has started cannot report a missing log
+        page = await self._read_job_log_page(request, first)
+        return await self._streams.serve_sse_response(request, partial(self._stream_job_log, request, page))
+
+    async def _read_job_log_page(self, request: web.Request, first: int) -> JobLogResponse:
+        """The lines of a job from a byte offset, from its node or else a saved tail; RequestError without either."""
+        job = require_job(self._source, request)
+        # A call to a machine that has vanished takes seconds to fail
+        is_silent = self._find_job_node(job) in self._source.local.silent_nodes
+        page = await self._read_saved_page(request, job, first) if is_silent else None
+        try:
+            page = page or await self._read_live_page(request, job, first)
+        except RequestError:
+            if is_silent or (page := await self._read_saved_page(request, job, first)) is None:
+                raise
+        return page.model_copy(update={"lines": await self._redact_secrets(page.lines)})
+
+    async def _read_live_page(self, request: web.Request, job: Job, first: int) -> JobLogResponse:
+        source, node = self._source, require_job_node(self._source, job)
+        if self._peers.should_forward_to(request, node):
+            remote = await self._peers.fetch_record(node, f"/jobs/{job.id}/log?from={first}", JobLogResponse)
+            return remote.model_copy(update={"node": node, "note": ""})
+        is_over = job.status in ENDED and job.id not in source.local.jobs.running
+        path = source.folder.job_logs / f"{job.id}.log"
+        page = await run_in_thread(lambda: read_log_page(path, first, is_over=is_over))
+        own = source.settings.node.node_id
+        if page is None:
+            if not is_over:  # the job is just starting
+                return JobLogResponse(lines=(), next=0, ended=False, node=own)
+            raise RequestError(f"{own} no longer has the log of {job.id}", 404)
+        return JobLogResponse(lines=page.lines, next=page.next, ended=is_over and page.is_end, node=own)
+
+    async def _read_saved_page(self, request: web.Request, job: Job, first: int) -> JobLogResponse | None:
+        if SENDER in request or not job.fence:  # the calling node looks for a tail itself
+            return None
+        tails = (await self._collect_tails(request, job.id)).tails
+        if not tails or (job.status in ASSIGNED and tails[-1].node != job.node):  # an old attempt is not this log
+            return None
+        tail = tails[-1]
+        return JobLogResponse(
+            lines=tail.lines if first < tail.end else (),
+            next=max(first, tail.end),
+            ended=job.status in ENDED,
+            node=tail.node,
+            note=_format_saved_tail_note(tail, job),
+        )
+
+    async def _stream_job_log(self, request: web.Request, page: JobLogResponse, response: web.StreamResponse) -> None:
+        """Write lines as they arrive, starting with a first page; a job that moves continues with its new log."""
+        quiet = 0
+        while True:
+            if page.lines:
+                await write_with_timeout(response, f"id: {page.next}\ndata: {page.model_dump_json()}\n\n")
+                quiet = 0
+            if page.ended:
+                await write_with_timeout(response, "event: end\ndata: {}\n\n")
+                return
+            if not page.lines:
+                quiet += 1
+                if quiet % QUIET_POLLS == 0:
+                    await write_with_timeout(response, ": heartbeat\n\n")
+                await asyncio.sleep(FOLLOW_S)
+            before = page
+            with suppress(RequestError, StorageError):  # its node may come back, or lose the job
+                page = await self._read_job_log_page(request, before.next)
+                if page.node != before.node:
+                    page = await self._read_job_log_page(request, 0)
+            if page is before:
+                page = before.model_copy(update={"lines": ()})
+
+    # ---- saved tails ----
+
+    async def _get_tails(self, request: web.Request) -> web.Response:
+        job, only_previous = require_job(self._source, request), parse_int_param(request, "previous", 0, 1)
+        response = await self._collect_tails(request, job.id)
+        if only_previous and job.status not in {JobStatus.QUEUED, JobStatus.FAILED, JobStatus.LOST}:
+            tails = tuple(tail for tail in response.tails if tail.fence != job.fence or tail.failure is not None)
+            response = response.model_copy(update={"tails": tails})
+        return json_response(response)
+
+    async def _collect_tails(self, request: web.Request, job: str) -> LogTailsResponse:
+        """The most complete tail of each attempt that this node or another holder has."""
+        tails, unavailable = await run_in_thread(lambda: self._store.load(job)), []
+
+        async def query(holder: str) -> None:
+            try:
+                response = await self._peers.fetch_record(holder, f"/jobs/{job}/log-tails", LogTailsResponse, HOLDER_S)
+                tails.extend(response.tails)
+            except RequestError:
+                unavailable.append(holder)
+
+        holders = rank_log_holders(self._source.state, self._source.local.silent_nodes)[:HOLDERS_QUERIED]
+        await asyncio.gather(*(query(holder) for holder in holders if self._peers.should_forward_to(request, holder)))
+        tails.sort(key=lambda tail: (tail.fence, tail.failure is not None, tail.end))
+        by_attempt = {tail.fence: tail for tail in tails}
+        return LogTailsResponse(tails=tuple(by_attempt.values())[-ATTEMPTS_MAX:], unavailable=tuple(unavailable))
+
+    async def _store_uploaded_tail(self, request: web.Request) -> web.Response:
+        upload, sender = await parse_request_body(request, LogTailUpload), request[SENDER]
+        state = self._source.state
+        if upload.fence > state.seq:
+            raise RequestError("this node has not seen that attempt yet; try again", 503)
+        job = state.jobs.get(request.match_info["id"])
+        if job is None or not await self._has_run_attempt(sender, job, upload.fence):
+            raise RequestError(f"{sender} is not known to have run this attempt", 409)
+        async with self._saving:
+            failure = None if upload.failure is None else redact_lines([upload.failure], self._secrets())[0]
+            redacted = {"lines": await self._redact_secrets(upload.lines), "failure": failure}
+            tail = LogTail(**dict(upload) | redacted, node=sender, saved_at=self._source.clock())
+            await run_in_thread(lambda: self._store.save(job.id, tail, state.jobs))
+        return web.Response(status=204)
+
+    async def _has_run_attempt(self, node: str, job: Job, fence: int) -> bool:
+        if fence == job.fence and self._find_job_node(job) == node:
+            return True
+        return await run_in_thread(lambda: self._store.contains(LogTailKey(job.id, fence, node)))
+
+    def _find_job_node(self, job: Job) -> str | None:
+        return job.node or find_job_node(job, self._source.journal.latest(EVENTS_KEPT_MAX))
+
+    # ---- the log of a node ----
+
+    async def _get_node_log(self, request: web.Request) -> web.Response:
+        node = require_member(self._source, request)
+        count = parse_int_param(request, "lines", 1, NODE_LINES_MAX, NODE_LINES)
+        if self._peers.should_forward_to(request, node):
+            lines = (await self._peers.fetch_record(node, f"/nodes/{node}/log?lines={count}", NodeLogResponse)).lines
+        else:
+            path = self._source.folder.node_log
+            page = await run_in_thread(lambda: read_log_tail(path, NODE_LOG_BYTES_MAX, NODE_LINE_CHARS_MAX))
+            if page is None or node != self._source.settings.node.node_id:
+                raise RequestError(f"the log file of {node} was not found", 404)
+            lines = page.lines
+        return json_response(NodeLogResponse(node=node, lines=await self._redact_secrets(lines[-count:])))
+
+    async def _redact_secrets(self, lines: tuple[str, ...]) -> tuple[str, ...]:
+        """Also applied to what other nodes send: they may be guests, or older, and know fewer secrets."""
+        clipped = (line[:NODE_LINE_CHARS_MAX] for line in lines)
+        return await run_in_thread(partial(redact_lines, clipped, tuple(self._secrets()))) if lines else ()
+
+
+def _format_saved_tail_note(tail: LogTail, job: Job) -> str:
+    attempt = "the attempt" if tail.fence == job.fence else "an earlier attempt"
+    saved = f"saved at {datetime.fromtimestamp(tail.saved_at, UTC):%Y-%m-%d %H:%M:%S} UTC"
+    moment = "while it was running; later lines may be missing" if tail.failure is None else "when it failed"
+    return f"The full log is not available. These are the last lines of {attempt} on {tail.node}, {saved} {moment}."

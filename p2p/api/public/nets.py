@@ -1,0 +1,174 @@
+"""Handlers of nets: lists, single ones, the gauntlet that decided, and a net's lineage.
+
+What the replicated state has forgotten may be in files of some node: of this one, else of one that holds them.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Protocol
+
+from aiohttp import web
+
+from managers.files.file_ref import FileKind, FileRef
+from managers.promotion.net_resolver import DIGEST_PREFIX, AmbiguousNetError, UnknownNetError, resolve_net
+from managers.report.learning import net_history as provenance
+from managers.report.learning.listings import ModelRow, list_model_rows
+from managers.runtime.live_settings import list_cluster_games
+from managers.state.records.learners import NetStatus
+from p2p.api.auth_middleware import SENDER
+from p2p.api.node_facade import NodeFacade
+from p2p.api.public.ratings import (
+    ResultCache,
+    build_response_in_thread,
+    parse_game_param,
+    run_in_thread,
+)
+from p2p.api.query_forwarder import PeerQueryForwarder
+from p2p.api.schemas.responses import GauntletReportResponse, LineageResponse, ModelsResponse
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import Handlers, get_query_param, json_response
+from ringrift_core.errors import StorageError
+
+HOLDERS_MAX = 3  # nodes that are queried for the same thing
+GAPS_MAX = 5  # ancestors that other nodes are queried about
+
+
+class FileHolders(Protocol):
+    """Which other nodes say that they hold a file (p2p/exchange/peer_manifests.py)."""
+
+    def holders(self, sha256: str) -> tuple[str, ...]:
+        """The nodes that hold a file."""
+
+    def find_by_digest_prefix(self, kind: FileKind, game: str, stem: str) -> tuple[FileRef, tuple[str, ...]] | None:
+        """A file by the first digits of its digest, and the nodes that hold it."""
+
+
+def model_handlers(
+    source: NodeFacade, peers: PeerQueryForwarder, files: FileHolders, monotonic: Callable[[], float]
+) -> Handlers:
+    """The handlers, by route."""
+    cache, history = ResultCache(monotonic), NetProvenanceLookup(source, peers, files)
+
+    async def models(request: web.Request) -> web.Response:
+        wanted, found = parse_game_param(request), await all_models()
+        rows = (row for row in found if wanted in {None, row.game})
+        return await build_response_in_thread(lambda: ModelsResponse(models=tuple(rows)))
+
+    async def model(request: web.Request) -> web.Response:
+        return json_response(await requested_model(request))
+
+    async def gate(request: web.Request) -> web.Response:
+        found = await history.fetch_gate_report(await requested_model(request), may_query=SENDER not in request)
+        return json_response(GauntletReportResponse(**dict(found)))
+
+    async def parents(request: web.Request) -> web.Response:
+        found = await history.fetch_lineage(await requested_model(request), may_query=SENDER not in request)
+        return json_response(LineageResponse(nets=found))
+
+    async def requested_model(request: web.Request) -> ModelRow:
+        typed = request.match_info["sha256"]
+        if DIGEST_PREFIX.fullmatch(typed):
+            return resolve_model(await all_models(), typed)
+        return await find_model(source, typed)
+
+    async def all_models() -> tuple[ModelRow, ...]:
+        # Clients resolve names in this list, so a new name or champion must be in it at once.
+        learners = source.state.learners.values()
+        names = tuple((learner.champion, *(net.name for net in learner.nets.values())) for learner in learners)
+        return await cache.get_or_compute("models", partial(list_models, source), version=names)
+
+    return {
+        "GET /models": models,
+        "GET /models/{sha256}": model,
+        "GET /models/{sha256}/gate": gate,
+        "GET /models/{sha256}/lineage": parents,
+    }
+
+
+def list_models(node: NodeFacade) -> tuple[ModelRow, ...]:
+    """The nets of all games; reads the disk."""
+    state = node.state
+    games = tuple(dict.fromkeys((*list_cluster_games(state, node.settings), *state.learners)))
+    return list_model_rows(state, node.registry, games)
+
+
+class NetProvenanceLookup:
+    """Why nets became champions, and what they come from; `may_query`: whether other nodes may be queried."""
+
+    def __init__(self, source: NodeFacade, peers: PeerQueryForwarder, files: FileHolders) -> None:
+        self._source = source
+        self._peers = peers
+        self._files = files
+
+    async def fetch_gate_report(self, row: ModelRow, *, may_query: bool) -> provenance.GateReport:
+        """The latest gauntlet of a net; RequestError with the reason if there is none, or it is not kept."""
+        state, game = self._source.state, row.game
+        found = await run_in_thread(lambda: provenance.gate_report_from_state(state, game, row.sha256))
+        if found is not None:
+            return found
+        net = state.learner(game).nets.get(row.sha256)
+        stem = None if net is None else net.gauntlet
+        if stem is None:
+            raise RequestError(explain_missing_gauntlet(row), 404)
+        with suppress(StorageError):
+            return await run_in_thread(lambda: provenance.gate_report_from_file(self._source.folder, game, stem))
+        found_file = self._files.find_by_digest_prefix("gauntlet", game, stem) if may_query else None
+        for node in () if found_file is None else found_file[1][:HOLDERS_MAX]:
+            with suppress(RequestError):
+                return await self._peers.fetch_record(node, f"/models/{row.sha256}/gate", GauntletReportResponse)
+        text = f"the gauntlet result {stem} is stored only on nodes that are not responding"
+        raise RequestError(f"{text}; its summary: {row.reason or 'nothing'}", 404)
+
+    async def fetch_lineage(self, row: ModelRow, *, may_query: bool) -> tuple[provenance.NetAncestor, ...]:
+        """A net and its ancestors; nodes that hold a checkpoint are queried for what is not known here."""
+        state, registry = self._source.state, self._source.registry
+        chain = await run_in_thread(lambda: provenance.trace_lineage(state, registry, row.game, row.sha256))
+        found = {net.sha256: net for net in chain}
+        gaps = [net.sha256 for net in chain if net.rules is None] if may_query else []
+        for gap in gaps[:GAPS_MAX]:
+            if found[gap].rules is None:  # no earlier response had it
+                found.update(await self._fetch_remote_ancestors(gap))
+        return tuple(found.values())
+
+    async def _fetch_remote_ancestors(self, sha256: str) -> dict[str, provenance.NetAncestor]:
+        """The net and its ancestors, as read from checkpoints by the first holder that responds."""
+        for node in self._files.holders(sha256)[:HOLDERS_MAX]:
+            with suppress(RequestError):
+                response = await self._peers.fetch_record(node, f"/models/{sha256}/lineage", LineageResponse)
+                return {net.sha256: net for net in response.nets if net.rules is not None}
+        return {}
+
+
+def explain_missing_gauntlet(row: ModelRow) -> str:
+    """Why a net has no gauntlet result."""
+    if row.status == NetStatus.CANDIDATE:
+        return "its gauntlet has not finished yet: GET /jobs?kind=gauntlet shows the progress"
+    return f"none of its gauntlets has ended with a verdict{f': {row.reason}' if row.reason else ''}"
+
+
+def resolve_model(rows: Sequence[ModelRow], typed: str, preferred_games: Collection[str] = ()) -> ModelRow:
+    """As `resolve_net`, with HTTP errors: 409 if ambiguous, 404 for an unknown digest, and 400 for other text."""
+    try:
+        return resolve_net(rows, typed, preferred_games)
+    except AmbiguousNetError as error:
+        raise RequestError(str(error), 409) from None
+    except UnknownNetError as error:
+        raise RequestError(str(error), 404 if DIGEST_PREFIX.fullmatch(typed) else 400) from None
+
+
+async def find_model(node: NodeFacade, typed: str, game: str | None = None) -> ModelRow:
+    """The net that a text means. Bypasses the cache of `GET /models`: names and roles may just have changed."""
+    rows = [row for row in await run_in_thread(partial(list_models, node)) if game in {None, row.game}]
+    return await run_in_thread(partial(resolve_model, rows, typed, list_cluster_games(node.state, node.settings)))
+
+
+async def find_digest_prefix(node: NodeFacade, typed: str, game: str | None = None) -> str:
+    """The digest of a net. Digits are taken as they are, because games and jobs outlive the records of their nets."""
+    return typed.lower() if DIGEST_PREFIX.fullmatch(typed) else (await find_model(node, typed, game)).sha256
+
+
+async def parse_model_param(node: NodeFacade, request: web.Request) -> str | None:
+    """The digest, or its start, of the net in the query parameter `model`."""
+    typed = get_query_param(request, "model")
+    return None if typed is None else await find_digest_prefix(node, typed, parse_game_param(request))

@@ -1,0 +1,146 @@
+"""Handlers that say how a node and its cluster are doing: health, status, advice, metrics and the state for backups.
+
+The leader has the fullest view, so other nodes forward its advice and add their own problems. If the leader does not
+respond in time, a node reports only what it knows itself.
+
+All requests within one second share the same status. None of them accesses the disk or computes for long on the event
+loop's thread.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+
+from aiohttp import web
+from pydantic import ValidationError
+
+from managers.cluster.forwarded_conditions import OBSERVED_TYPES
+from managers.report.cluster_status import build_node_rows
+from managers.report.diagnostics.advice import MEMBER_ROW, build_advice
+from managers.report.diagnostics.advice_records import Advice, AdviceRow
+from managers.report.status_cache import HEALTH_CONDITIONS_MAX
+from managers.report.status_records import NodeRow, NodeStatus, encode_status
+from managers.runtime.condition import ConditionType
+from managers.serving.champion_ratings import node_strength_conditions
+from managers.state.cluster_state import ClusterState
+from managers.state.state_machine import StateMachine
+from p2p.api.node_facade import NodeFacade
+from p2p.api.prometheus_collector import render_metrics
+from p2p.api.public.ratings import parse_choice_param
+from p2p.api.request_metrics import METRICS_TYPE, RequestCounts, RequestMetrics
+from p2p.api.routes import find_route
+from p2p.api.schemas.responses import HealthResponse
+from p2p.transport.server.error_responses import Handler, RequestError
+from p2p.transport.server.json_io import Handlers, json_response, raw_json_response
+from ringrift_core.errors import StorageError
+
+LEADER_S = 2.0  # for the leader's advice
+UPGRADE_LINES = frozenset({"helpers"})  # about the whole cluster, but unknown to a leader of an earlier release
+# The leader's lines for conditions that a node also shows as its own
+FORWARDED_LINES = frozenset(f"{MEMBER_ROW} {kind}" for kind in ConditionType if kind not in OBSERVED_TYPES)
+HandlerWrapper = Callable[[Handler], Handler]
+FetchNodeRows = Callable[[], Awaitable[Sequence[NodeRow]]]  # the rows of `/nodes`
+THREAD_S = 10.0  # for a thread to be free
+
+
+def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: FetchNodeRows) -> Handlers:
+    """The handler, by route; `via_leader` returns a handler that forwards its requests to the leader."""
+    cached: tuple[NodeStatus, Sequence[NodeRow], bytes] | None = None  # the latest, and what it was made of
+
+    async def local_advice(_request: web.Request) -> web.Response:
+        nonlocal cached
+        await source.board.refresh_if_stale()
+        status, rows = source.board.status, await machines()
+        if cached is None or cached[0] is not status or cached[1] is not rows:
+            cached = status, rows, build_advice(status, rows).model_dump_json().encode()  # bytes, as from the leader
+        return raw_json_response(cached[2])
+
+    query_leader = via_leader(local_advice)
+
+    async def get_advice(request: web.Request) -> web.StreamResponse:
+        with suppress(RequestError, TimeoutError, ValidationError):  # an older version has no advice, or another schema
+            async with asyncio.timeout(LEADER_S):
+                response, _ = await asyncio.gather(query_leader(request), source.board.refresh_if_stale())
+            if isinstance(response, web.Response) and response.status == 200 and isinstance(response.body, bytes):
+                if cached is not None and response.body is cached[2]:
+                    return response  # this node leads
+                from_leader, status = Advice.model_validate_json(response.body), source.board.status
+                return json_response(merge_advice(from_leader, build_advice(status), status.node_id))
+        return await local_advice(request)
+
+    return {"GET /advice": get_advice}
+
+
+def merge_advice(from_leader: Advice, own: Advice, node: str) -> Advice:
+    """The leader's advice as `node` shows it, with what is wrong with that node alone at the end."""
+    known = {it.id for it in from_leader.advice}
+    mine = (it for it in own.advice if (it.node == node or it.id in UPGRADE_LINES) and it.id not in known)
+    theirs = (row for row in from_leader.advice if not (row.node == node and row.id in FORWARDED_LINES))
+    return from_leader.model_copy(update={"advice": (*(_strip_unusable_remedy(node, row) for row in theirs), *mine)})
+
+
+def _strip_unusable_remedy(node: str, line: AdviceRow) -> AdviceRow:
+    """The line without its remedy if that is a request which only the node that it is about can carry out."""
+    remedy = line.remedy
+    if remedy is None or remedy.method is None or remedy.path is None or line.node in {None, node}:
+        return line
+    route = find_route(remedy.method, remedy.path)
+    return line if route is not None and route.forwarded else line.model_copy(update={"remedy": None})
+
+
+def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
+    """The handlers, by route."""
+
+    def build_metrics(status: NodeStatus, state: ClusterState, counts: RequestCounts) -> bytes:
+        baselines = {}
+        with suppress(StorageError):  # a damaged registry is reported elsewhere
+            stored = {game: source.rollback.baseline_elo(game) for game in status.champions}
+            baselines = {game: elo for game, elo in stored.items() if elo is not None}
+        return render_metrics(status, state, counts, baselines)
+
+    async def health(_request: web.Request) -> web.Response:
+        found = source.board.health()
+        conditions = (*source.board.health_conditions(), *node_strength_conditions(source.state.learners.values()))
+        response = HealthResponse(
+            **dict(found),
+            node_id=source.board.status.node_id,
+            uptime_s=source.board.uptime_s,
+            conditions=conditions[:HEALTH_CONDITIONS_MAX],
+        )
+        return json_response(response, 503 if found.status == "failing" else 200)
+
+    async def status(request: web.Request) -> web.Response:
+        peers = parse_choice_param(request, "peers", ("full",))
+        await source.board.refresh_if_stale()
+        if peers is None:
+            return raw_json_response(source.board.content)
+        inputs = source.board.status, source.state, source.local.silent_nodes
+        async with asyncio.timeout(THREAD_S):
+            return raw_json_response(await asyncio.to_thread(encode_full_status, *inputs))
+
+    async def scrape(_request: web.Request) -> web.Response:
+        await source.board.refresh_if_stale()
+        counts = metrics.snapshot(len(asyncio.all_tasks()))
+        async with asyncio.timeout(THREAD_S):
+            text = await asyncio.to_thread(build_metrics, source.board.status, source.state, counts)
+        return web.Response(body=text, headers={"Content-Type": METRICS_TYPE})
+
+    async def stored_state(_request: web.Request) -> web.Response:
+        async with asyncio.timeout(THREAD_S):
+            return raw_json_response(await asyncio.to_thread(StateMachine().dump, source.state))
+
+    return {
+        "GET /health": health,
+        "GET /health/": health,
+        "GET /status": status,
+        "GET /metrics": scrape,
+        "GET /admin/state": stored_state,
+    }
+
+
+def encode_full_status(status: NodeStatus, state: ClusterState, silent: Mapping[str, str]) -> bytes:
+    """The status as JSON, with all other nodes that fit into it; `silent` has those whose heartbeats are missing."""
+    known = {row.node_id: row for row in status.peers}  # these rows have data from heartbeats
+    others = [row for row in build_node_rows(state, status.node_id, silent, status.versions) if not row.self]
+    rows = tuple(known.get(it.node_id, it).model_copy(update={"alive": it.alive}) for it in others)
+    return encode_status(status.model_copy(update={"peers": rows}))

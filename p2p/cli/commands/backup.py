@@ -1,0 +1,170 @@
+"""`ringrift backup` and `ringrift restore`: copy what a cluster has learned, and begin a new cluster with it."""
+
+import math
+import shlex
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2p.cli.shared_options import JsonOption, now_s
+
+if TYPE_CHECKING:
+    from managers.state.cluster_state import ClusterState
+    from p2p.backup.restore import RestoreResult
+    from p2p.backup.verify import BackupVerification
+
+GB = 1_000_000_000
+STATE_S = 60.0  # for the node to send its state
+DIGITS = 16  # of a net's digest
+
+
+def backup(
+    context: typer.Context,
+    target: Annotated[
+        Path, typer.Argument(metavar="FOLDER", help="Backup folder: a new one, or one that holds an earlier backup.")
+    ],
+    data_dir: Annotated[Path, typer.Option(help="Data folder of any cluster node on this machine.")] = Path(),
+    games_gb: Annotated[
+        float | None,
+        typer.Option(min=0, help="Back up only the newest games, up to this many GB (default: all games on the node)."),
+    ] = None,
+    verify: Annotated[
+        bool,
+        typer.Option(
+            "--verify",
+            help="Check every file of the backup; exit code 1 if any is damaged or missing. Writes nothing, unless "
+            "--data-dir or --games-gb is given: then it backs up first.",
+        ),
+    ] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Back up the state of the cluster, and the nets, results and games of a running or stopped node."""
+    import json
+    from dataclasses import asdict
+
+    from p2p.backup.verify import verify_backup
+
+    source, result = context.get_parameter_source("data_dir"), dict[str, object]()
+    if not verify or games_gb is not None or (source is not None and source.name != "DEFAULT"):
+        result |= _run_backup(data_dir.absolute(), target.absolute(), games_gb, is_quiet=as_json)
+    if verify:
+        verification = verify_backup(target.absolute())
+        result |= asdict(verification)
+        if not as_json:
+            _print_backup_check(verification)
+    if as_json:
+        typer.echo(json.dumps(result))
+    if result.get("problems"):
+        raise typer.Exit(1)
+
+
+def restore(
+    source: Annotated[Path, typer.Argument(metavar="FOLDER", help="Folder with a backup.")],
+    data_dir: Annotated[Path, typer.Option(help="Data folder of the new node; must be empty or not exist yet.")],
+    as_json: JsonOption = False,
+) -> None:
+    """Create the data folder of a new cluster from a backup; start a node there, and others can join it."""
+    import json
+    from dataclasses import asdict
+
+    from managers.machine.node_folder import NodeFolder
+    from p2p.backup.restore import restore as restore_folder
+
+    folder = NodeFolder(data_dir.absolute())
+    done = restore_folder(source.absolute(), folder, now_s())
+    for text in done.damaged:
+        typer.echo(f"left out: {text}", err=True)
+    _print_restored_spending(done)
+    if as_json:
+        typer.echo(json.dumps(asdict(done)))
+    else:
+        typer.echo(f"copied {done.copied} files; this folder now holds the cluster {done.cluster_id}")
+        games = ["--game", ",".join(done.games)] if done.games and not done.has_settings else []
+        typer.echo(f"start it: {shlex.join(['ringrift-p2p', '--data-dir', str(folder.root), *games])}")
+
+
+def _run_backup(root: Path, target: Path, games_gb: float | None, *, is_quiet: bool) -> dict[str, object]:
+    from dataclasses import asdict
+
+    from managers.machine.node_folder import NodeFolder
+    from p2p.backup.writer import IncompleteBackupError, write_backup
+
+    games_bytes = int(games_gb * GB) if games_gb is not None and math.isfinite(games_gb * GB) else None
+    failure = None
+    try:
+        report = write_backup(NodeFolder(root), _read_cluster_state(root), target, now_s(), games_bytes)
+    except IncompleteBackupError as error:
+        failure = error
+        report = error.report
+    if not is_quiet:
+        size = f"{report.copied_bytes / 1e6:.1f} MB"
+        typer.echo(f"copied {report.copied} files ({size}); {report.present} were already in the backup")
+    if report.missing:
+        nets = ", ".join(sha256[:DIGITS] for sha256 in report.missing)
+        typer.echo(f"warning: these nets are neither on this node nor in the backup: {nets}", err=True)
+    for damage in report.damaged:
+        typer.echo(f"warning: a file of this node cannot be restored: {damage}", err=True)
+    if failure is None:
+        return asdict(report)
+    typer.echo(f"error: {failure}", err=True)
+    return {**asdict(report), "problems": failure.problems}
+
+
+def _print_restored_spending(restored: "RestoreResult") -> None:
+    if restored.spent_dollars is None:
+        return
+    lines = [f"{restored.spent_dollars:.2f} dollars still count against the budget"]
+    if restored.rented_machines:
+        lines.append(f"machines that are assumed to have run on after the backup: {len(restored.rented_machines)}")
+    lines += [
+        "a node with an API key will destroy the old cluster's machines, so rehearse a restore without one",
+        "renting is off: check your provider's bill for later spending, then run `ringrift-p2p rent FILE`",
+    ]
+    typer.echo("\n".join(lines), err=True)
+
+
+def _print_backup_check(verification: "BackupVerification") -> None:
+    made_at = datetime.fromtimestamp(verification.at, UTC)
+    contents = f"intact files: {verification.files}; games: {verification.games}"
+    typer.echo(f"backup of {made_at:%Y-%m-%d %H:%M} UTC; {contents}")
+    if not verification.has_inventory:
+        typer.echo("this backup has no inventory, so deleted games and results cannot be detected")
+    for problem in verification.problems:
+        typer.echo(problem, err=True)
+    if verification.problems:
+        typer.echo("a restore would lack these: delete any damaged files, then back up again", err=True)
+    else:
+        typer.echo("no problems found")
+
+
+def _read_cluster_state(root: Path) -> "ClusterState":
+    """The replicated state as the node in a folder knows it, running or not."""
+    from managers.machine.node_folder import NodeFolder
+    from managers.state.state_machine import StateMachine
+    from p2p.cli.commands.loop import load_cli_settings, require_data_dir, run_coroutine
+    from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
+    from p2p.membership.repair.stopped_node import read_node_facts
+    from p2p.node.data_folder import ConsensusMode, detect_consensus_mode, open_stopped_node_state
+    from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
+    from ringrift_core.errors import RingriftError
+
+    try:
+        return StateMachine().load(fetch_blocking(root, "GET", "/admin/state", timeout_s=STATE_S))
+    except NodeNotRunningError:
+        settings = load_cli_settings(None, None, [], {"node.data_dir": str(root)}, None).settings
+    folder = NodeFolder(root)
+    mode = detect_consensus_mode(folder, read_node_facts(folder)) if folder.node_state.exists() else ConsensusMode.ALONE
+    if mode is ConsensusMode.FOLLOWER and not folder.state_copy.exists():
+        raise RingriftError(f"{root} has no copy of the cluster's state yet: start its node, or back up another one")
+    if mode is not ConsensusMode.ALONE:
+        with lock_and_plan_recovery(root) as member:
+            return member.state
+    require_data_dir(settings)
+
+    async def read() -> "ClusterState":
+        async with open_stopped_node_state(settings) as consensus:
+            return consensus.state
+
+    return run_coroutine(read())

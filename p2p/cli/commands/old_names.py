@@ -1,0 +1,56 @@
+"""`ringrift old-names`: shows what replaces the documented names of earlier versions."""
+
+from typing import Annotated
+
+import typer
+
+from p2p.cli.shared_options import JsonOption
+
+
+def old_names(
+    name: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="NAME", help="A script, module or class, or part of its name (default: all deprecated names)."
+        ),
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Show what replaces an older name, script or module."""
+    import json
+
+    from managers.events.base import DataEventType
+    from p2p.client.documented import CLASSES, DEPRECATED, IMPORTS, MODULES, SCRIPTS, NameMapping
+    from ringrift_core.config.environment import VARIABLES
+    from ringrift_core.errors import InvalidArgumentError
+
+    known = {row.documented_name for row in DEPRECATED}
+    variables = (NameMapping(it, f"the same variable: {VARIABLES[it].meaning}") for it in VARIABLES if it not in known)
+    events = (NameMapping(it, f"the event {kind}") for it, kind in DataEventType.__members__.items() if it not in known)
+    table = (*DEPRECATED, *SCRIPTS, *MODULES, *IMPORTS, *CLASSES, *variables, *events)
+    found = DEPRECATED if name is None else tuple(it for it in table if contains_name_loosely(name, it.documented_name))
+    if name is not None and not found:  # a method, listed with its class
+        found = tuple(it for it in table if contains_name_loosely(name, it.replacement))
+    if not found:
+        raise InvalidArgumentError(
+            f"{str(name)[:100]!r} is not a documented name; see docs/guide/migration.md for the list"
+        )
+
+    def describe(row: NameMapping) -> str:
+        where = f" ({row.target.partition(':')[0]})" if row.target else ""
+        replacement = row.replacement.replace("`", "")
+        return f"{replacement}{where}" if row.available else f"not in this version; {replacement}"
+
+    if as_json:
+        rows = [{"name": row.documented_name, "now": row.available, "use": describe(row)} for row in found]
+        typer.echo(json.dumps({"names": rows}))
+        return
+    width = max(len(row.documented_name) for row in found)
+    for row in found:
+        typer.echo(f"{row.documented_name:<{width}}  {describe(row)}")
+
+
+def contains_name_loosely(query: str, text: str) -> bool:
+    """Whether a string contains a name or a part of it; case, `/` or `.`, and a final `.py` do not matter."""
+    plain = query.strip().lower().replace("/", ".")
+    return bool(plain) and plain.removesuffix(".py") in text.lower().replace("/", ".")

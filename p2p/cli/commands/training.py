@@ -1,0 +1,251 @@
+"""`ringrift train`, `curve` and `shards`: commands that read stored games, from folders or from a node."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2p.cli.shared_options import (
+    SEED_MAX,
+    BoardOption,
+    GameOption,
+    JsonOption,
+    PlayersOption,
+    compile_kernels,
+    now_s,
+    resolve_game,
+)
+from ringrift_core.nn.architecture_presets import ARCHS
+
+if TYPE_CHECKING:
+    from p2p.cli.cluster_lookup import ClusterLookup
+
+DataDirOption = Annotated[Path | None, typer.Option(help="Read from the data folder of a node, running or stopped.")]
+SizeOption = Annotated[
+    str | None,
+    typer.Option(help=f"{', '.join(ARCHS)} or BLOCKSxCHANNELS: size of a new net, or size to grow --parent to first."),
+]
+StepsOption = Annotated[
+    int, typer.Option(min=0, help="Training steps (0: two passes over the recent positions, limited by --passes).")
+]
+ThreadsOption = Annotated[
+    int | None,
+    typer.Option(min=1, help="Maximum threads per process; fewer where faster (default: half of the cores)."),
+]
+TrainingSetOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--set",
+        metavar="PATH=VALUE",
+        help="A training setting, such as training.weight_decay=0.001 (repeatable); overrides the other options.",
+    ),
+]
+
+shards = typer.Typer(help="Inspect and check shards of selfplay games.", no_args_is_help=True)
+
+
+def train(
+    data: Annotated[list[Path] | None, typer.Argument(metavar="FOLDER...", help="Folders of shards.")] = None,
+    data_dir: DataDirOption = None,
+    game: GameOption = None,
+    board_type: BoardOption = None,
+    num_players: PlayersOption = None,
+    out: Annotated[Path, typer.Option(help="Run folder; an existing run in it is resumed.")] = Path("runs/1"),
+    parent: Annotated[
+        Path | None, typer.Option(help="Net to train from: a file, expert or a net of --data-dir.")
+    ] = None,
+    size: SizeOption = None,
+    steps: StepsOption = 0,
+    batch: Annotated[int, typer.Option(min=2, help="Rows per step, summed over all processes.")] = 256,
+    learning_rate: Annotated[float, typer.Option(help="Highest learning rate.")] = 2e-3,
+    root_share: Annotated[float | None, typer.Option(help="Search weight in value targets (default: 0.05).")] = None,
+    passes: Annotated[float, typer.Option(help="Average number of times a position may be used in training.")] = 4.0,
+    max_age_hours: Annotated[
+        float, typer.Option(help="Refuse to train if the newest shard is older than this many hours (0: no limit).")
+    ] = 48.0,
+    save_every: Annotated[int, typer.Option(min=1, help="Steps between saved states.")] = 500,
+    precision: Annotated[
+        str, typer.Option(help="auto, fp32 or bf16; auto uses the faster one, measured once on this machine.")
+    ] = "auto",
+    device: Annotated[str, typer.Option(help="auto, cpu or cuda.")] = "auto",
+    processes: Annotated[
+        int, typer.Option(min=1, max=64, help="Training processes (ranks), started by torchrun; one per GPU.")
+    ] = 1,
+    threads: ThreadsOption = None,
+    assignments: TrainingSetOption = None,
+    seed: Annotated[int | None, typer.Option(min=0, max=SEED_MAX, help="Seed (default: a new one).")] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Train a net on shards; writes a candidate with its lineage."""
+    from ringrift_core.commands.train import default_threads, parse_training_overrides
+    from ringrift_core.commands.train import run_train_command as run
+
+    game = _choose_game(data_dir, game, board_type, num_players)
+    options = {
+        "game": game,
+        "out": out,
+        "parent": parent and _locate_parent(parent, data_dir, game),
+        "size": size,
+        "steps": steps,
+        "batch": batch,
+        "learning_rate": learning_rate,
+        "passes": passes,
+        "max_age_hours": max_age_hours,
+        "save_every": save_every,
+        "precision": precision,
+        "device": device,
+        "threads": threads or default_threads(processes),
+    } | ({} if root_share is None else {"root_share": root_share})
+    options |= parse_training_overrides(assignments or [])
+    with _open_training_shards(data, data_dir, game, out) as folders:
+        if data_dir is not None and "net_version" not in options:
+            options["net_version"] = _choose_net_version(data_dir, out)
+        compile_kernels()
+        raise typer.Exit(run(options | {"data": folders}, seed=seed, processes=processes, as_json=as_json))
+
+
+def curve(
+    results: Annotated[list[Path] | None, typer.Argument(help="Folders of matches, or match files.")] = None,
+    data_dir: DataDirOption = None,
+    svg: Annotated[str | None, typer.Option(help="Write a picture to this file (- for standard output).")] = None,
+    game: Annotated[
+        str | None, typer.Option(help="Config key, such as hex8_2p (default: the only game found).")
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Show how nets got stronger: win rates and Elo over the positions evaluated in selfplay."""
+    from managers.files.data_folders import list_match_folders
+    from ringrift_core.commands.learning_curve import show_learning_curve as run
+
+    _require_paths_or_data_dir(results, data_dir)
+    if data_dir is not None:
+        game = game or _find_trained_game(data_dir, list_match_folders(data_dir))
+        results = list_match_folders(data_dir, game and resolve_game(game, None, None))
+    typer.echo(run(results or [], svg, game, as_json=as_json))
+
+
+@shards.command("ls")
+def shards_ls(
+    folder: Annotated[Path | None, typer.Argument(metavar="FOLDER", help="A folder of shards.")] = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """List the shards of a folder or a node, damaged manifests included."""
+    from ringrift_core.commands.inspect_shards import list_shards
+
+    list_shards(_find_shard_folders([folder] if folder else None, data_dir), now_s(), typer.echo, as_json=as_json)
+
+
+@shards.command("check")
+def shards_check(
+    paths: Annotated[list[Path] | None, typer.Argument(help="Files, or folders to search.")] = None,
+    data_dir: DataDirOption = None,
+    quarantine: Annotated[bool, typer.Option("--quarantine", help="Move faulty shards to quarantine/.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Check shards: digests, rules, every game replayed, duplicates within a folder."""
+    from ringrift_core.commands.inspect_shards import check_shards
+
+    paths = _find_shard_folders(paths, data_dir)
+    compile_kernels()
+    raise typer.Exit(check_shards(paths, now_s(), typer.echo, move=quarantine, as_json=as_json))
+
+
+@shards.command("show")
+def shards_show(
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="A shard; with --data-dir, its name.")],
+    game: Annotated[
+        int | None, typer.Argument(metavar="[GAME]", help="Number of a game in the shard, starting at 0.")
+    ] = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Show the manifest of a shard, or a game of it ply by ply with its policy targets."""
+    from ringrift_core.commands.inspect_shards import show_shard
+
+    if data_dir is not None:
+        paths = [folder / f"{file.stem}.npz" for folder in _find_shard_folders(None, data_dir)]
+        file = next(filter(Path.exists, paths), paths[0])
+    compile_kernels()
+    show_shard(file, game, typer.echo, as_json=as_json)
+
+
+def _require_paths_or_data_dir(paths: object, data_dir: Path | None) -> None:
+    if bool(paths) == (data_dir is not None):
+        raise typer.BadParameter("specify either the folders to read, or a node's --data-dir")
+
+
+def _find_shard_folders(paths: list[Path] | None, data_dir: Path | None, game: str | None = None) -> list[Path]:
+    from managers.files.data_folders import list_shard_folders
+
+    _require_paths_or_data_dir(paths, data_dir)
+    return list_shard_folders(data_dir, game) if data_dir else paths or []
+
+
+def _choose_game(data_dir: Path | None, game: str | None, board_type: str | None, num_players: int | None) -> str:
+    from managers.files.data_folders import infer_game, list_shard_folders
+
+    if data_dir is not None and (game, board_type, num_players) == (None, None, None):
+        return _find_trained_game(data_dir, list_shard_folders(data_dir)) or infer_game(data_dir)
+    return resolve_game(game, board_type, num_players)
+
+
+def _find_trained_game(data_dir: Path, folders: list[Path]) -> str | None:
+    """If these folders hold several games, the only one of them that the cluster still trains."""
+    from managers.machine.node_folder import NodeFolder
+
+    stored = {folder.name for folder in folders}
+    if len(stored) < 2 or not NodeFolder(data_dir).node_state.exists():
+        return None
+    trained = stored.intersection(_look_up_cluster(data_dir).games)
+    return trained.pop() if len(trained) == 1 else None
+
+
+def _look_up_cluster(data_dir: Path) -> "ClusterLookup":
+    from p2p.cli.cluster_lookup import ClusterLookup
+    from p2p.cli.target_node import NodeTarget
+
+    return ClusterLookup(NodeTarget(data_dir=data_dir))
+
+
+def _locate_parent(parent: Path, data_dir: Path | None, game: str) -> Path:
+    from ringrift_core.game.config_key import ConfigKey
+    from ringrift_core.players.names import net_file_path
+
+    if data_dir is not None:
+        parent = Path(_look_up_cluster(data_dir).localize_player(str(parent), game))
+    return net_file_path(parent, ConfigKey.parse(game))
+
+
+def _choose_net_version(data_dir: Path, run: Path) -> int | None:
+    """Version 1 for a new run if the cluster accepts no other; None leaves the choice to the run."""
+    from managers.promotion.net_importer import NEW_NETS_SCHEMA
+    from ringrift_core.training.run_files.run_folder import RUN_FILE
+
+    if (run / RUN_FILE).exists() or _look_up_cluster(data_dir).schema >= NEW_NETS_SCHEMA:
+        return None
+    typer.echo("note: using training.net_version=1, because the cluster's upgrade is not finalized", err=True)
+    return 1
+
+
+@contextmanager
+def _open_training_shards(
+    paths: list[Path] | None, data_dir: Path | None, game: str, run: Path
+) -> Iterator[tuple[Path, ...]]:
+    from managers.machine.node_folder import NodeFolder
+    from ringrift_core.commands.shard_links import hardlink_shards
+    from ringrift_core.commands.train import expand_shard_folders
+
+    folders = _find_shard_folders(paths, data_dir, game)
+    if data_dir is not None:
+        with hardlink_shards(folders, run, lambda text: typer.echo(text, err=True)) as snapshot:
+            yield snapshot
+        return
+    given = {path.resolve() for path in expand_shard_folders(folders, game)}
+    for node in {NodeFolder(parent) for path in given for parent in path.parents}:
+        fetched = node.fetched_shards(game)
+        if node.shards(game) in given and fetched not in given and fetched.is_dir():
+            typer.echo(f"note: this leaves out the games of other nodes; --data-dir {node.root} uses all", err=True)
+    yield tuple(folders)

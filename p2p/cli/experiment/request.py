@@ -1,0 +1,62 @@
+"""Turns the options of `ringrift experiment` into a request."""
+
+import re
+from collections.abc import Sequence
+from itertools import product
+from math import prod
+
+import typer
+from pydantic import ValidationError
+
+from managers.experiments.schemas import ExperimentRequest
+from managers.state.records.tasks import VARIANTS_MAX
+from p2p.cli.shared_options import parse_duration
+from ringrift_core.config.settings_patch import reject_per_node_key
+
+GROUPED_NUMBER = re.compile(r"(^|,)\d+,0\d")  # 0,003 or 1,000: one number to its writer, but two values here
+
+
+def expand_variants(assignments: Sequence[str]) -> list[dict[str, str]]:
+    """One variant for each combination of the values in `KEY=A,B`; repeating a key adds values too."""
+    grid: dict[str, list[str]] = {}
+    for assignment in assignments:
+        key, equals, values = (part.strip() for part in assignment.partition("="))
+        if not (key and equals) or "=" in values:
+            raise typer.BadParameter("use one --set KEY=VALUE for each setting, such as training.learning_rate=0.003")
+        reject_per_node_key(key)  # its value may be a secret, which should not leave this machine
+        if GROUPED_NUMBER.search(values):
+            raise typer.BadParameter(f"{key}: commas separate values; write numbers like 0.003 or 1000")
+        grid.setdefault(key, []).extend(value.strip() for value in values.strip("[],").split(","))
+    if (count := prod(map(len, grid.values()))) > VARIANTS_MAX:
+        raise typer.BadParameter(f"these values make {count} variants; an experiment can have {VARIANTS_MAX}")
+    return [dict(zip(grid, values, strict=True)) for values in product(*grid.values())]
+
+
+def build_request(share: str | None, budget: str | None, **fields: object) -> ExperimentRequest:
+    """The request with the options that were given."""
+    fields["share"] = None if share is None else parse_fraction(share)
+    fields["budget_s"] = None if budget is None else parse_budget_seconds(budget)
+    try:
+        return ExperimentRequest.model_validate({name: value for name, value in fields.items() if value is not None})
+    except ValidationError as error:
+        first = error.errors()[0]
+        raise typer.BadParameter(f"{first['loc'][0]}: {first['msg']}") from None
+
+
+def parse_fraction(text: str) -> float:
+    """A share from 25%, 25 or 0.25."""
+    try:
+        number = float(text.strip().removesuffix("%"))
+    except ValueError:
+        number = 0.0
+    share = number / 100 if "%" in text or number > 1 else number
+    if not 0.01 <= share <= 1:
+        raise typer.BadParameter(f"--share is {text[:40]!r}; use a value from 1% to 100%")
+    return share
+
+
+def parse_budget_seconds(text: str) -> float:
+    """Seconds from 90m, 1h30m or 1.5h."""
+    text = text.lower().replace(" ", "")
+    decimal = re.fullmatch(r"([0-9]*[.][0-9]+)([dhms])", text)
+    return float(decimal[1]) * parse_duration(f"1{decimal[2]}") if decimal else parse_duration(text)

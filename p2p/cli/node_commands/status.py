@@ -1,0 +1,97 @@
+"""`ringrift-p2p status`, which shows how a running node is doing, and `probe`, a container's health check."""
+
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Annotated, NoReturn
+
+import typer
+
+from p2p.cli.target_node import (
+    FolderOption,
+    NodeTarget,
+    RawJsonOption,
+    UrlOption,
+    call_node,
+    parse_response,
+    resolve_node_target,
+)
+from ringrift_core.errors import RingriftError
+
+if TYPE_CHECKING:
+    from rich.console import Console, RenderableType
+
+NO_TERMINAL_WIDTH = 140  # columns
+WATCH_S = 1.0  # between two requests; a node updates its status once a second
+WatchOption = Annotated[bool, typer.Option("--watch", help="Refresh the display every second, until Ctrl-C.")]
+LiveOption = Annotated[bool, typer.Option("--live", help="Check only that the node responds, even without a cluster.")]
+
+
+def status(
+    url: UrlOption = None, data_dir: FolderOption = None, watch: WatchOption = False, as_json: RawJsonOption = False
+) -> None:
+    """Show the status of a node: summary, problems, champions, forecasts, waiting and running jobs."""
+    node = resolve_node_target(url, data_dir)
+    if watch:
+        watch_status(node, render_node_status, WATCH_S, as_json=as_json)
+        return
+    content = call_node(node, "/status")
+    if as_json:
+        typer.echo(content)
+    else:
+        make_console().print(render_node_status(content))
+
+
+def render_node_status(content: bytes) -> "RenderableType":
+    """Render the status of a node, what matters most first; RingriftError if another version wrote it."""
+    from rich.console import Group
+    from rich.text import Text
+
+    from managers.report.status_records import NodeStatus
+    from p2p.cli.views.cluster_tables import format_node_role
+    from p2p.cli.views.status import render_advice, render_header, render_status_body
+
+    status = parse_response(NodeStatus, content)
+    role = Text(format_node_role(status))
+    return Group(*render_advice(status), role, render_header(status), render_status_body(status))
+
+
+def make_console() -> "Console":
+    """The console for tables; NO_TERMINAL_WIDTH columns wide if the output is not a terminal."""
+    from rich.console import Console
+
+    found = Console(highlight=False)
+    return found if found.is_terminal else Console(width=NO_TERMINAL_WIDTH, highlight=False)
+
+
+def watch_status(
+    node: NodeTarget, view: Callable[[bytes], "RenderableType"], pause_s: float, *, as_json: bool, plain: bool = False
+) -> None:
+    """Show each new status until Ctrl-C, in place on a terminal; NodeUnreachable when the node stops."""
+    from rich.live import Live
+    from rich.text import Text
+
+    def show_all(show: Callable[[bytes], None]) -> NoReturn:
+        while True:
+            show(call_node(node, "/status"))
+            time.sleep(pause_s)
+
+    try:
+        if as_json:
+            show_all(typer.echo)
+        if plain or not make_console().is_terminal:
+            show_all(lambda content: make_console().print(view(content), ""))
+        with Live(Text("asks"), console=make_console(), auto_refresh=False) as live:
+            show_all(lambda content: live.update(view(content), refresh=True))
+    except KeyboardInterrupt:
+        return
+
+
+def probe(url: UrlOption = None, data_dir: FolderOption = None, live: LiveOption = False) -> None:
+    """Exit with code 0 if a node is ready for requests; otherwise print the reason and exit with code 1."""
+    node = resolve_node_target(url, data_dir)
+    try:
+        call_node(node, "/livez" if live else "/readyz")
+    except RingriftError as error:
+        typer.echo(error, err=True)
+        raise typer.Exit(1) from None  # Docker reserves the usual code 2
+    typer.echo("live" if live else "ready")

@@ -1,0 +1,268 @@
+"""`ringrift-p2p up`: runs a cluster of several nodes on this machine, each in its own process."""
+
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2p.cli.shared_options import GameListOption, ProfileOption, SetOption
+
+if TYPE_CHECKING:
+    from p2p.local_cluster.launch_plan import NodeLaunchPlan, SharedNodeOptions
+    from p2p.local_cluster.runner import LocalClusterResult, LocalClusterSpec
+    from ringrift_core.config.loading import LoadedSettings
+    from ringrift_core.config.node_section import NodeSettings
+    from ringrift_core.config.readers.strict_yaml import Plain
+
+FOLDER = Path("out/cluster")
+END_S = 15.0  # for a node to stop, in addition to jobs.stop_seconds
+TOKEN_BYTES = 32
+PLAY_SIMS = 64  # simulations of the gate
+
+
+def up(
+    nodes: Annotated[int, typer.Option(min=1, max=64, help="Number of nodes; they share this machine's cores.")] = 3,
+    profile: ProfileOption = None,
+    until_champion: Annotated[
+        bool, typer.Option("--until-champion", help="Stop when every node has a rated champion of every game.")
+    ] = False,
+    stay: Annotated[
+        bool,
+        typer.Option("--stay", help="With --until-champion in a terminal: announce the champion and run until Ctrl-C."),
+    ] = False,
+    minutes: Annotated[float | None, typer.Option(min=0, help="Stop after this many minutes.")] = None,
+    data_dir: Annotated[Path, typer.Option(help="Folder of the cluster, with a subfolder for each node.")] = FOLDER,
+    port: Annotated[
+        int | None,
+        typer.Option(help="Port of every node; on systems other than Linux, of the first node (default: 8770)."),
+    ] = None,
+    tls: Annotated[
+        bool, typer.Option("--tls", help="Use https, with a self-signed certificate that is created once.")
+    ] = False,
+    game: GameListOption = None,
+    config: Annotated[Path | None, typer.Option(help="Settings file, such as config/unified_loop.yaml.")] = None,
+    assignments: SetOption = None,
+    plain: Annotated[bool, typer.Option("--plain", help="Print plain lines instead of a live display.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
+) -> None:
+    """Run a cluster of several nodes on this machine until Ctrl-C; continues where it left off."""
+    from p2p.cli.commands.loop import load_cli_settings, parse_game_options
+    from p2p.local_cluster.launch_plan import SharedNodeOptions, parse_setting_overrides, plan_nodes
+    from ringrift_core.system.resources import usable_cores
+
+    sets, games = parse_setting_overrides(assignments or []), parse_game_options(game, None, None)
+    overrides: dict[str, Plain] = {"node.data_dir": str(data_dir)}
+    if port is not None:
+        overrides["node.port"] = port
+    loaded = load_cli_settings(config, profile, assignments or [], overrides, games)
+    node = loaded.settings.node
+    reject_custom_certificate(node)
+    plans = plan_nodes(node, nodes, node.cores or usable_cores(), many_hosts=sys.platform == "linux", tls=tls)
+    load_cli_settings(config, profile, assignments or [], {**overrides, "node.peers": plans[0].peers}, games)
+    for warning in (*loaded.remarks, *describe_replaced_settings(loaded, config)):
+        typer.echo(f"note: {warning}", err=True)
+    shared = SharedNodeOptions(profile, config, games, sets)
+    with lock_cluster_folder(node.data_dir.absolute()):
+        require_free_ports(plans)
+        ensure_cluster_token(plans[0].token_file)
+        ensure_certificate(plans[0])
+        for leftover in find_unused_node_folders(plans):
+            note = f"note: {leftover} is left over from a larger cluster and was not started; use --nodes to start it"
+            typer.echo(note, err=True)
+        spec = build_cluster_spec(loaded, plans, shared, minutes, until_champion=until_champion)
+        spec = replace(spec, stays=stay and sys.stdout.isatty())
+        raise typer.Exit(run_and_display_cluster(spec, node.data_dir.absolute(), plain=plain, as_json=as_json))
+
+
+# ---- before anything is started ----
+
+
+def describe_replaced_settings(loaded: "LoadedSettings", file: Path | None) -> Iterator[str]:
+    """A note about the settings in the file that `up` chooses for each node itself, if there are any."""
+    from p2p.local_cluster.launch_plan import REPLACED_SETTINGS
+
+    if replaced := [key for key in loaded.file_keys if key in REPLACED_SETTINGS]:
+        yield f"{file}: not applied, because `up` sets these for each node: {', '.join(replaced)}"
+
+
+def reject_custom_certificate(node: "NodeSettings") -> None:
+    """ConfigError if the settings name a certificate: it would not cover all addresses of a local cluster."""
+    from ringrift_core.config.environment import ConfigError
+
+    if node.tls_cert is not None:
+        raise ConfigError(
+            "node.tls_cert is set; a local cluster has its own certificate: remove the setting and use --tls"
+        )
+
+
+@contextmanager
+def lock_cluster_folder(folder: Path) -> Iterator[None]:
+    """Lock the folder against other clusters until the block ends; RingriftError if one uses it."""
+    from managers.log.disk import DiskFolder, FolderInUseError
+    from ringrift_core.errors import RingriftError
+
+    lock = DiskFolder(folder)
+    try:
+        lock.lock()
+    except FolderInUseError:
+        raise RingriftError(
+            f"{folder}: a local cluster is already running there; stop it with Ctrl-C in its terminal, or use "
+            "another --data-dir and --port for a second one"
+        ) from None
+    try:
+        yield
+    finally:
+        lock.unlock()
+
+
+def require_free_ports(plans: "tuple[NodeLaunchPlan, ...]") -> None:
+    """RingriftError if a port that a node needs is not free."""
+    import socket
+
+    from p2p.api.server import describe_bind_error
+    from ringrift_core.errors import RingriftError
+
+    taken = []
+    for plan in plans:
+        try:
+            socket.create_server((plan.host, plan.port)).close()
+        except OSError as error:
+            taken.append(f"{plan.address} ({describe_bind_error(error)})")
+    if taken:
+        raise RingriftError(
+            f"cannot listen on {', '.join(taken)}: another node or cluster may be using the port, or one that was "
+            "killed is still shutting down; stop it, or choose another --port"
+        )
+
+
+def ensure_cluster_token(path: Path) -> None:
+    """Create the cluster token, which admits nodes, unless it exists; only this user can read it."""
+    import secrets
+
+    from p2p.auth.private_files import create_private_file, remove_group_access
+
+    if not path.exists():
+        create_private_file(path, f"{secrets.token_urlsafe(TOKEN_BYTES)}\n".encode())
+    remove_group_access(path, path.parent)
+
+
+def ensure_certificate(plan: "NodeLaunchPlan") -> None:
+    """Create the certificate of a cluster with TLS, unless it exists."""
+    from datetime import UTC, datetime
+
+    from p2p.local_cluster.certificate import ensure_certificate_files
+
+    if plan.tls is not None:
+        ensure_certificate_files(*plan.tls, datetime.now(UTC))
+
+
+def find_unused_node_folders(plans: "tuple[NodeLaunchPlan, ...]") -> list[str]:
+    """Names of node folders that an earlier, larger cluster left."""
+    known = {plan.folder.name for plan in plans}
+    folder = plans[0].folder.parent
+    return sorted(path.name for path in folder.glob("node-*") if path.is_dir() and path.name not in known)
+
+
+def build_cluster_spec(
+    loaded: "LoadedSettings",
+    plans: "tuple[NodeLaunchPlan, ...]",
+    shared: "SharedNodeOptions",
+    minutes: float | None,
+    *,
+    until_champion: bool,
+) -> "LocalClusterSpec":
+    """Build the spec for `run_cluster`."""
+    from p2p.local_cluster.child_process import node_environment
+    from p2p.local_cluster.launch_plan import build_node_arguments
+    from p2p.local_cluster.runner import LocalClusterSpec
+    from p2p.transport.tls.contexts import create_client_context
+    from ringrift_core.config.environment import copy_environment
+    from ringrift_core.kernel_cache import KernelSet, can_cache, is_compiled
+
+    settings, folder = loaded.settings, plans[0].folder.parent
+    tls = plans[0].tls
+    missing = settings.node.runs_jobs and can_cache() and not is_compiled(KernelSet.ALL)
+    return LocalClusterSpec(
+        plans=plans,
+        arguments={plan.name: build_node_arguments(plan, shared) for plan in plans},
+        environment=node_environment(copy_environment()),
+        games=settings.games,
+        names_games="games" in settings.model_fields_set,
+        drain_s=settings.jobs.stop_seconds + END_S,
+        minutes=minutes,
+        until_champion=until_champion,
+        kernels_log=folder / "logs" / "kernels.log" if missing else None,
+        trust=None if tls is None else create_client_context(tls[0]),
+    )
+
+
+# ---- while it runs ----
+
+
+def run_and_display_cluster(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_json: bool) -> int:
+    """Run the cluster and show it; returns the exit code."""
+    import asyncio
+    import resource
+
+    from p2p.cli.views.displays import choose_display
+    from p2p.cli.views.local_cluster import CLUSTER_RENDERER, ClusterJsonLinesDisplay, FinalJsonLine
+    from p2p.local_cluster.runner import run_cluster
+    from p2p.node.monitoring.coordination_log import log_to_folder
+
+    with ExitStack() as stack:
+        stack.enter_context(log_to_folder(folder / "logs", debug=False))
+        display = choose_display(stack, CLUSTER_RENDERER, ClusterJsonLinesDisplay if as_json else None, plain=plain)
+        display.show_message(f"dashboard: {spec.plans[0].url}/dashboard (available as soon as the nodes have started)")
+        activity = f"training {', '.join(spec.games)}" if spec.names_games else "training"
+        display.show_message(f"{len(spec.plans)} nodes are {activity} in {folder}; press Ctrl-C to stop")
+        if (first := spec.plans[0]).tls is not None:
+            display.show_message(f"to query a node: SSL_CERT_FILE={first.tls[0]} ringrift-p2p status --url {first.url}")
+        result = asyncio.run(run_cluster(spec, display))
+    used = resource.getrusage(resource.RUSAGE_CHILDREN)
+    files = list_champion_files(spec, result)
+    cpu_s = used.ru_utime + used.ru_stime
+    if as_json:
+        line = FinalJsonLine(
+            code=result.code,
+            reached=result.reached,
+            seconds=result.seconds,
+            cpu_s=cpu_s,
+            files=files,
+            vs_bundled=result.view.bundled_results,
+        )
+        typer.echo(line.model_dump_json())
+    else:
+        typer.echo("\n".join(format_final_summary(result, cpu_s, files)))
+    return result.code
+
+
+def list_champion_files(spec: "LocalClusterSpec", result: "LocalClusterResult") -> dict[str, tuple[str, ...]]:
+    """Paths of the installed champions on the nodes, by game."""
+    from p2p.local_cluster.status_snapshot import installed_champion
+
+    files = {}
+    for game in dict.fromkeys((*spec.games, *result.view.games)):
+        folders = [node.plan.folder for node in result.view.nodes if installed_champion(node, game) is not None]
+        if folders:
+            files[game] = tuple(str(folder / "models" / f"canonical_{game}.pth") for folder in folders)
+    return files
+
+
+def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
+    """The final lines: how long it took, where the champions are, how to play against them, and their strength."""
+    from managers.report.learning.champion_eta import format_short_duration
+    from managers.report.learning.champion_strength import describe_champions
+
+    wall, cpu = format_short_duration(result.seconds), format_short_duration(cpu_s)
+    lines = [f"took {wall}, and {cpu} of CPU time across all processes"]
+    for game, paths in files.items():
+        lines += [f"champion of {game}: {path}" for path in paths]
+    for game, paths in files.items():
+        lines.append(f"play against it: ringrift play --game {game} --agents human,{paths[0]}:{PLAY_SIMS}")
+    if (status := result.view.leader_status) is not None:
+        lines += describe_champions(status)
+    return lines

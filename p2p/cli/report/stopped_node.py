@@ -1,0 +1,123 @@
+"""Serves GET requests for a report from the folder of a node that is not running."""
+
+from dataclasses import dataclass, field
+from pathlib import Path
+from urllib.parse import parse_qs, urlsplit
+
+from pydantic import BaseModel
+
+from managers.deciders.learning.training_coordinator import gauntlet_options
+from managers.machine.node_folder import NodeFolder
+from managers.rental.spending_history import SpendingHistory, read_spending
+from managers.report.diagnostics.advice import build_advice
+from managers.report.job_details import JobFilter, list_job_rows
+from managers.report.learning.champion_eta import EtaEstimator
+from managers.report.learning.listings import ModelRow, list_model_rows
+from managers.report.learning.live_curves import build_live_curves
+from managers.report.learning.net_history import gate_report_from_state, trace_lineage
+from managers.report.learning.training_curves import build_learning_curves
+from managers.report.node_status import StatusInputs, build_node_status
+from managers.report.status_records import NodeStatus
+from managers.runtime.live_settings import resolve_settings
+from managers.state.cluster_state import ClusterState
+from p2p.api.schemas.responses import JobsResponse, LineageResponse, ModelsResponse
+from p2p.cli.commands.loop import load_cli_settings, read_stored_status, require_data_dir, run_coroutine
+from p2p.cli.shared_options import compile_kernels, now_s
+from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
+from p2p.membership.repair.stopped_node import read_node_facts
+from p2p.node.data_folder import (
+    ConsensusMode,
+    apply_stored_node_id,
+    detect_consensus_mode,
+    open_stopped_node_state,
+)
+from ringrift_core.config.schema import Settings
+from ringrift_core.errors import RingriftError
+from ringrift_core.play.game_archive import GameArchive, GameFolders
+from ringrift_core.play.game_filter import GamesQuery
+from ringrift_core.registry import ModelRegistry
+
+FIRST_NODE = "node-1"  # folder of the first node of `ringrift-p2p up`
+
+
+@dataclass(frozen=True, slots=True)
+class StoppedNodeResponder:
+    """What the folder of a node holds."""
+
+    state: ClusterState
+    status: NodeStatus
+    models: tuple[ModelRow, ...]
+    registry: ModelRegistry
+    games: GameArchive
+    settings: Settings
+    spending: SpendingHistory = field(default_factory=SpendingHistory)
+
+    def handle_get(self, path: str) -> bytes:
+        """The JSON that the node would respond with; RingriftError if the folder does not hold it."""
+        return self._build_response(path).model_dump_json(by_alias=True).encode()
+
+    def _build_response(self, path: str) -> BaseModel:
+        parts = urlsplit(path)
+        query = {name: values[0] for name, values in parse_qs(parts.query).items()}
+        games = {net.sha256: net.game for net in self.models}
+        match parts.path.strip("/").split("/"):
+            case ["status"]:
+                return self.status
+            case ["advice"]:
+                return build_advice(self.status)
+            case ["curves", *game_in_path]:
+                return (
+                    build_learning_curves(self.state, game_in_path[0], self.spending)
+                    if game_in_path
+                    else build_live_curves(self.state, query["game"], (), gauntlet_options(self.settings))
+                )
+            case ["models"]:
+                return ModelsResponse(models=self.models)
+            case ["models", sha256, "lineage"]:
+                return LineageResponse(nets=trace_lineage(self.state, self.registry, games[sha256], sha256))
+            case ["models", sha256, "gate"]:
+                if (gate := gate_report_from_state(self.state, games[sha256], sha256)) is not None:
+                    return gate
+            case ["jobs"]:
+                eta = EtaEstimator(self.state, self.status.at)
+                jobs, total = list_job_rows(eta, {}, JobFilter(), int(query["limit"]))
+                return JobsResponse(jobs=jobs, total=total)
+            case ["games"]:
+                return self.games.list_games(GamesQuery(game=query["game"], limit=int(query["limit"])))
+            case ["games", game]:
+                return self.games.get_recording(game)
+        raise RingriftError("no node is running, and this information is not stored in its folder")
+
+
+def load_offline_node(data_dir: Path) -> StoppedNodeResponder:
+    """Read the folder of a node, or of the first node of a local cluster; RingriftError if none has worked there."""
+    if (data_dir / FIRST_NODE).is_dir() and not NodeFolder(data_dir).log.exists():
+        data_dir /= FIRST_NODE
+    folder = NodeFolder(data_dir.absolute())
+    settings = load_cli_settings(None, None, [], {"node.data_dir": str(data_dir)}, None).settings
+    require_data_dir(settings)
+    if not folder.node_state.exists() or detect_consensus_mode(folder, read_node_facts(folder)) is ConsensusMode.ALONE:
+        state, status = run_coroutine(_load_standalone_state(settings))
+    else:
+        state, status = _load_member_state(settings, folder)
+    compile_kernels()
+    folders = GameFolders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
+    registry = ModelRegistry(folder.models)
+    models = list_model_rows(state, registry, tuple(game.game for game in status.games))
+    archive = GameArchive(folders, now_s)
+    return StoppedNodeResponder(state, status, models, registry, archive, settings, read_spending(folder))
+
+
+async def _load_standalone_state(settings: Settings) -> tuple[ClusterState, NodeStatus]:
+    async with open_stopped_node_state(settings) as consensus:
+        state = consensus.state
+    return state, await read_stored_status(settings)
+
+
+def _load_member_state(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, NodeStatus]:
+    """The state as a node of a larger cluster last had it; its log is only read."""
+    with lock_and_plan_recovery(folder.root) as found:
+        state, settings = found.state, resolve_settings(apply_stored_node_id(settings, found.node), found.state)
+    games = tuple(sorted(state.learners)) or settings.games
+    inputs = StatusInputs(state=state, settings=settings, now=max(now_s(), state.now), games=games)
+    return state, build_node_status(inputs)

@@ -1,0 +1,160 @@
+"""Chooses the node that a command calls, and sends it requests through a data folder's Unix socket or over HTTP.
+
+Precedence: `--url`, `--data-dir` (socket), the URL in the environment, the current folder (socket) if a node is running
+there, port 8770 on this machine.
+"""
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, TypeVar
+
+import typer
+
+from ringrift_core.config.environment import (
+    DEFAULT_URL,
+    URL,
+    URL_VARIABLES,
+    ConfigError,
+    copy_environment,
+    format_for_message,
+    p2p_url,
+    read_secret,
+    url_conflict_warnings,
+)
+from ringrift_core.errors import RingriftError
+
+if TYPE_CHECKING:
+    from pydantic import BaseModel
+
+    from p2p.client.node_http import NodeHttp
+
+TOKEN = "RINGRIFT_ADMIN_TOKEN"  # noqa: S105 - the name of the variable
+
+ResponseT = TypeVar("ResponseT", bound="BaseModel")
+UrlOption = Annotated[
+    str | None,
+    typer.Option(
+        "--url",
+        help="URL of the node to ask (default: RINGRIFT_P2P_URL, else the node in this folder, else port 8770 here).",
+    ),
+]
+FolderOption = Annotated[
+    Path | None, typer.Option("--data-dir", help="Ask the node that runs in this data folder, through its Unix socket.")
+]
+RawJsonOption = Annotated[bool, typer.Option("--json", help="Print the node's raw JSON response.")]
+
+
+@dataclass(frozen=True, slots=True)
+class NodeTarget:
+    """The node to call: over HTTP if `http` is set, else through the socket of `data_dir`."""
+
+    http: "NodeHttp | None" = None
+    data_dir: Path = Path()
+
+
+def resolve_node_target(
+    url: str | None, data_dir: Path | None, environment: Mapping[str, str] | None = None
+) -> NodeTarget:
+    """The node that options and environment name; ConfigError for an invalid URL, or if both options are given."""
+    variables = copy_environment() if environment is None else environment
+    if url is not None and data_dir is not None:
+        raise ConfigError("use either --url or --data-dir, not both")
+    if url is not None:
+        return _build_http_target(validate_url(url), variables)
+    if data_dir is not None:
+        return NodeTarget(data_dir=data_dir)
+    if any(variables.get(name) for name in URL_VARIABLES):
+        for warning in url_conflict_warnings(variables):
+            typer.echo(f"note: {warning}", err=True)
+        return _build_http_target(p2p_url(variables), variables)
+    from p2p.transport.socket_path import read_socket_record
+
+    return _build_http_target(DEFAULT_URL, variables) if read_socket_record(Path()) is None else NodeTarget()
+
+
+def _build_http_target(url: str, variables: Mapping[str, str]) -> NodeTarget:
+    """The node at a URL; prints a warning if others could read the admin token on its way there."""
+    from p2p.client.node_http import NodeHttp
+
+    advice = "specify a running node with --url or --data-dir" if url == DEFAULT_URL else "use another --url"
+    http = NodeHttp(url, read_secret(TOKEN, variables), url_advice=advice)
+    if http.cleartext_token_warning:
+        typer.echo(f"warning: {http.cleartext_token_warning}", err=True)
+    return NodeTarget(http)
+
+
+def validate_url(text: str) -> str:
+    """Check the URL of `--url` and remove a slash at its end; ConfigError if it is invalid."""
+    try:
+        return str(URL.parse(text))
+    except ValueError:
+        raise ConfigError(f"--url is {format_for_message(text)}; use {URL.description}") from None
+
+
+def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[str, object] | None = None) -> bytes:
+    """Send a request to a node and return its response, a JSON object, unparsed.
+
+    NodeUnreachable if no node responds, RingriftError with its message if it refuses.
+    """
+    from p2p.transport.client.errors import NO_PATH
+
+    try:
+        if node.http is not None:
+            return node.http.request(method, path, body)
+        return _call_via_socket(node.data_dir, path, method, body)
+    except RingriftError as error:
+        if str(error) == NO_PATH:
+            raise RingriftError(_no_route_message(node, path.partition("?")[0])) from None
+        raise
+
+
+def parse_response(schema: type[ResponseT], content: bytes) -> ResponseT:
+    """Parse a response, ignoring fields that only newer nodes send; RingriftError if it does not match the schema."""
+    from pydantic import ValidationError
+
+    try:
+        return schema.model_validate_json(content, extra="ignore")
+    except ValidationError as error:
+        where = ".".join(map(str, error.errors(include_input=False)[0]["loc"])) or "form"
+        raise RingriftError(
+            f"the node is running a different version of RingRift (its response differs in {where}); --json shows "
+            "the response unchanged"
+        ) from None
+
+
+def parse_json_object(content: bytes) -> dict[str, object]:
+    """Parse a response as a JSON object; RingriftError if it is anything else."""
+    try:
+        found = json.loads(content)
+    except (ValueError, RecursionError):
+        found = None
+    if not isinstance(found, dict):
+        raise RingriftError(
+            "the node is running a different version of RingRift (its response is not a JSON object); restart it"
+        )
+    return found
+
+
+def _call_via_socket(data_dir: Path, path: str, method: str, body: Mapping[str, object] | None) -> bytes:
+    from p2p.transport.client.errors import NodeUnreachable
+    from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
+
+    try:
+        content = fetch_blocking(data_dir, method, path, body)
+    except NodeNotRunningError:
+        folder = data_dir.absolute()
+        raise NodeUnreachable(
+            f"no node is running in {folder}; check --data-dir, or start one: ringrift-p2p --data-dir {folder}"
+        ) from None
+    parse_json_object(content)
+    return content
+
+
+def _no_route_message(node: NodeTarget, path: str) -> str:
+    from urllib.parse import urlsplit
+
+    more = "" if node.http is None else urlsplit(node.http.url).path
+    advice = f"remove {more} from its URL" if more else "it runs another version of RingRift"
+    return f"the node has no route {more}{path}: {advice}"

@@ -1,0 +1,371 @@
+"""The raft process: runs one `RaftNode` with its connections, its log and the pipe to the control process.
+
+It has one thread, which also waits for the disk: a voter must not send anything before it has written. Whatever arrives
+triggers a tick, one for everything that arrived together, so whatever arrives during an fsync shares the next one.
+"""
+
+import asyncio
+import logging
+import secrets
+import socket
+import time
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import assert_never
+
+from managers.log.disk import DiskFolder, FolderInUseError
+from p2p.auth.node_key import FILE_BYTES_MAX, NodeKey, decode_key_file
+from p2p.auth.private_files import read_private_file
+from p2p.consensus.process import pipe_messages
+from p2p.consensus.process.secure_channel import LocalIdentity
+from p2p.consensus.process.voter_connections import LAN_LINKS, WAN_LINKS, VoterConnections
+from p2p.consensus.raft.effects import (
+    ControlUpdate,
+    PayloadsCommitted,
+    ProposalFailed,
+    RaftEffect,
+    SendToPeer,
+    SnapshotInstalled,
+    VoterStatus,
+)
+from p2p.consensus.raft.log_store import RaftStore
+from p2p.consensus.raft.messages import InvalidMessageError
+from p2p.consensus.raft.node import RaftNode
+from p2p.consensus.raft.pysyncobj_patch import patch_pysyncobj
+from p2p.consensus.raft.timeouts import LAN, WAN, choose_lan_or_wan
+from ringrift_core.errors import RingriftError, RulesError, StorageError
+
+TICK_S = 0.05  # at least, between ticks when nothing arrives
+ALIVE_S = 0.5  # between two `RaftProcessHeartbeat`, to which the control process replies
+MISSED_BEATS_MAX = 10  # in a row; then another voter should lead (docs/design/consensus.md)
+ADAPT_S = 2.0  # between two measurements of the round trips
+READ_BYTES = 1 << 18
+# By the control process. Beyond this it gets no updates; once it has read everything, the state is sent again.
+UNREAD_BYTES_MAX = 64 << 20
+UNREAD_BYTES_FEW = 1 << 20  # beyond this, log lines and `RaftProcessHeartbeat` messages are dropped
+DRAIN_S = 2.0  # for the control process to read the last messages
+
+logger = logging.getLogger(__name__)
+
+
+class ControlPipe:
+    """The raft process's end of the socketpair."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader = reader
+        self._writer = writer
+
+    @property
+    def unread_bytes(self) -> int:
+        """Bytes written that the control process has not read yet."""
+        return self._writer.transport.get_write_buffer_size()
+
+    async def read_messages(self) -> AsyncGenerator[pipe_messages.ToRaft, None]:
+        """Yield messages until the control process closes its end; InvalidPipeMessageError for an invalid one."""
+        frames = pipe_messages.PipeDecoder(pipe_messages.TO_RAFT)
+        while content := await self._reader.read(READ_BYTES):
+            for message in frames.feed(content):
+                yield message
+
+    def send(self, message: pipe_messages.ToControl) -> None:
+        """Send a message without waiting."""
+        if not self._writer.is_closing():
+            self._writer.write(pipe_messages.encode_message(message))
+
+    async def close(self) -> None:
+        """Close the pipe after giving the control process up to DRAIN_S to read the rest."""
+        self._writer.close()
+        with suppress(OSError):  # TimeoutError is one
+            async with asyncio.timeout(DRAIN_S):
+                await self._writer.wait_closed()
+
+
+class PipeLogHandler(logging.Handler):
+    """Forwards the log records of this process to the control process."""
+
+    def __init__(self, pipe: ControlPipe) -> None:
+        super().__init__(logging.INFO)
+        self._pipe = pipe
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """Forward a record, unless too much is unread."""
+        if self._pipe.unread_bytes < UNREAD_BYTES_FEW:
+            self._pipe.send(pipe_messages.ForwardedLogLine(record.levelno, self.format(record)[:4000]))
+
+
+class VoterRunner:
+    """Feeds one voter with events and carries out its effects."""
+
+    def __init__(self, raft: RaftNode, pipe: ControlPipe) -> None:
+        self.links: VoterConnections
+        self._raft = raft
+        self._pipe = pipe
+        self._timing = LAN
+        self._due = asyncio.Event()
+        self._assembler = pipe_messages.SnapshotAssembler()
+        self._status: VoterStatus | None = None
+        self._behind = False  # the control process has stopped reading and gets no updates
+        self._missed_beats = 0  # `RaftProcessHeartbeat` messages since the latest reply of the control process
+
+    # ---- events of the connections ----
+
+    def on_connected(self, peer: str, version: int) -> None:
+        """Handle a new connection to a peer."""
+        self._raft.on_connected(peer, is_old=version == 1)
+        self._due.set()
+        self._send_pipe_heartbeat()
+
+    def on_disconnected(self, peer: str) -> None:
+        """Handle the loss of the connection to a peer."""
+        self._raft.on_disconnected(peer)
+        self._due.set()
+        self._send_pipe_heartbeat()
+
+    def on_frame(self, peer: str, frame: bytes) -> None:
+        """Handle a frame from a peer."""
+        try:
+            self._raft.receive(peer, frame)
+        except InvalidMessageError as error:
+            self.links.disconnect(peer, str(error))
+        self._due.set()
+
+    # ---- messages of the control process ----
+
+    def handle_control_message(self, message: pipe_messages.ToRaft) -> None:
+        """Handle a message of the control process."""
+        match message:
+            case pipe_messages.ProposePayload():
+                self._propose(message)
+            case pipe_messages.VoterChangeRequest():
+                self._pipe.send(pipe_messages.VoterChangeResponse(message.number, self._change_voters(message)))
+            case pipe_messages.RequestedSnapshotChunk(version):
+                if (whole := self._assembler.feed(message)) is not None:
+                    self._raft.provide_snapshot(version, whole)
+            case pipe_messages.SnapshotUnavailable(version):
+                self._raft.provide_snapshot(version, None)
+            case pipe_messages.SetRaftPeers(peers):
+                self.links.set_peers(peers)
+            case pipe_messages.ControlHeartbeatReply(may_lead):
+                self._missed_beats = 0
+                self._raft.may_lead = may_lead
+            case pipe_messages.ResyncFromLeader():
+                self._raft.resync_from_leader()
+            case pipe_messages.StartRaft() | pipe_messages.InitialSnapshotChunk() | pipe_messages.StopRaft():
+                raise pipe_messages.InvalidPipeMessageError(f"received an unexpected {type(message).__name__}")
+            case _:
+                assert_never(message)
+        self._due.set()
+
+    def _propose(self, propose: pipe_messages.ProposePayload) -> None:
+        try:
+            self._raft.propose(propose.number, propose.body)
+        except RulesError as error:
+            self._pipe.send(ProposalFailed(propose.number, str(error), maybe=False))
+
+    def _change_voters(self, change: pipe_messages.VoterChangeRequest) -> str:
+        """Request a change of the group; return why it was refused, "" when it was accepted."""
+        try:
+            if change.action is pipe_messages.VoterChangeAction.TRANSFER:
+                self._raft.transfer_leadership(change.node)
+            elif change.node is None:
+                return "no node was named"
+            elif change.action is pipe_messages.VoterChangeAction.ADD:
+                self._raft.add_voter(change.node)
+            else:
+                self._raft.remove_voter(change.node)
+        except RulesError as error:
+            return str(error)
+        return ""
+
+    # ---- time ----
+
+    async def tick_loop(self) -> None:
+        """Run a tick whenever something has arrived or is due, until cancelled; StorageError when the disk fails."""
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(max(TICK_S, self._raft.next_tick_in_s)):
+                    await self._due.wait()
+            self._due.clear()
+            for effect in self._drop_outdated_peers(self._raft.tick()):
+                self._execute_effect(effect)
+            if self._behind and not self._pipe.unread_bytes:
+                self._resend_state_to_control()
+
+    async def pipe_heartbeat_loop(self) -> None:
+        """Send `RaftProcessHeartbeat` every ALIVE_S, until cancelled."""
+        while True:
+            await asyncio.sleep(ALIVE_S)
+            self.count_missed_heartbeat()
+            self._send_pipe_heartbeat()
+
+    async def adapt_timeouts_loop(self) -> None:
+        """Switch between the LAN and WAN timeouts as round trips to the other voters call for, until cancelled."""
+        while True:
+            round_trip_s = self.links.longest_round_trip_s()
+            if (timing := choose_lan_or_wan(self._timing, round_trip_s)) is not self._timing:
+                name, self.links.timing = ("wan", WAN_LINKS) if timing is WAN else ("lan", LAN_LINKS)
+                self._timing = timing
+                self._raft.set_timeouts(timing)
+                logger.info("round trips to voters take up to %.0f ms: using %s timeouts", 1e3 * round_trip_s, name)
+            await asyncio.sleep(ADAPT_S)
+
+    def count_missed_heartbeat(self) -> None:
+        """Count a heartbeat without a reply from the control process; after too many another voter should lead.
+
+        Heartbeats are counted, not seconds: while the whole machine is stalled, no reply is due.
+        """
+        self._missed_beats += 1
+        if self._missed_beats > MISSED_BEATS_MAX and self._raft.may_lead:
+            logger.warning("the control process is not responding, so this node will let another voter lead")
+            self._raft.may_lead = False
+
+    def _send_pipe_heartbeat(self) -> None:
+        if self._pipe.unread_bytes < UNREAD_BYTES_FEW:
+            self._pipe.send(pipe_messages.RaftProcessHeartbeat(self.links.connected_peers))
+
+    # ---- effects ----
+
+    def _drop_outdated_peers(self, effects: list[RaftEffect]) -> list[RaftEffect]:
+        """Disconnect the voters that are too old for the log, before any of these effects reaches them."""
+        self.links.enforce_min_schema(self._raft.required_schema)
+        return effects
+
+    def _execute_effect(self, effect: RaftEffect) -> None:
+        if isinstance(effect, SendToPeer):
+            self.links.send(effect.peer, effect.frame)
+            return
+        if isinstance(effect, VoterStatus):
+            self._status = effect
+        self._behind = self._behind or self._pipe.unread_bytes > UNREAD_BYTES_MAX
+        if not self._behind:
+            self._forward_to_control(effect)
+
+    def _forward_to_control(self, effect: ControlUpdate) -> None:
+        if isinstance(effect, PayloadsCommitted):
+            for part in pipe_messages.split_committed(effect):
+                self._pipe.send(part)
+        elif isinstance(effect, SnapshotInstalled):
+            chunks = pipe_messages.split_snapshot(pipe_messages.InstallSnapshotChunk, effect.version, effect.content)
+            for chunk in chunks:
+                self._pipe.send(replace(chunk, rolls_back=effect.rolls_back))
+        else:
+            self._pipe.send(effect)
+
+    def _resend_state_to_control(self) -> None:
+        """Send the whole state again once the control process reads again; it skips what it has already applied."""
+        self._behind = False
+        logger.warning("the control process had stopped reading; resending the full state")
+        for effect in self._drop_outdated_peers(self._raft.tick_with_full_replay()):
+            if isinstance(effect, SendToPeer):
+                self.links.send(effect.peer, effect.frame)
+            else:
+                self._status = effect if isinstance(effect, VoterStatus) else self._status
+                self._forward_to_control(effect)
+        if self._status is not None:
+            self._forward_to_control(self._status)
+
+
+async def run_raft_process(control: socket.socket, dialled: socket.socket) -> int:
+    """Run the raft process on its ends of two socketpairs (see __main__.py); return the exit code."""
+    pipe = ControlPipe(*await asyncio.open_unix_connection(sock=control))
+    logging.basicConfig(level=logging.INFO, handlers=[PipeLogHandler(pipe)], format="%(name)s: %(message)s")
+    failed: pipe_messages.RaftProcessFailed | None = None
+    try:
+        async with aclosing(pipe.read_messages()) as messages:
+            await _run_voter(pipe, messages, dialled)
+    except* ConnectionError:
+        pass  # the control process has ended
+    except* RingriftError as group:
+        error = first_leaf_exception(group)
+        failed = pipe_messages.RaftProcessFailed(str(error), isinstance(error, FolderInUseError))
+    except* Exception as group:
+        logger.exception("the raft process is exiting")
+        cause = first_leaf_exception(group)
+        failed = pipe_messages.RaftProcessFailed(f"{type(cause).__name__}: {cause}"[:1000], passing=False)
+    if failed is not None:
+        pipe.send(failed)
+    await pipe.close()
+    return 0 if failed is None else 1
+
+
+def first_leaf_exception(group: BaseExceptionGroup[BaseException]) -> BaseException:
+    """Return the first error inside nested exception groups."""
+    error: BaseException = group
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error
+
+
+async def _run_voter(
+    pipe: ControlPipe, messages: AsyncGenerator[pipe_messages.ToRaft, None], dialled: socket.socket
+) -> None:
+    """Run from the first message to the last; a RingriftError says why it could not continue."""
+    startup = await _receive_start_config(messages)
+    if startup is None:
+        return
+    config, base = startup
+    patch_pysyncobj(time.monotonic, secrets.SystemRandom())
+    me = LocalIdentity(config.cluster_id, config.node, _load_node_key(config))
+    store = RaftStore(DiskFolder(Path(config.store)))
+    store.open()
+    try:
+        if base is not None and store.has_no_snapshot:
+            store.bootstrap_group(base[0], base[1], config.voters)
+        timing, link_timing = (WAN, WAN_LINKS) if config.profile == "wan" else (LAN, LAN_LINKS)
+        raft = RaftNode(config.node, config.voters, store, timing)
+        runner = VoterRunner(raft, pipe)
+        async with (
+            VoterConnections(me, runner, secrets.token_bytes, link_timing) as runner.links,
+            asyncio.TaskGroup() as tasks,
+        ):
+            runner.links.enforce_min_schema(raft.required_schema)
+            asyncio.get_running_loop().add_reader(dialled, _receive_passed_socket, dialled, runner.links)
+            work = [tasks.create_task(runner.tick_loop()), tasks.create_task(runner.pipe_heartbeat_loop())]
+            if timing is LAN:
+                work.append(tasks.create_task(runner.adapt_timeouts_loop()))
+            async for message in messages:
+                if isinstance(message, pipe_messages.StopRaft):
+                    break
+                runner.handle_control_message(message)
+            for task in work:
+                task.cancel()
+    finally:
+        store.close()
+
+
+async def _receive_start_config(
+    messages: AsyncGenerator[pipe_messages.ToRaft, None],
+) -> tuple[pipe_messages.StartRaft, tuple[int, bytes] | None] | None:
+    """Return the configuration and, for a new group, its base snapshot; None if the control process ended first."""
+    config = await anext(messages, None)
+    if config is None:
+        return None
+    if not isinstance(config, pipe_messages.StartRaft):
+        raise pipe_messages.InvalidPipeMessageError(f"{type(config).__name__} before Begin")
+    if not config.founded:
+        return config, None
+    assembler = pipe_messages.SnapshotAssembler()
+    async for part in messages:
+        if not isinstance(part, pipe_messages.InitialSnapshotChunk):
+            raise pipe_messages.InvalidPipeMessageError(f"{type(part).__name__} instead of a base")
+        if (whole := assembler.feed(part)) is not None:
+            return config, (part.version, whole)
+    return None
+
+
+def _load_node_key(config: pipe_messages.StartRaft) -> NodeKey:
+    try:
+        return decode_key_file(read_private_file(Path(config.key_path), FILE_BYTES_MAX))
+    except ValueError:
+        raise StorageError(f"{config.key_path}: the key file is damaged; restore it from a backup") from None
+
+
+def _receive_passed_socket(dialled: socket.socket, links: VoterConnections) -> None:
+    """Take a connection that the control process has accepted on the node's port."""
+    content, numbers, _, _ = socket.recv_fds(dialled, 1, 1)
+    if not content:  # the control process has ended
+        asyncio.get_running_loop().remove_reader(dialled)
+    for number in numbers:
+        links.accept(socket.socket(fileno=number))

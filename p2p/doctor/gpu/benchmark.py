@@ -1,0 +1,354 @@
+"""GpuBenchmark: runs selfplay and training on all GPUs of this machine alone and together, and measures them.
+
+The jobs are those of a node: the same job specs, launcher, environment and number of jobs on each GPU. They work in
+their own folder, with a net of random weights and with games that the heuristic plays at the beginning.
+"""
+
+import asyncio
+import shutil
+import sys
+import time
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import psutil
+
+from managers.deciders.learning.pacing import SIMS_MIN
+from managers.jobs.gpu.allocator import cuda_device_id
+from managers.jobs.local.launcher import JOB_COMMAND, LocalLauncher
+from managers.jobs.node_context import JobNodeContext
+from managers.machine.gpu_probe import Gpu, GpuProbe, GpuSnapshot
+from managers.machine.node_folder import NodeFolder
+from managers.runtime.live_settings import LiveSettings
+from managers.state.ports import JobMessage, JobProcess, LaunchRequest
+from managers.state.records.tasks import SelfplayTask, TrainingTask
+from p2p.doctor.facts import FactModel
+from p2p.doctor.gpu.job_runner import BenchmarkJobRunner, build_benchmark_job
+from p2p.doctor.gpu.monitors import GpuLoadMonitor, JobMonitor, mean_utilization
+from p2p.doctor.gpu.results import (
+    ForeignGpuProcess,
+    GpuBenchmarkReport,
+    GpuMeasurement,
+    GpuSharingResult,
+    NetBenchmarkResult,
+    NetBenchmarkSpec,
+)
+from p2p.doctor.gpu.workload_meter import WorkloadMeter
+from ringrift_core.config.environment import cache_dir
+from ringrift_core.config.schema import Settings
+from ringrift_core.errors import RingriftError
+from ringrift_core.system.resources import usable_cores
+
+NET_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.bare_net")
+GAMES = 400  # of the heuristic, to learn from
+PASSES, SAMPLES = 1000.0, 1 << 40  # enough that training never finishes on its own
+AUTO_BATCH = 512  # what the loop chooses where one GPU plays and learns
+END_S = 1.0  # until the driver has forgotten processes that ended
+IDLE_PROBES, IDLE_PROBE_S = 8, 0.25  # of the GPUs before anything runs there
+
+ResultsByGpu = dict[str, dict[str, FactModel | None]]  # by UUID of the GPU, then by field of GpuMeasurement
+
+
+@dataclass(frozen=True, slots=True)
+class GpuBenchmarkPlan:
+    """What is measured, and for how long; all of it within ten minutes."""
+
+    game: str = "hex8_2p"
+    size: str = "small"
+    begin_s: float = 240.0  # at most, for games and a net; on a new machine the rules are compiled first
+    total_s: float = 585.0  # at most, for all; the net alone has what the others leave, because it may be compiled
+    start_s: float = 60.0  # at most, until all jobs of a kind compute
+    settle_s: float = 25.0  # until selfplay has most of its games in play
+    measure_s: float = 15.0
+    limit_s: float = 20.0  # at most, for one measurement of speed or memory
+    net_changes: int = 5  # before training starts, and again beside it
+    job_command: Sequence[str] = JOB_COMMAND
+    net_command: Sequence[str] = NET_COMMAND
+
+    @property
+    def jobs_time_limit_s(self) -> float:
+        """The longest time for all jobs: two kinds start, and there are five measurements."""
+        return 2 * self.start_s + self.settle_s + 5 * self.limit_s
+
+
+class BenchmarkError(RingriftError):
+    """The preparations failed, so that no GPU can be measured."""
+
+
+class BenchmarkTimeoutError(BenchmarkError):
+    """A step of the test took too long, which does not prove a fault."""
+
+
+class GpuBenchmark:
+    """Measures the GPUs that `probe` finds; `announce` gets a line before each part."""
+
+    def __init__(
+        self, settings: Settings, plan: GpuBenchmarkPlan, folder: Path, probe: GpuProbe, announce: Callable[[str], None]
+    ) -> None:
+        """`folder` is empty, and the caller removes it."""
+        self._settings = settings
+        self._plan = plan
+        self._folder = NodeFolder(folder)
+        self._host = JobNodeContext("doctor", 1, LiveSettings(settings), self._folder)
+        self._probe = probe
+        self._announce = announce
+        self._cores = settings.node.cores or usable_cores()
+        self._load = GpuLoadMonitor(probe.look)
+        self._decisions_per_game = 0.0
+
+    async def run(self) -> GpuBenchmarkReport:
+        """Measure everything; RingriftError when the preparations fail."""
+        before = [await asyncio.to_thread(self._probe.look)]
+        working = [gpu for gpu in before[0].devices if not gpu.trouble]
+        if not working:
+            return self._build_report((), explain_no_usable_gpu(before[0], self._probe.visible))
+        for _ in range(IDLE_PROBES):
+            await asyncio.sleep(IDLE_PROBE_S)
+            before.append(await asyncio.to_thread(self._probe.look))
+        found: ResultsByGpu | RingriftError
+        async with (
+            self._open_launcher(self._plan.job_command) as jobs,
+            self._open_launcher(self._plan.net_command) as nets,
+        ):
+            monitoring = asyncio.create_task(self._load.run())
+            try:
+                found = await self._run_all_stages(jobs, nets, working)
+            except RingriftError as error:  # raised below, because the launchers would wrap it into a group
+                found = error
+            finally:
+                monitoring.cancel()
+        if isinstance(found, RingriftError):
+            raise found
+        await asyncio.sleep(END_S)
+        after = await asyncio.to_thread(self._probe.look)
+        gpus = [build_gpu_measurement(gpu, before, after, found.get(gpu.uuid, {}), self._load) for gpu in working]
+        broken = [gpu for gpu in before[0].devices if gpu.trouble]
+        gpus += [GpuMeasurement(index=it.index, name=it.name, uuid=it.uuid, net=broken_gpu_result(it)) for it in broken]
+        return self._build_report(tuple(gpus))
+
+    async def _run_all_stages(self, jobs: LocalLauncher, nets: LocalLauncher, gpus: Sequence[Gpu]) -> "ResultsByGpu":
+        plan, end = self._plan, time.monotonic() + self._plan.total_s
+        self._announce(f"1 of 5: generating training games, at most {plan.begin_s:.0f} s")
+        try:
+            sha256 = await self._generate_games_and_net(jobs, nets)
+        except BenchmarkError as error:
+            raise BenchmarkError(f"cannot set up the test: {error}") from None
+        net_s = end - time.monotonic() - plan.jobs_time_limit_s
+        self._announce(f"2 of 5: measuring the net alone, at most {net_s:.0f} s")
+        bare = await asyncio.gather(*(self._benchmark_net_alone(nets, gpu, sha256, net_s) for gpu in gpus))
+        usable = [gpu for gpu, net in zip(gpus, bare, strict=True) if not net.trouble]
+        work = await self._run_jobs(jobs, usable, sha256) if usable else {}
+        return {gpu.uuid: {"net": net, **work.get(gpu.uuid, {})} for gpu, net in zip(gpus, bare, strict=True)}
+
+    def _build_report(self, gpus: tuple[GpuMeasurement, ...], problem: str = "") -> GpuBenchmarkReport:
+        slots = self._settings.jobs.gpu_slots_per_device
+        training = build_benchmark_job("training", self._training_task("0" * 64))
+        return GpuBenchmarkReport(
+            trouble=problem,
+            game=self._plan.game,
+            size=self._plan.size,
+            cores=self._cores,
+            slots=None if slots == "auto" else slots,
+            batch=self._batch_size,
+            threads=self._host.thread_count(training, self._training_cores, 1),
+            precision=self._settings.training.precision,
+            choices=str(cache_dir() / "tuning"),
+            gpus=gpus,
+        )
+
+    @asynccontextmanager
+    async def _open_launcher(self, command: Sequence[str]) -> AsyncIterator[LocalLauncher]:
+        async with LocalLauncher(self._folder.jobs, self._folder.job_logs, command=command) as launcher:
+            yield launcher
+
+    # ---- preparations, and the bare net ----
+
+    async def _generate_games_and_net(self, jobs: LocalLauncher, nets: LocalLauncher) -> str:
+        """Play games for training and make a net; returns its digest."""
+        games = SelfplayTask(game=self._plan.game, model="heuristic", games=GAMES, sims=0)
+        playing = await jobs.start(await self._host.prepare_launch_request(build_benchmark_job("games", games), 1))
+        making = await nets.start(self._build_bare_net_launch("make", only_make=True))
+        made = await self._wait_for_final_report(making, self._plan.begin_s)
+        sha256 = str(made["sha256"])
+        await asyncio.to_thread(shutil.copy, self._random_net_path, self._folder.net(sha256))  # selfplay uses both
+        done = await self._wait_for_final_report(playing, self._plan.begin_s)
+        self._decisions_per_game = float(str(done["decisions"])) / GAMES
+        return sha256
+
+    @property
+    def _random_net_path(self) -> Path:
+        return self._folder.models / "versions" / "made.pth"
+
+    def _build_bare_net_launch(
+        self, name: str, gpu: Gpu | None = None, sha256: str = "", *, only_make: bool = False
+    ) -> LaunchRequest:
+        plan = self._plan
+        spec = NetBenchmarkSpec(
+            game=plan.game,
+            size=plan.size,
+            net=self._random_net_path if only_make else self._folder.net(sha256),
+            shards=self._folder.shards(plan.game),
+            batch=self._batch_size,
+            only_make=only_make,
+        )
+        content, folder = spec.model_dump_json().encode(), self._folder.job(name)
+        return LaunchRequest(name, 1, "net", content, folder, gpu=None if gpu is None else cuda_device_id(gpu))
+
+    async def _benchmark_net_alone(
+        self, nets: LocalLauncher, gpu: Gpu, sha256: str, limit_s: float
+    ) -> NetBenchmarkResult:
+        try:
+            child = await nets.start(self._build_bare_net_launch(f"net-{gpu.index}", gpu, sha256))
+            report = await self._wait_for_final_report(child, limit_s)
+        except BenchmarkTimeoutError as error:
+            return NetBenchmarkResult(
+                trouble=f"the test of the net {error}; try again when the GPU is idle, and check dmesg"
+            )
+        except BenchmarkError as error:
+            problem = f"the net does not run on this GPU: {error}; check dmesg and restart the machine"
+            return NetBenchmarkResult(trouble=problem)
+        return NetBenchmarkResult.model_validate(report["net"])
+
+    async def _wait_for_final_report(self, child: JobProcess, limit_s: float) -> JobMessage:
+        """The last report of a job that ends on its own; BenchmarkError when it fails or takes too long."""
+        monitor = JobMonitor("", child)
+        try:
+            async with asyncio.timeout(limit_s):
+                await monitor.read_reports()
+        except TimeoutError:
+            await child.stop(0.0)
+            raise BenchmarkTimeoutError(f"timed out: not finished after {limit_s:.0f} s") from None
+        if monitor.ending is None or monitor.ending.code != 0:
+            raise BenchmarkError("" if monitor.ending is None else monitor.ending.error)
+        return monitor.last
+
+    # ---- jobs as a node runs them ----
+
+    @property
+    def _batch_size(self) -> int:
+        chosen = self._settings.training.batch_size
+        return AUTO_BATCH if chosen == "auto" else chosen
+
+    @property
+    def _training_cores(self) -> int:
+        return self._settings.training.threads or 1
+
+    def _selfplay_task(self, sha256: str) -> SelfplayTask:
+        chosen = self._settings.selfplay
+        return SelfplayTask(
+            game=self._plan.game,
+            model=sha256,
+            sims=SIMS_MIN if chosen.sims == "auto" else chosen.sims,
+            cheap_sims=chosen.cheap_sims,
+            full_share=chosen.full_share,
+            opening_max=chosen.opening_max,
+            drawn_decisions=chosen.drawn_decisions,
+            search_version=chosen.search_version,
+        )
+
+    def _training_task(self, sha256: str) -> TrainingTask:
+        chosen = self._settings.training
+        return TrainingTask(
+            game=self._plan.game,
+            parent=sha256,
+            seed=1,
+            steps=1 << 30,
+            rows_made=SAMPLES,
+            games_made=GAMES,
+            batch=self._batch_size,
+            passes=PASSES,
+            max_age_hours=0.0,
+            save_every=1 << 30,
+            precision=chosen.precision,
+        )
+
+    async def _run_jobs(self, launcher: LocalLauncher, gpus: Sequence[Gpu], sha256: str) -> "ResultsByGpu":
+        await asyncio.sleep(END_S)  # the grants must not count the bare net's load and memory
+        jobs = BenchmarkJobRunner(self._host, launcher, lambda: tuple(map(self._load.latest_reading, gpus)))
+        try:
+            return await self._measure_jobs(jobs, sha256)
+        finally:
+            await jobs.close()
+
+    async def _measure_jobs(self, jobs: BenchmarkJobRunner, sha256: str) -> "ResultsByGpu":
+        """As on a node, training starts while selfplay fills the GPUs; it is measured alone at the end."""
+        plan, nets = self._plan, (self._folder.net(sha256), self._random_net_path)
+        meter = WorkloadMeter(jobs, self._load, self._batch_size, self._decisions_per_game, plan.start_s, plan.limit_s)
+        self._announce("3 of 5: measuring selfplay")
+        await jobs.start_selfplay(self._selfplay_task(sha256), self._cores)
+        await jobs.wait_until_jobs_satisfy("selfplay", lambda it: it.is_computing, time.monotonic() + plan.start_s)
+        await asyncio.sleep(plan.settle_s)
+        await jobs.stop_idle_selfplay()
+        selfplay = await meter.measure_job_throughput("selfplay", plan.measure_s)
+        self._announce("4 of 5: measuring selfplay and training together, with changes of net")
+        # also before training: a paused job does not evaluate with its new net, which hides some leaks
+        growth = [await meter.measure_memory_growth(nets, plan.net_changes)]
+        deadline = time.monotonic() + plan.start_s
+        await jobs.start_training(self._training_task(sha256), plan.size, self._training_cores)
+        await jobs.wait_until_jobs_satisfy("training", lambda monitor: monitor.is_computing, deadline)
+        growth.append(await meter.measure_memory_growth(nets, plan.net_changes))
+        measurements = (meter.measure_job_throughput(it, plan.measure_s) for it in ("selfplay", "training"))
+        together = await asyncio.gather(*measurements)
+        self._announce("5 of 5: measuring training alone")
+        await jobs.stop_selfplay()
+        training = await meter.measure_job_throughput("training", plan.measure_s)
+
+        def sharing(uuid: str) -> GpuSharingResult | None:
+            if self._settings.uses_slurm:  # which gives each job its own GPUs
+                return None
+            shared_selfplay, shared_training = (work[uuid] for work in together)
+            alone_per_s = training[uuid].per_s
+            return GpuSharingResult(
+                selfplay=shared_selfplay,
+                training=shared_training,
+                training_share=round(shared_training.per_s / alone_per_s, 3) if alone_per_s else None,
+                net_changes=meter.net_changes,
+                growth_per_net_bytes=max((size for phase in growth if (size := phase[uuid]) is not None), default=None),
+            )
+
+        return {it: {"selfplay": selfplay[it], "training": training[it], "sharing": sharing(it)} for it in selfplay}
+
+
+def explain_no_usable_gpu(found: GpuSnapshot, visible: str | None) -> str:
+    """Why no GPU can be measured; "" if the machine has none."""
+    broken = [f"GPU {gpu.index} cannot be used ({gpu.trouble}); see dmesg" for gpu in found.devices]
+    if found.trouble or broken:
+        return found.trouble or broken[0]
+    return "" if visible is None else f"CUDA_VISIBLE_DEVICES is {visible!r} and hides all GPUs; unset it"
+
+
+def build_gpu_measurement(
+    gpu: Gpu,
+    before: Sequence[GpuSnapshot],
+    after: GpuSnapshot,
+    found: Mapping[str, FactModel | None],
+    load: GpuLoadMonitor,
+) -> GpuMeasurement:
+    """A GPU with what was `found` there, and with those who used it before and after, when no job of ours ran."""
+    programs = {it.pid: it for probed in (after, *before) for it in probed.programs if it.uuid == gpu.uuid}
+    readings = [it for probed in before[1:] for it in probed.devices if it.uuid == gpu.uuid]
+    return GpuMeasurement(
+        index=gpu.index,
+        name=gpu.name,
+        uuid=gpu.uuid,
+        memory_bytes=gpu.memory_bytes,
+        memory_free_bytes=gpu.memory_free_bytes,
+        load_before=mean_utilization(readings),
+        programs=tuple(
+            ForeignGpuProcess(pid=it.pid, name=it.name, memory_bytes=it.memory_bytes) for it in programs.values()
+        ),
+        heat=load.thermal_stats(gpu.uuid),
+    ).model_copy(update=dict(found))
+
+
+def broken_gpu_result(gpu: Gpu) -> NetBenchmarkResult:
+    """What is known of a net on a GPU that the driver reports as broken."""
+    return NetBenchmarkResult(trouble=f"it cannot be used ({gpu.trouble}); check dmesg and restart the machine")
+
+
+def count_ringrift_jobs_on_host() -> int:
+    """How many jobs of RingRift run on this machine, for any user."""
+    found = psutil.process_iter(["cmdline"])
+    return sum(any(arg.startswith("ringrift_core.jobs") for arg in it.info["cmdline"] or ()) for it in found)

@@ -1,0 +1,126 @@
+"""BenchmarkJobRunner: runs selfplay and training with a node's GPU grants and selfplay pool, and switches nets."""
+
+import asyncio
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from managers.deciders.scheduling.job_resources import jobs_per_gpu_max
+from managers.jobs.gpu.allocator import POLL_S, GpuAllocator, cuda_device_id
+from managers.jobs.gpu.memory_ledger import PROCESS_BYTES, TRAINING_BYTES_MIN
+from managers.jobs.gpu.selfplay_pool import SelfplayGpuPool
+from managers.jobs.memory_budget import selfplay_processes_max
+from managers.jobs.net_updater import LINK_FILE, repoint_symlink
+from managers.jobs.node_context import JobNodeContext
+from managers.machine.gpu_probe import Gpu
+from managers.state.ports import JobProcess, Launcher
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import SelfplayTask, Task, TrainingTask
+from p2p.doctor.gpu.monitors import JobMonitor
+from p2p.doctor.gpu.results import JobLimit
+from ringrift_core.jobs.spec import SelfplaySpec
+from ringrift_core.system.resources import usable_memory
+
+
+class BenchmarkJobRunner:
+    """The jobs of a GPU benchmark; call `close` at the end."""
+
+    def __init__(self, host: JobNodeContext, launcher: Launcher, gpus: Callable[[], tuple[Gpu, ...]]) -> None:
+        """`gpus()` returns the GPUs to use, as last probed."""
+        self.gpus = gpus
+        self._host, self._launcher = host, launcher
+        self._host_bytes = usable_memory().total_bytes
+        self._grants = GpuAllocator.of(host.live_settings, gpus, lambda: self._host_bytes)
+        self._pool = SelfplayGpuPool(self._grants, launcher, lambda: 0.0)
+        self._monitors: list[JobMonitor] = []
+        self._readers: list[asyncio.Task[None]] = []
+
+    async def start_selfplay(self, task: SelfplayTask, cores: int) -> None:
+        """Offer the pool a process for each core with a GPU slot; it launches as many as it has use for."""
+        gpus = len(self.gpus())
+        for number in range(min(cores, gpus * jobs_per_gpu_max(cores, gpus, self._host.settings))):
+            job = build_benchmark_job(f"selfplay-{number}", task)
+            launch = await self._host.prepare_launch_request(job, 1, cuda_device_id(self.gpus()[0]))
+            # compiling would stall the job and change its memory in the middle of a measurement
+            spec = SelfplaySpec.model_validate_json(launch.spec).model_copy(update={"may_compile": False})
+            child = await self._pool.start(replace(launch, spec=spec.model_dump_json().encode()), task.game)
+            self._start_monitor(task.kind, child)
+
+    async def start_training(self, task: TrainingTask, size: str, cores: int) -> None:
+        """Start a run on each GPU on which selfplay can free capacity for one; its net has this `size`."""
+
+        async def start(name: str) -> None:
+            if granted := await self._grants.acquire(name, task, size, devices=1):
+                job = build_benchmark_job(name, task)
+                launch = await self._host.prepare_launch_request(job, cores, cuda_device_id(granted[0]))
+                self._start_monitor(task.kind, await self._launcher.start(launch))
+
+        await asyncio.gather(*(start(f"training-{gpu.index}") for gpu in self.gpus()))
+
+    def jobs_on_gpu(self, kind: str) -> list[JobMonitor]:
+        """The jobs of a kind that have a GPU, or had one when they failed."""
+        return [it for it in self._monitors if it.kind == kind and it.gpu_uuid]
+
+    async def wait_until_jobs_satisfy(
+        self, kind: str, condition: Callable[[JobMonitor], bool], deadline: float
+    ) -> bool:
+        """Wait until all running jobs of a kind meet a condition; False if the monotonic deadline comes first."""
+        while not all(it.ending is not None or condition(it) for it in self.jobs_on_gpu(kind)):
+            if time.monotonic() >= deadline:
+                return False
+            await asyncio.sleep(POLL_S)
+        return True
+
+    async def stop_idle_selfplay(self) -> None:
+        """End selfplay that is on standby or has not begun to compute, so that the number of processes stays fixed.
+
+        On a GPU where nothing computes yet, the jobs stay: that is a fault to report.
+        """
+        computing = {it.gpu_uuid for it in self.jobs_on_gpu("selfplay") if it.is_computing}
+        await self._stop(
+            it
+            for it in self._monitors
+            if not it.gpu_uuid or (it.gpu_uuid in computing and not it.is_computing and it.ending is None)
+        )
+
+    def selfplay_job_limit_cause(self, gpu: Gpu) -> JobLimit:
+        """What keeps the pool from starting another process on a GPU, apart from the cores and the settings."""
+        if gpu.exclusive:
+            return "exclusive"
+        if gpu.memory_free_bytes is not None and gpu.memory_free_bytes < PROCESS_BYTES + TRAINING_BYTES_MIN:
+            return "gpu_memory"
+        is_host_full = len(self.jobs_on_gpu("selfplay")) >= selfplay_processes_max(self._host_bytes, len(self.gpus()))
+        return "host_memory" if is_host_full else "load"
+
+    async def switch_selfplay_nets(self, nets: Sequence[Path], deadline: float) -> bool:
+        """Give each selfplay job the next of `nets`; False if one has not reported progress with it in time."""
+        changes = {it.child.name: it.net_changes + 1 for it in self.jobs_on_gpu("selfplay")}
+        for name, number in changes.items():
+            await asyncio.to_thread(repoint_symlink, self._host.folder.job(name) / LINK_FILE, nets[number % len(nets)])
+        return await self.wait_until_jobs_satisfy(
+            "selfplay", lambda it: it.net_changes >= changes.get(it.child.name, 0), deadline
+        )
+
+    async def stop_selfplay(self) -> None:
+        """End all selfplay, including that on standby."""
+        await self._stop(it for it in self._monitors if it.kind == "selfplay")
+
+    async def _stop(self, monitors: Iterable[JobMonitor]) -> None:
+        stopping = list(monitors)
+        self._monitors = [it for it in self._monitors if it not in stopping]
+        await asyncio.gather(*(it.child.stop(0.0) for it in stopping))
+
+    async def close(self) -> None:
+        """End all jobs."""
+        await self._stop(self._monitors)
+        await asyncio.gather(*self._readers)
+
+    def _start_monitor(self, kind: str, child: JobProcess) -> None:
+        self._monitors.append(JobMonitor(kind, child, self._grants))
+        self._readers.append(asyncio.create_task(self._monitors[-1].read_reports()))
+
+
+def build_benchmark_job(name: str, task: Task) -> Job:
+    """A job as a node would be assigned it."""
+    return Job(id=name, task=task, priority=0, cores=1, attempts_max=1, queued_at=0.0, fence=1)

@@ -1,0 +1,134 @@
+"""Monitors a GPU benchmark while it runs: the progress of each job, and the load and heat of each GPU."""
+
+import asyncio
+import time
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from statistics import fmean
+
+from managers.jobs.gpu.allocator import GpuAllocator
+from managers.machine.gpu_probe import Gpu, GpuSnapshot
+from managers.state.ports import JobExit, JobMessage, JobProcess
+from p2p.doctor.gpu.results import ThermalStats
+
+COUNTS: Mapping[str, tuple[str, ...]] = {"selfplay": ("judged", "decisions"), "training": ("step",)}
+SAMPLE_S = 0.25  # between two samples; a driver averages over at least 0.17 s
+
+
+@dataclass(slots=True, eq=False)
+class JobMonitor:
+    """One job on one GPU; `read_reports` runs until the job has ended."""
+
+    kind: str
+    child: JobProcess
+    grants: GpuAllocator | None = None  # which get its reports
+    device: str = ""  # where its net computed
+    ending: JobExit | None = None
+    reports: list[tuple[float, JobMessage]] = field(default_factory=list)  # monotonic seconds and progress
+    last: JobMessage = field(default_factory=dict)
+    net_changes: int = 0  # after which it has reported progress
+    _nets_loaded: int = 0
+    _last_uuid: str = ""  # outlasts the grant of a job that has failed
+
+    async def read_reports(self) -> None:
+        """Read the job's reports until it ends."""
+        async for report in self.child.reports():
+            self.last = report
+            if self.grants is not None:
+                self.grants.check_device_report(self.child.name, report)
+            match report:
+                case {"standby": 1}:
+                    self.device, self.reports, self._last_uuid = "", [], ""
+                case {"event": "device", "device": device}:
+                    self.device = str(device)
+                case {"event": "net"}:
+                    self._nets_loaded += 1
+                case {"event": "progress"}:
+                    self.reports.append((time.monotonic(), report))
+                    self.net_changes = self._nets_loaded
+        self.ending = await self.child.wait()
+
+    @property
+    def gpu_uuid(self) -> str:
+        """The GPU that it was granted; "" on standby."""
+        if self.grants is not None and (granted := self.grants.granted_gpus(self.child.name)):
+            self._last_uuid = granted[0].uuid
+        return self._last_uuid
+
+    @property
+    def is_computing(self) -> bool:
+        """Whether its net has computed and its speed can be measured."""
+        return bool(self.device and self.reports)
+
+    def has_batch_grown(self, since: float) -> bool:
+        """Whether its batches may have reached a new size since then; they do so after the report that announces it."""
+        slots = [read_report_counter(report, "slots") for _, report in self.reports]
+        earlier = slots[: sum(at < since for at, _ in self.reports)][:-1]
+        return not earlier or max(slots) > max(earlier)
+
+    def can_compute_rates(self, since: float) -> bool:
+        """Whether it has reported twice since then."""
+        return len(self.reports) >= 2 and self.reports[-2][0] >= since
+
+    def progress_rates(self, since: float, until: float) -> dict[str, float]:
+        """What it did per second in a time span, by name of the count; 0 without two reports in it."""
+        within = [it for it in self.reports if since <= it[0] <= until]
+        if len(within) < 2:
+            return dict.fromkeys(COUNTS[self.kind], 0.0)
+        (began, first), (ended, last) = within[0], within[-1]
+        return {
+            name: (read_report_counter(last, name) - read_report_counter(first, name)) / (ended - began)
+            for name in COUNTS[self.kind]
+        }
+
+
+def read_report_counter(report: JobMessage, name: str) -> float:
+    """A count in a report."""
+    value = report.get(name)
+    return float(value) if isinstance(value, int | float) else 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class GpuReading:
+    """A GPU at a moment, in monotonic seconds."""
+
+    at: float
+    gpu: Gpu
+
+
+class GpuLoadMonitor:
+    """Samples the load and the heat of all GPUs while jobs compute on them."""
+
+    def __init__(self, probe: Callable[[], GpuSnapshot]) -> None:
+        """`probe` may block."""
+        self._probe = probe
+        self._samples: list[GpuReading] = []
+
+    async def run(self) -> None:
+        """Sample until cancelled."""
+        while True:
+            found = await asyncio.to_thread(self._probe)
+            now = time.monotonic()
+            self._samples += [GpuReading(now, gpu) for gpu in found.devices]
+            await asyncio.sleep(SAMPLE_S)
+
+    def latest_reading(self, gpu: Gpu) -> Gpu:
+        """A GPU as it was last sampled."""
+        return next((sample.gpu for sample in reversed(self._samples) if sample.gpu.uuid == gpu.uuid), gpu)
+
+    def utilization(self, uuid: str, since: float, until: float) -> float | None:
+        """The share of a time span in which a GPU computed; None if its driver does not report that."""
+        return mean_utilization(it.gpu for it in self._samples if it.gpu.uuid == uuid and since <= it.at <= until)
+
+    def thermal_stats(self, uuid: str) -> ThermalStats:
+        """How hot a GPU became, and for how long that slowed it down."""
+        mine = [it.gpu for it in self._samples if it.gpu.uuid == uuid]
+        slowed = sum(bool(it.slowed_by_heat) for it in mine) / max(1, len(mine))
+        degrees = [it.celsius for it in mine if it.celsius is not None]
+        return ThermalStats(celsius=max(degrees, default=None), slowed_share=round(slowed, 3))
+
+
+def mean_utilization(gpus: Iterable[Gpu]) -> float | None:
+    """The mean load as a share; None if no sample has it."""
+    known = [it.busy_percent for it in gpus if it.busy_percent is not None]
+    return round(fmean(known) / 100, 3) if known else None

@@ -1,0 +1,97 @@
+"""WorkloadMeter: measures the jobs of a GPU benchmark: their speed, GPU load, and memory growth across new nets."""
+
+import asyncio
+import time
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import accumulate, pairwise
+from pathlib import Path
+from statistics import median_low
+
+from managers.jobs.gpu.allocator import cuda_device_id, describe_device_mismatch
+from managers.machine.gpu_probe import Gpu
+from p2p.doctor.gpu.job_runner import BenchmarkJobRunner
+from p2p.doctor.gpu.monitors import GpuLoadMonitor, JobMonitor
+from p2p.doctor.gpu.results import JobThroughput
+from ringrift_core.system.resources import CpuUtilizationMeter
+
+NO_GPU_MEMORY = "no run could start: the GPU has too little free memory"
+
+
+@dataclass(slots=True)
+class WorkloadMeter:
+    """All results are by UUID of the GPU."""
+
+    jobs: BenchmarkJobRunner
+    load: GpuLoadMonitor
+    batch: int  # samples in a training step
+    decisions_per_game: float
+    start_s: float  # that jobs had to begin computing
+    limit_s: float  # for one measurement
+    net_changes: int = field(init=False, default=0)
+
+    async def measure_job_throughput(self, kind: str, seconds: float) -> dict[str, JobThroughput]:
+        """Measure the jobs of a kind for `seconds`, or longer if they report too rarely."""
+        meter = CpuUtilizationMeter()
+        meter.busy_percent()
+        since, before_s = time.monotonic(), {it: it.child.usage().cpu_s for it in self.jobs.jobs_on_gpu(kind)}
+        await asyncio.sleep(seconds)
+        await self.jobs.wait_until_jobs_satisfy(kind, lambda it: it.can_compute_rates(since), since + self.limit_s)
+        until, machine_busy = time.monotonic(), round(meter.busy_percent() / 100, 3)
+        is_selfplay, work = kind == "selfplay", {}
+        for gpu in self.jobs.gpus():
+            monitors = [it for it in before_s if it.gpu_uuid == gpu.uuid]
+            rates = [it.progress_rates(since, until) for it in monitors]
+            used_s = sum(it.child.usage().cpu_s - before_s[it] for it in monitors)
+            decisions = sum(rate.get("decisions", 0.0) for rate in rates)
+            work[gpu.uuid] = JobThroughput(
+                jobs=len(monitors),
+                per_s=round(sum(rate["judged"] if is_selfplay else self.batch * rate["step"] for rate in rates), 1),
+                games_per_h=round(3600 * decisions / self.decisions_per_game) if is_selfplay else None,
+                busy_share=self.load.utilization(gpu.uuid, since, until),
+                cores_busy=round(used_s / (until - since), 2),
+                machine_busy_share=machine_busy,
+                limit=self.jobs.selfplay_job_limit_cause(gpu) if is_selfplay else None,
+                trouble=describe_job_failure(gpu, monitors, self.start_s) if monitors or is_selfplay else NO_GPU_MEMORY,
+            )
+        return work
+
+    async def measure_memory_growth(self, nets: Sequence[Path], changes: int) -> dict[str, int | None]:
+        """Change selfplay's net several times; returns the bytes that each change takes.
+
+        Larger batches take memory too, so the count starts over while a job is still adding games.
+        """
+        jobs, deadline = self.jobs, time.monotonic() + self.limit_s
+        since, done, skipped = time.monotonic(), 0, 0
+        free_bytes = {gpu.uuid: [gpu.memory_free_bytes] for gpu in jobs.gpus()}
+        while done < changes and jobs.jobs_on_gpu("selfplay") and await jobs.switch_selfplay_nets(nets, deadline):
+            done += 1
+            if any(monitor.has_batch_grown(since) for monitor in jobs.jobs_on_gpu("selfplay")):
+                since, done, skipped = time.monotonic(), 0, skipped + done
+            for gpu in jobs.gpus():
+                free_bytes[gpu.uuid].append(gpu.memory_free_bytes)
+        self.net_changes += done
+        return {uuid: memory_growth_per_net_swap(readings, skipped) for uuid, readings in free_bytes.items()}
+
+
+def memory_growth_per_net_swap(free_bytes: Sequence[int | None], skipped: int = 0) -> int | None:
+    """The median rise of the peak usage after the first `skipped` changes; None with too few readings.
+
+    The median ignores single allocations. The peak ignores paused jobs, which return their cached memory with each net
+    and take it again when they resume.
+    """
+    lowest = accumulate((reading for reading in free_bytes if reading is not None), min)
+    drops = [before - after for before, after in pairwise(lowest)][skipped:]
+    return median_low(drops) if len(drops) >= 2 else None
+
+
+def describe_job_failure(gpu: Gpu, monitors: Iterable[JobMonitor], start_s: float) -> str:
+    """Why jobs did not compute on the GPU that they were granted; "" if all did."""
+    for monitor in monitors:
+        if monitor.ending is not None:
+            return f"a job ended: {monitor.ending.error or monitor.ending.cause.value}"
+        if not monitor.is_computing:
+            return f"a job did not start computing within {start_s:.0f} s"
+        if problem := describe_device_mismatch(cuda_device_id(gpu), monitor.device):
+            return f"a job ran on the wrong device: {problem}"
+    return ""

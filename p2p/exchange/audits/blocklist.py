@@ -1,0 +1,137 @@
+"""GuestGameBlocklist: the guests whose games are no longer used.
+
+A guest is withdrawn when a node finds that its games do not match its net, or when a person removes it with its
+results. Each node deletes what it has copied of that guest's games. When a person restores such a guest, its games are
+copied again.
+
+Withdrawals are in the replicated state. A node first saves its decision in a file, so that it applies without a quorum.
+Before schema 3, nodes exchange these files in their manifests instead. Thread-safe; methods that write the file block.
+"""
+
+import asyncio
+import logging
+from collections.abc import Mapping
+from threading import Lock
+
+from managers.local_node import LocalNode
+from managers.state.commands import SetWithdrawal
+from managers.state.records.withdrawals import WithdrawalRecord
+from p2p.exchange.audits.withdrawal_file import (
+    merge_withdrawals,
+    read_withdrawals,
+    replicated_withdrawals,
+    write_withdrawals,
+)
+from p2p.exchange.manifests import GuestWithdrawal, Withdrawals
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import UnreadableError
+
+DRAIN_S = 600.0  # for the leader to drain a withdrawn guest; one that gets jobs after that was restored by a person
+
+logger = logging.getLogger(__name__)
+
+
+class GuestGameBlocklist:
+    """The withdrawals that one node knows."""
+
+    def __init__(self, node: LocalNode) -> None:
+        self._node = node
+        self._lock = Lock()
+        self._is_unread = False  # the file may have entries that are not known, so it must not be replaced
+        self._local = self._load()  # replaced, never changed
+        self._cache: tuple[object, object, Withdrawals] = (None, None, {})  # `known`, after its two sources
+
+    @property
+    def known(self) -> Mapping[str, GuestWithdrawal]:
+        """The latest decision on each guest, oldest first."""
+        state = self._node.state
+        local = self._local
+        cached_replicated, cached_local, known = self._cache
+        if cached_replicated is not state.withdrawals or cached_local is not local:
+            known = merge_withdrawals(replicated_withdrawals(state), local)
+            self._cache = (state.withdrawals, local, known)
+        return known
+
+    @property
+    def is_replicated(self) -> bool:
+        """Whether the cluster's schema has withdrawals."""
+        return self._node.state.schema_version >= SetWithdrawal.SINCE
+
+    def __contains__(self, guest: object) -> bool:
+        """Whether the games of a guest are withdrawn."""
+        return guest in self.known and bool(self.known[str(guest)].why)
+
+    @property
+    def withdrawal_times(self) -> dict[str, float]:
+        """When each withdrawn guest was withdrawn."""
+        return {guest: it.at for guest, it in self.known.items() if it.why}
+
+    @property
+    def withdrawn_member_reasons(self) -> dict[str, str]:
+        """The withdrawn guests that are still members, and why."""
+        members = self._node.state.members
+        return {guest: it.why for guest, it in self.known.items() if it.why and guest in members}
+
+    async def withdraw(self, guest: str, reason: str) -> None:
+        """Withdraw the games of a guest on all nodes."""
+        await asyncio.to_thread(self.set_withdrawal, guest, reason)
+        await self.publish()
+
+    async def publish(self) -> None:
+        """Write the decisions that the state lacks; the next call retries those that fail."""
+        node = self._node
+        if not self.is_replicated or node.state.is_guest(node.name) or node.is_write_blocked():
+            return
+        for guest, withdrawal in self.known.items():
+            stored = node.state.withdrawals.get(guest)
+            if stored is not None and stored.at >= withdrawal.at:
+                continue
+            record = WithdrawalRecord(at=withdrawal.at, reason=withdrawal.why)
+            try:
+                await node.write(SetWithdrawal(node=guest, withdrawal=record))
+            except StorageError as error:
+                logger.warning("cannot replicate the withdrawal of %s, and will try again: %s", guest, error)
+                return
+
+    def set_withdrawal(self, guest: str, reason: str) -> None:
+        """Withdraw the games of a guest on this node; with an empty reason they are used again."""
+        known = self.known.get(guest)
+        at = self._node.clock() if known is None else max(self._node.clock(), known.at + 1)
+        self._save({guest: GuestWithdrawal(at=at, why=reason)})
+
+    def merge(self, reported: Mapping[str, GuestWithdrawal]) -> None:
+        """Merge the withdrawals that another node reports; that node must not be a guest."""
+        if not self.is_replicated:
+            self._save(reported)
+
+    def _save(self, withdrawals: Mapping[str, GuestWithdrawal]) -> None:
+        with self._lock:
+            merged = merge_withdrawals(self._local, withdrawals)
+            if merged == self._local:
+                return
+            stored = self._load() if self._is_unread else {}
+            self._local = merge_withdrawals(merged, stored)
+            if self._is_unread:
+                return
+            try:
+                write_withdrawals(self._node.folder, self._local)
+            except StorageError as error:  # the other nodes remember it, too
+                logger.warning("cannot save the list of guests whose games are no longer used: %s", error)
+
+    def reinstate_restored(self) -> None:
+        """Use the games of withdrawn guests again once a person has restored them."""
+        if self._node.state.is_guest(self._node.name):  # its decision would never reach the others
+            return
+        now, members = self._node.clock(), self._node.state.members
+        for guest in self.withdrawn_member_reasons:
+            if not members[guest].draining and now - self.known[guest].at > DRAIN_S:
+                self.set_withdrawal(guest, "")
+
+    def _load(self) -> Withdrawals:
+        self._is_unread = False
+        try:
+            return read_withdrawals(self._node.folder)
+        except StorageError as error:
+            self._is_unread = isinstance(error, UnreadableError)
+            logger.warning("relying on other nodes for the list of guests whose games are no longer used: %s", error)
+            return {}

@@ -1,0 +1,62 @@
+"""GuestResultHandover: what HANDOVER copies from audited guests, and what they must hand over before they leave."""
+
+from itertools import takewhile
+
+from managers.deciders.audit.trust import node_that_trained_net
+from managers.files.file_ref import FileKind, FileRef
+from managers.state.cluster_state import ClusterState
+from p2p.exchange.audits.guest_replicator import GuestReplicator
+from p2p.exchange.audits.shard_source import GuestShardSource
+from p2p.exchange.context import FileExchangeContext, current_leader
+from p2p.exchange.replication.placement import LiveNodes, holder_names
+from p2p.transport.client.signed_calls import CallError
+
+RESULTS_S = 300.0  # after a job, for which the leader reads the list of an audited guest for its results
+RESULTS: tuple[FileKind, ...] = ("match", "gauntlet")
+
+
+class GuestResultHandover:
+    """Reads the manifests of only the few guests that have just made a result or a net."""
+
+    def __init__(self, files: FileExchangeContext, guest_shards: GuestShardSource, replicator: GuestReplicator) -> None:
+        self._guest_shards, self._replicator = guest_shards, replicator
+        self._files, self._node = files, files.node
+
+    async def find_uncopied_results(self, alive: LiveNodes) -> list[tuple[FileRef, list[str]]]:
+        """The matches and gauntlets of audited guests that this node lacks, if it leads."""
+        state = self._node.state
+        if current_leader(state) != alive.me or not (guests := alive.audited & _recent_gauntlet_nodes(state)):
+            return []
+        await self._files.peers.refresh(guests)
+        mine = {ref.sha256 for ref in (await self._files.catalogue.current_snapshot()).refs}
+        listed = (it for kind in RESULTS for it in self._files.peers.holders_by_digest(kind, among=guests).values())
+        return [(found[0][1], holder_names(found)) for found in listed if found[0][1].sha256 not in mine]
+
+    async def list_unreplicated(self, guest: str) -> tuple[FileRef, ...] | None:
+        """As `DrainHandover.list_unreplicated`, usually in one request: a whole fleet may drain at once."""
+        if guest in self._files.withdrawn:
+            return ()
+        try:
+            if guest == self._node.name:
+                shards = await self._replicator.flush_before_leaving()
+            else:
+                shards = await self._guest_shards.fetch_shard_listing(guest, "/cluster/handover", "POST")
+        except CallError:
+            return None
+        state, peers = self._node.state, self._files.peers
+        needed = ((it.game, net) for it in state.learners.values() for net in (it.current, it.champion) if net)
+        nets = {net for game, net in needed if node_that_trained_net(state, game, net) == guest}
+        kinds = RESULTS if guest in _recent_gauntlet_nodes(state) else ()
+        if (leader := current_leader(state)) is None or not (nets or kinds):
+            return tuple(shards)
+        await peers.refresh([guest, leader])
+        mine = {ref.sha256: ref for ref in (await self._files.catalogue.current_snapshot()).refs}
+        theirs, leaders = (mine if it == self._node.name else peers.files_on_node(it) for it in (guest, leader))
+        wanted = (ref for ref in theirs.values() if ref.kind in kinds or ref.sha256 in nets)
+        return (*shards, *(ref for ref in wanted if ref.sha256 not in leaders))
+
+
+def _recent_gauntlet_nodes(state: ClusterState) -> set[str]:
+    """The nodes that have finished a gauntlet, a canary or a rating within RESULTS_S."""
+    recent = takewhile(lambda job: state.now - (job.ended_at or 0) < RESULTS_S, reversed(state.jobs.finished.values()))
+    return {job.node for job in recent if job.kind in {"gauntlet", "canary", "rating"} and job.node is not None}

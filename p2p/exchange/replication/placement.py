@@ -1,0 +1,260 @@
+"""Where replicas of shards go (rendezvous hashing, or a ring in large clusters), and which are missing. Pure.
+
+A shard is stored on `target_replica_count` nodes: its producer, and the first nodes of an order that every node
+computes from the names of the producer and the live nodes. So no coordination is needed, and the death of a node moves
+only what it held. What a node produces on one day goes to the same node, which thus holds a merged shard with its
+parts.
+
+Where there are nodes that are not spot instances, one of them is chosen. Copies on a draining node do not count,
+because its machine may soon be switched off. Copies that guests report count only where there are too few other
+nodes. Of a shard that only guests hold, one node takes the first copy, replays the games, and counts them.
+
+In a large cluster no node knows what all others hold. There the live nodes form a ring, ordered by the digests of their
+names. A node's successor, the next suitable node, copies every file of it that has too few replicas. So a node polls
+about three manifests, whatever the size of the cluster: those of its successor, of its predecessors, and of their
+predecessors. The last ones show which files of its neighbours are second copies already.
+"""
+
+import hashlib
+from bisect import bisect_right
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from managers.files.file_ref import FileRef
+from managers.files.shard_table import MissingShards
+
+ROWS_MAX = 50
+REPLICAS = 2
+DAY_S = 86_400
+# Nodes that hold a shard, with their references to it, by digest; guests come last.
+Holders = Mapping[str, Sequence[tuple[str, FileRef]]]
+
+
+class ReplicaRing:
+    """The successors of all live nodes; every node computes the same ones."""
+
+    def __init__(self, nodes: Iterable[str], choices: Iterable[Collection[str]], spot: Collection[str] = ()) -> None:
+        """`choices` are the nodes that may be successors, the preferred first; a later set is used only if needed.
+
+        The successor of a `spot` node is not one itself, where possible.
+        """
+        positions = {node: hashlib.sha256(node.encode()).digest() for node in nodes}
+        rings = [sorted((positions[node], node) for node in choice) for choice in choices]
+        steady = [it for it in rings[0] if it[1] not in spot]
+        self._successors: dict[str, str] = {}
+        for node, position in positions.items():
+            for ring in [steady, *rings] if node in spot else rings:
+                if ring and (successor := ring[bisect_right(ring, (position, node)) % len(ring)][1]) != node:
+                    self._successors[node] = successor
+                    break
+
+    def successors(self, nodes: Iterable[str]) -> set[str]:
+        """The nodes that hold the replicas of `nodes`."""
+        return {self._successors[node] for node in nodes if node in self._successors}
+
+    def predecessors(self, successors: Collection[str]) -> set[str]:
+        """The nodes whose replicas `successors` hold."""
+        return {node for node, successor in self._successors.items() if successor in successors}
+
+    def neighbours(self, node: str, *, is_draining: bool = False) -> frozenset[str]:
+        """The nodes whose manifests a node polls; a draining one also follows the second copy, as its own leaves."""
+        sources, successors = self.predecessors({node}), self.successors([node])
+        further = self.successors(successors) if is_draining else ()
+        return frozenset({*sources, *self.predecessors(sources), *successors, *further} - {node})
+
+
+@dataclass(frozen=True)
+class LiveNodes:
+    """The live nodes, this one included, and those of them that are spot instances or draining."""
+
+    me: str
+    nodes: frozenset[str]
+    spot: frozenset[str] = frozenset()
+    draining: frozenset[str] = frozenset()
+    guests: frozenset[str] = frozenset()
+    on_ring: frozenset[str] = frozenset()  # those that copy by the ring; none in a small cluster
+    audited: frozenset[str] = frozenset()  # guests that keep their shards among themselves (guest_replicator.py)
+
+    @cached_property
+    def without_audited_guests(self) -> "LiveNodes":
+        """The nodes with which this one shares shards by the rules of this file: none, if it is an audited guest."""
+        nodes = frozenset({self.me}) if self.me in self.audited else self.nodes - self.audited
+        return replace(self, nodes=nodes, guests=self.guests & nodes, audited=frozenset())
+
+    @cached_property
+    def guest_ring(self) -> ReplicaRing:
+        """The ring on which each audited guest has the second copies of the one before it."""
+        return ReplicaRing(self.audited, (self.audited - self.draining,))
+
+    @cached_property
+    def ring(self) -> ReplicaRing | None:
+        """The ring of a large cluster; None in a small one, and while too few nodes know of rings."""
+        nodes = self.non_draining & self.on_ring
+        return ReplicaRing(self.nodes, (nodes - self.guests, nodes), self.spot) if len(nodes) >= REPLICAS else None
+
+    @cached_property
+    def polled_neighbours(self) -> frozenset[str]:
+        """The other nodes whose manifests this one polls all the time."""
+        if self.ring is None:
+            return self.nodes - {self.me}
+        return self.ring.neighbours(self.me, is_draining=self.me in self.draining)
+
+    @cached_property
+    def non_draining(self) -> frozenset[str]:
+        """The nodes whose copies count: those that are not draining, or all if every node is."""
+        return self.nodes - self.draining or self.nodes
+
+    @property
+    def target_replica_count(self) -> int:
+        """The number of nodes that should hold a shard."""
+        return min(REPLICAS, len(self.non_draining))
+
+    @cached_property
+    def non_guest_nodes(self) -> frozenset[str]:
+        """Those of them that are not guests."""
+        return self.non_draining - self.guests
+
+    def is_fully_replicated(self, holders: Collection[str]) -> bool:
+        """Return whether a shard needs no further copy: enough nodes hold it, and it is `is_durable`."""
+        return len(self.non_draining & frozenset(holders)) >= self.target_replica_count and self.is_durable(holders)
+
+    def is_durable(self, holders: Collection[str]) -> bool:
+        """Return whether enough live nodes hold a shard, one of them not a spot instance where possible.
+
+        Guests do not count, unless there are no others: so no guest can keep the games of others from counting.
+        """
+        holding, counting = self.non_draining & frozenset(holders), self.non_guest_nodes or self.non_draining
+        return len(holding & counting) >= min(REPLICAS, len(counting)) and self._has_non_spot_holder(holding)
+
+    def _has_non_spot_holder(self, chosen: frozenset[str]) -> bool:
+        return bool(chosen - self.spot) or self.non_draining <= self.spot
+
+
+def holder_names(holdings: Iterable[tuple[str, FileRef]]) -> list[str]:
+    """Return the nodes among the holders of a file."""
+    return [node for node, _ in holdings]
+
+
+def choose_replica_nodes(key: str, producers: Collection[str], alive: LiveNodes) -> tuple[str, ...]:
+    """Return the nodes that should hold a shard: live producers, then others in the order of a key.
+
+    Guests are among them only where there are too few other nodes.
+    """
+    eligible = alive.non_guest_nodes if len(alive.non_guest_nodes) >= alive.target_replica_count else alive.non_draining
+    living = eligible & frozenset(producers)
+    chosen = sorted(living)[: alive.target_replica_count]
+    others = list(eligible - set(chosen))
+    others.sort(key=lambda node: (node not in alive.guests, _rendezvous_hash(key, node)), reverse=True)
+    chosen += others[: alive.target_replica_count - len(chosen)]
+    steady = [node for node in others if node not in alive.spot]
+    if len(chosen) > len(living) and steady and not set(chosen) - alive.spot:
+        chosen[-1] = steady[0]
+    return tuple(chosen)
+
+
+def choose_copy_targets(ref: FileRef, holdings: Sequence[tuple[str, FileRef]], alive: LiveNodes) -> tuple[str, ...]:
+    """Return the nodes that should hold a shard, of which `holdings` are the present holders.
+
+    Of a shard that only guests hold one other node takes the first copy.
+    """
+    if alive.ring is not None:
+        found = alive.ring.successors(holder_names(holdings))
+        is_unread = alive.guests.issuperset(holder_names(holdings))
+        return tuple(found - alive.guests if is_unread and alive.non_guest_nodes else found)
+    producers = [node for node, it in holdings if it.own]
+    if own := [node for node in producers if node not in alive.guests]:
+        key = f"{min(own)} {ref.at // DAY_S}"
+    else:  # one node counts all games of a guest, whatever it says of them
+        key = min(producers, default=ref.sha256)
+    if alive.non_guest_nodes and alive.guests.issuperset(holder_names(holdings)):
+        return (max(alive.non_guest_nodes, key=lambda node: _rendezvous_hash(key, node)),)
+    return choose_replica_nodes(key, producers, alive)
+
+
+def missing_assigned_shards(known: Holders, mine: Collection[str], alive: LiveNodes) -> list[FileRef]:
+    """Return the shards that this node should hold and does not, newest first.
+
+    `known`: the live nodes that hold a shard, without this one, by digest; `mine`: the digests that are here.
+    """
+    found = []
+    for sha256, holdings in known.items():
+        if sha256 in mine or alive.is_fully_replicated(holder_names(holdings)):
+            continue
+        ref = holdings[0][1]
+        if alive.me in choose_copy_targets(ref, holdings, alive):
+            found.append(ref)
+    return sorted(found, key=lambda ref: ref.newest_first_key)
+
+
+def durable_merged_shards(
+    mine: Iterable[FileRef], others: Holders, alive: LiveNodes, wrong: Collection[str] = ()
+) -> list[tuple[FileRef, list[str]]]:
+    """Return the merged shards that enough nodes hold, with these nodes.
+
+    `mine`: the shards that are here; `others`: those of the other live nodes, by digest. Those in `wrong`
+    are left out: they lack games of the shards that they name.
+    """
+    merged = {ref.sha256: (ref, [alive.me]) for ref in mine if ref.parts}
+    for sha256, holdings in others.items():
+        if sha256 in merged or holdings[0][1].parts:
+            merged.setdefault(sha256, (holdings[0][1], []))[1].extend(holder_names(holdings))
+    return [(ref, nodes) for ref, nodes in merged.values() if ref.sha256 not in wrong and alive.is_durable(nodes)]
+
+
+def superseded_shards(
+    mine: Iterable[FileRef], others: Holders, alive: LiveNodes, wrong: Collection[str] = ()
+) -> frozenset[str]:
+    """Return the names of the shards whose games should also be in a merged shard that enough nodes hold."""
+    return frozenset(stem for ref, _ in durable_merged_shards(mine, others, alive, wrong) for stem in ref.parts)
+
+
+def fit_shards_to_quota(
+    held: Iterable[FileRef], wanted: Iterable[FileRef], quota_bytes: int
+) -> tuple[list[FileRef], list[FileRef]]:
+    """Return which shards to fetch and which fetched ones to remove, so that the newest fit into the quota."""
+    held = list(held)
+    here = {ref.sha256 for ref in held}
+    left, fetch, drop = quota_bytes, [], []
+    for ref in sorted([*held, *wanted], key=lambda ref: ref.newest_first_key):
+        left -= ref.size_bytes
+        if left >= 0 and ref.sha256 not in here:
+            fetch.append(ref)
+        elif left < 0 and ref.sha256 in here:
+            drop.append(ref)
+    return fetch, drop
+
+
+def find_unavailable_shards(
+    silent: Mapping[str, Collection[FileRef]], available: Collection[str], merged: Collection[str] = ()
+) -> tuple[MissingShards, ...]:
+    """Return what silent nodes held last and nobody else holds, by configuration and nodes.
+
+    `silent` has the last known files by silent node, `available` the digests that are here or on live nodes, `merged`
+    the names of shards that merged ones have replaced.
+    """
+    holders: dict[str, list[str]] = {}
+    refs: dict[str, FileRef] = {}
+    for node, holds in silent.items():
+        for ref in holds:
+            if ref.kind == "shard" and ref.sha256 not in available and ref.stem not in merged:
+                holders.setdefault(ref.sha256, []).append(node)
+                refs[ref.sha256] = ref
+    found: dict[tuple[str, tuple[str, ...]], list[FileRef]] = {}
+    for sha256, nodes in holders.items():
+        found.setdefault((refs[sha256].game, tuple(sorted(nodes))), []).append(refs[sha256])
+    rows = (
+        MissingShards(
+            game=game,
+            nodes=nodes,
+            shards=len(shards),
+            games=sum(it.games for it in shards),
+            rows=sum(it.rows for it in shards),
+        )
+        for (game, nodes), shards in sorted(found.items())
+    )
+    return tuple(rows)[:ROWS_MAX]
+
+
+def _rendezvous_hash(sha256: str, node: str) -> bytes:
+    return hashlib.sha256(f"{sha256} {node}".encode()).digest()

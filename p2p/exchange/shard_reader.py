@@ -1,0 +1,109 @@
+"""ShardReaderProcess: has a child process read shards, because a node loads no code that computes.
+
+The process is started for the first query and ended when none has come for a while.
+"""
+
+import asyncio
+import logging
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from managers.jobs.local.environment import DEVICE_ORDER_VAR, DEVICES_VAR, THREAD_VARS
+from managers.jobs.local.process_group import OOM_SCORE
+from managers.runtime.service import Beat, Service
+from ringrift_core.config.environment import SECRETS, copy_environment
+from ringrift_core.errors import StorageError
+from ringrift_core.selfplay.reader_messages import ShardCheckRequest, ShardCheckResponse
+from ringrift_core.storage import UnreadableError
+
+COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay.reader")
+RESPONSE_S = 500.0  # on a busy machine; the first time it also compiles the rules
+IDLE_S = 60.0  # merged shards come every few minutes, those of guests all the time
+LINE_BYTES_MAX = 1 << 20
+
+logger = logging.getLogger(__name__)
+
+
+class ShardReaderProcess:
+    """Sends one query at a time; `close` or the end of its service ends the process."""
+
+    def __init__(self, gpu: str = "") -> None:
+        """`gpu` is the one that it searches on, as CUDA_VISIBLE_DEVICES names it; by default it uses the CPU."""
+        self._gpu = gpu
+        self._lock = asyncio.Lock()
+        self._process: asyncio.subprocess.Process | None = None
+        self._queried = asyncio.Event()
+        self.service = Service(name="SHARD_READER", run=self._stop_when_idle)
+
+    async def query(self, query: ShardCheckRequest) -> ShardCheckResponse:
+        """Have files read; StorageError when the process or the disk fails, which says nothing about the files."""
+        async with self._lock:
+            self._queried.set()
+            try:
+                async with asyncio.timeout(RESPONSE_S):
+                    return await self._send_query(query)
+            except (OSError, TimeoutError, ValidationError, ValueError) as error:
+                await self._kill_process()
+                raise StorageError(f"cannot read games right now: {str(error)[:200] or 'no answer'}") from error
+            except asyncio.CancelledError:  # its response would be mistaken for that to the next query
+                await self._kill_process()
+                raise
+
+    async def close(self) -> None:
+        """End the process."""
+        async with self._lock:
+            await self._kill_process()
+
+    async def _stop_when_idle(self, _beat: Beat) -> None:
+        try:
+            while True:
+                await self._queried.wait()
+                self._queried.clear()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(IDLE_S):
+                        await self._queried.wait()
+                        continue
+                await self.close()
+        finally:
+            await self._kill_process()
+
+    async def _send_query(self, query: ShardCheckRequest) -> ShardCheckResponse:
+        process = self._process = self._process or await self._start_process()
+        assert process.stdin is not None, "it has pipes"
+        assert process.stdout is not None, "it has pipes"
+        process.stdin.write(query.model_dump_json().encode() + b"\n")
+        await process.stdin.drain()
+        response = ShardCheckResponse.model_validate_json(await process.stdout.readline())
+        if response.is_unreadable:
+            raise UnreadableError(response.problem)
+        return response
+
+    async def _start_process(self) -> asyncio.subprocess.Process:
+        inherited = {name: value for name, value in copy_environment().items() if name not in SECRETS}
+        devices = {DEVICES_VAR: self._gpu, DEVICE_ORDER_VAR: "PCI_BUS_ID"}
+        process = await asyncio.create_subprocess_exec(
+            *COMMAND,
+            env={**inherited, **dict.fromkeys(THREAD_VARS, "1"), **devices},
+            limit=LINE_BYTES_MAX,
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.DEVNULL,
+        )
+        await asyncio.to_thread(_raise_oom_score, process.pid)
+        return process
+
+    async def _kill_process(self) -> None:
+        process, self._process = self._process, None
+        if process is not None:
+            with suppress(ProcessLookupError):
+                process.kill()
+            await process.communicate()
+
+
+def _raise_oom_score(pid: int) -> None:
+    """Have the system end this process before the node when memory runs out."""
+    with suppress(OSError):  # Linux only
+        Path(f"/proc/{pid}/oom_score_adj").write_text(OOM_SCORE, encoding="ascii")

@@ -1,0 +1,168 @@
+"""Finds out at which addresses others reach a node; the node proves with its key that it is really there.
+
+A node asks others to try its addresses, and puts those that work into its member record. The others dial only the host
+that the request comes from, and addresses that they know for that key or have in their own list of peers, so a request
+cannot direct them elsewhere. They send no token and follow no redirects. The proof is the signature of a new nonce.
+"""
+
+import asyncio
+import ipaddress
+import secrets
+import struct
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from typing import Annotated, Protocol
+
+from pydantic import Field
+
+from managers.state.ports import BusyError
+from managers.state.records.base import Address, PublicKey, StateRecord
+from managers.state.records.members import Member
+from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
+from p2p.transport.request_source import is_loopback, normalize_address
+from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
+from ringrift_core.errors import RingriftError
+
+DOMAIN = b"ringrift-reach/1"  # no signature for anything else is a proof of an address
+NONCE_BYTES = 16
+OWN_NONCE_PREFIX = secrets.token_hex(NONCE_BYTES // 2)  # of the nonces with which this process searches for its clone
+NAMED_MAX = 8  # addresses that a request names
+UNSUPPORTED_CODES = frozenset({"not_found", "no_credential"})  # error codes of nodes that know no such request
+PEER_RATE = RateLimit(burst=20.0, per_s=0.5)  # requests of one peer
+TOTAL_RATE = RateLimit(burst=100.0, per_s=5.0)
+
+Nonce = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]
+
+
+class DialBackRequest(StateRecord):
+    """A node's request to try at which addresses it can be reached."""
+
+    public_key: Annotated[PublicKey, Field(min_length=1)]
+    port: Annotated[int, Field(ge=1, le=65_535)]  # that it listens at
+    addresses: Annotated[tuple[Address, ...], Field(max_length=NAMED_MAX)] = ()  # that it may be called
+
+
+class DialBackResponse(StateRecord):
+    """The addresses at which a node was reached and has proven its key."""
+
+    addresses: Annotated[tuple[Address, ...], Field(max_length=NAMED_MAX + 1)]
+
+
+class KeyProofRequest(StateRecord):
+    """A nonce to be signed."""
+
+    nonce: Nonce
+
+
+class KeyProof(StateRecord):
+    """The signature of a nonce by the key of the node that answers."""
+
+    signature: Annotated[str, Field(max_length=86)]
+
+
+class KeyProofRequester(Protocol):
+    """Calls by address without a credential (join/client.py)."""
+
+    async def request_key_proof(self, address: str, request: KeyProofRequest, public_key: str = "") -> KeyProof:
+        """Ask the node at an address, which should have this key, to sign a nonce; PeerError if that fails."""
+
+
+def sign_key_proof(key: NodeKey, request: KeyProofRequest) -> KeyProof:
+    """Sign a nonce with the node's key."""
+    return KeyProof(signature=encode_base64url(key.sign(_build_signed_bytes(request.nonce))))
+
+
+def is_valid_proof(public_key: str, request: KeyProofRequest, proof: KeyProof) -> bool:
+    """Whether a proof is the signature of this nonce by this key."""
+    try:
+        content = _build_signed_bytes(request.nonce)
+        return verify_signature(decode_base64url(public_key), content, decode_base64url(proof.signature))
+    except ValueError:
+        return False
+
+
+def list_dial_back_addresses(request: DialBackRequest, caller: str, known: Collection[str]) -> tuple[str, ...]:
+    """The addresses to try for a request that comes from the host `caller`; `known` are those that may be dialled."""
+    named = [it for it in request.addresses if it in known or _is_same_host(it, caller)]
+    try:
+        host = ipaddress.ip_address(caller)
+    except ValueError:  # the Unix socket has no host
+        return tuple(named)
+    there = f"[{host}]:{request.port}" if host.version == 6 else f"{host}:{request.port}"
+    return tuple(dict.fromkeys([*named, there]))
+
+
+class DialBackService:
+    """Tries for other nodes at which addresses they can be reached."""
+
+    def __init__(
+        self, prover: KeyProofRequester, known: Callable[[str], Iterable[str]], monotonic: Callable[[], float]
+    ) -> None:
+        """`known` returns addresses that this node may dial to look for the owner of a public key."""
+        self._prover = prover
+        self._known = known
+        self._monotonic = monotonic
+        self._budget = PeerRateLimiter(PEER_RATE, TOTAL_RATE, monotonic())
+
+    async def dial_back(self, request: DialBackRequest, caller: str) -> DialBackResponse:
+        """The addresses at which the caller proves its key; BusyError after too many requests."""
+        if not self._budget.try_acquire(caller, self._monotonic()):
+            raise BusyError("too many address checks; try again later")
+        tried = list_dial_back_addresses(request, caller, {*self._known(request.public_key)})
+        return DialBackResponse(addresses=await find_proven_addresses(self._prover, request.public_key, tried))
+
+
+async def find_proven_addresses(
+    prover: KeyProofRequester, public_key: str, addresses: Iterable[str], nonce_prefix: str = ""
+) -> tuple[str, ...]:
+    """The addresses at which the node proves its key now; all are tried at once, each nonce with this prefix."""
+
+    async def is_proven(address: str) -> bool:
+        request = KeyProofRequest(nonce=nonce_prefix + secrets.token_hex(NONCE_BYTES)[len(nonce_prefix) :])
+        try:
+            return is_valid_proof(public_key, request, await prover.request_key_proof(address, request, public_key))
+        except RingriftError:
+            return False
+
+    tried = tuple(addresses)
+    found = await asyncio.gather(*map(is_proven, tried))
+    return tuple(address for address, it in zip(tried, found, strict=True) if it)
+
+
+async def is_member_at_address(prover: KeyProofRequester, member: Member, address: str) -> bool:
+    """Whether a member proves its key at an address, or is a node of 0.1.0, which signs no nonces."""
+    request = KeyProofRequest(nonce=secrets.token_hex(NONCE_BYTES))
+    try:
+        proof = await prover.request_key_proof(address, request, member.public_key)
+        return is_valid_proof(member.public_key, request, proof)
+    except RingriftError as error:
+        return getattr(error, "code", "") in UNSUPPORTED_CODES and not member.is_guest
+
+
+async def merge_dial_back_results(requests: Iterable[Awaitable[DialBackResponse]]) -> tuple[str, ...] | None:
+    """Combine the responses of several nodes, the address that most have reached first; None if no node could try."""
+    responses = await asyncio.gather(*(_await_or_none(it) for it in requests))
+    tried = [it.addresses for it in responses if it is not None]
+    return rank_by_frequency(tried) if tried else None
+
+
+def rank_by_frequency(found: Sequence[Sequence[str]]) -> tuple[str, ...]:
+    """Sort addresses by the number of nodes that have reached them, the highest first."""
+    return tuple(address for address, _ in Counter(it for addresses in found for it in addresses).most_common())
+
+
+async def _await_or_none(request: Awaitable[DialBackResponse]) -> DialBackResponse | None:
+    """The response; None if the node does not respond, is busy, or has a version that cannot try."""
+    try:
+        return await request
+    except RingriftError:
+        return None
+
+
+def _is_same_host(address: str, caller: str) -> bool:
+    host = normalize_address(address.rpartition(":")[0].strip("[]"))
+    return host == caller or (is_loopback(host) and is_loopback(caller))
+
+
+def _build_signed_bytes(nonce: str) -> bytes:
+    return b"".join(struct.pack(">I", len(it)) + it for it in (DOMAIN, bytes.fromhex(nonce)))

@@ -1,0 +1,158 @@
+"""EventBroadcaster: passes the events that programs publish on to every node of the cluster.
+
+Each node sends them to the members that it gossips with, and they to theirs. Event ids are delivered once, so no node
+passes an event on twice. Nodes that are away miss it: events inform, and nothing that must happen depends on them.
+
+A node speaks only for itself: an event counts if the node in its id has signed it (event_signing.py), names no other
+node as its source, and has a current timestamp. The number of events per node is limited, so that one node cannot crowd
+out the others.
+"""
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from urllib.parse import quote
+
+from pydantic import ValidationError
+
+from managers.events.base import Event
+from managers.events.catalog import make_event_by_name
+from managers.events.event_journal import EventRow
+from managers.events.event_router import EventRouter
+from managers.events.transition_events import SOURCE
+from managers.runtime.service import Beat
+from managers.state.ports import BusyError, StateSource
+from managers.state.records.base import StateRecord
+from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
+from p2p.membership.liveness.event_signing import BroadcastEvent, EventSigner
+from p2p.membership.liveness.gossip_service import GossipService
+from p2p.transport.client.signed_calls import CallError
+from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
+from ringrift_core.errors import InvalidPeerDataError, PreconditionError
+
+ROUTE = "/cluster/event"
+WAITING_MAX = 1000  # events that are not passed on yet; further ones stay on this node
+SEND_S = 5.0  # for one member
+RETRY_S = 1.0  # before the second and last try
+RESPONSE_BYTES_MAX = 1024
+EVENT_SKEW_MAX_S = 120.0  # between an event's time and this node's: clocks may be 60 s apart, and forwarding takes time
+EVENTS_PER_NODE_MAX = 500  # events of each other node that this one keeps; of all nodes it keeps 4,000
+NODE_RATE = RateLimit(burst=500.0, per_s=17.0)  # events that are accepted from another node
+TOTAL_RATE = RateLimit(burst=5000.0, per_s=200.0)
+LOOKUP_NODE_RATE = RateLimit(burst=50.0, per_s=1.0)  # queries to nodes that sign no events
+LOOKUP_TOTAL_RATE = RateLimit(burst=200.0, per_s=5.0)
+FIND_S = 2.0  # for such a node to confirm that an event is its own
+FIND_BYTES_MAX = 4 << 20
+FIND_SEQS = 100  # transitions since which its events are requested
+
+logger = logging.getLogger(__name__)
+
+
+class _EventsPage(StateRecord):
+    """The part of a response to `GET /events` that matters here."""
+
+    events: tuple[EventRow, ...]
+
+
+class EventBroadcaster:
+    """Passes events on for one node; `run` is its service."""
+
+    def __init__(
+        self,
+        router: EventRouter,
+        calls: SignedRequestSender,
+        gossip: GossipService,
+        source: StateSource,
+        signer: EventSigner,
+        wall: Callable[[], float],
+    ) -> None:
+        """Events go to the members that this node gossips with; `wall` gives unix seconds."""
+        self._router = router
+        self._calls = calls
+        self._gossip = gossip
+        self._source = source
+        self._signer = signer
+        self._wall = wall
+        self._budget = PeerRateLimiter(NODE_RATE, TOTAL_RATE, time.monotonic())
+        self._lookups = PeerRateLimiter(LOOKUP_NODE_RATE, LOOKUP_TOTAL_RATE, time.monotonic())
+        self._waiting: asyncio.Queue[tuple[BroadcastEvent, str]] = asyncio.Queue(WAITING_MAX)
+        self._loop = asyncio.get_running_loop()
+        router.spread = self.broadcast
+
+    def broadcast(self, event: Event) -> None:
+        """Pass on an event that a program has published here; from any thread."""
+        if event.event_id.startswith(f"{self._signer.node}/"):
+            self._loop.call_soon_threadsafe(self._enqueue, self._signer.sign_event(event), "")
+
+    async def handle_remote_event(self, sender: str, shared: BroadcastEvent) -> None:
+        """Publish an event of another node here and pass it on, unless it is known.
+
+        InvalidPeerDataError or InvalidArgumentError for an invalid one, PreconditionError if its node has no record of
+        it, BusyError for too many.
+        """
+        if self._router.is_known(shared.unsigned_id):
+            return
+        publisher = shared.publisher
+        if not shared.signature and publisher != sender:
+            shared = await self._fetch_from_publisher(sender, shared)
+        elif shared.signature and not self._signer.has_valid_signature(shared):
+            text = f"invalid signature: {publisher} did not publish the event {shared.unsigned_id[:100]}"
+            raise InvalidPeerDataError(text)
+        if shared.source == SOURCE or (shared.source != publisher and shared.source in self._source.state.members):
+            raise InvalidPeerDataError(f"{publisher} published an event that claims to be from {shared.source}")
+        if abs(shared.at - self._wall()) > EVENT_SKEW_MAX_S:
+            raise InvalidPeerDataError(
+                f"the event {shared.unsigned_id} from {shared.publisher} is too old or dated in the future; check that "
+                "node's clock"
+            )
+        event = make_event_by_name(shared.type, shared.payload, shared.source, shared.at)
+        if not self._budget.try_acquire(shared.publisher, time.monotonic()):
+            raise BusyError(f"{shared.publisher} is publishing too many events")
+        if not self._router.is_known(shared.unsigned_id):
+            self._router.publish_here(event.model_copy(update={"event_id": shared.unsigned_id}))
+            self._router.journal.keep_latest(shared.publisher, EVENTS_PER_NODE_MAX)
+            self._enqueue(shared, sender)
+
+    async def run(self, beat: Beat) -> None:
+        """Pass events on until cancelled."""
+        while True:
+            shared, sender = await self._waiting.get()
+            content = shared.model_dump_json().encode()
+            peers = [peer for peer in self._gossip.connected_peers() if peer != sender]
+            await asyncio.gather(*(self._forward_to_peer(peer, content) for peer in peers))
+            beat()
+
+    async def _fetch_from_publisher(self, sender: str, shared: BroadcastEvent) -> BroadcastEvent:
+        """An unsigned event as its publisher, of an earlier version, has it; PreconditionError if it has not."""
+        if not self._lookups.try_acquire(sender, time.monotonic()):
+            raise BusyError(f"{sender} is forwarding too many events")
+        since = max(0, self._router.journal.end[0] - FIND_SEQS)
+        node, path = shared.publisher, f"/events?since={since}&limit=1000&types={quote(shared.type, safe='')}"
+        try:
+            content = await self._calls.request(node, "GET", path, timeout_s=FIND_S, bytes_max=FIND_BYTES_MAX)
+            rows = _EventsPage.model_validate_json(content, extra="ignore").events
+        except (CallError, ValidationError):
+            rows = ()
+        for row in rows:
+            if row.event_id == shared.event_id:
+                fields = {"payload": dict(row.payload), "source": row.source, "at": row.timestamp}
+                return shared.model_copy(update=fields)
+        raise PreconditionError(f"{shared.publisher[:100]} has no record of the event {shared.event_id}")
+
+    def _enqueue(self, shared: BroadcastEvent, sender: str) -> None:
+        try:
+            self._waiting.put_nowait((shared, sender))
+        except asyncio.QueueFull:
+            logger.warning("%d events are waiting to be forwarded; not forwarding %s", WAITING_MAX, shared.unsigned_id)
+
+    async def _forward_to_peer(self, peer: str, content: bytes) -> None:
+        for pause_s in (RETRY_S, None):
+            try:
+                await self._calls.request(peer, "POST", ROUTE, content, timeout_s=SEND_S, bytes_max=RESPONSE_BYTES_MAX)
+            except CallError as error:
+                logger.info("an event was not forwarded: %s", error)
+            else:
+                return
+            if pause_s is not None:
+                await asyncio.sleep(pause_s)

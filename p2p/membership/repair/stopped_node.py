@@ -1,0 +1,69 @@
+"""Locks the folder of a stopped node, and reads and changes its stored facts, for commands that repair a node."""
+
+import asyncio
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from datetime import datetime
+from pathlib import Path
+
+from managers.log.disk import DiskFolder
+from managers.machine.node_folder import NodeFolder
+from managers.machine.node_store import Json
+from managers.machine.state_manager import StateManager
+from ringrift_core.errors import RingriftError
+from ringrift_core.storage import fsync_folder
+
+NAME_FACT = "node_id"  # under which the name of the node is kept
+NON_VOTER_FACT = "follows"  # that the node has followed voters: it then has no log, and must not start one
+GUEST_FACT = "guest"  # that the node was invited: its key is known, so it does not ask to be admitted
+SCHEMA_FACT = "schema_version"  # of its cluster: it accepts no older snapshot from a voter that was locked out
+REMOVED_FACT = "removed"  # that a person has removed the node from its cluster: it must not rejoin automatically
+
+
+@contextmanager
+def lock_stopped_node(root: Path) -> Iterator[NodeFolder]:
+    """Lock a stopped node's folder until the block ends.
+
+    FolderInUseError while one of its processes runs, RingriftError if no node ever ran in this folder.
+    """
+    folder = NodeFolder(root)
+    if not folder.node_state.exists():
+        raise RingriftError(f"{root}: no node has run in this folder; specify the node's folder with --data-dir")
+    with ExitStack() as stack:
+        for path in (folder.lock_folder, folder.group):  # a raft process may outlive its node for a moment
+            if path.exists():
+                files = DiskFolder(path)
+                files.lock()
+                stack.callback(files.unlock)
+        yield folder
+
+
+def read_node_facts(folder: NodeFolder, monotonic: Callable[[], float] = time.monotonic) -> dict[str, Json]:
+    """Read the facts that a node stores outside the replicated state."""
+
+    async def read() -> dict[str, Json]:
+        async with StateManager(folder.node_state, monotonic) as store:
+            return await store.load_state()
+
+    return asyncio.run(read())
+
+
+def write_node_facts(
+    folder: NodeFolder, facts: Mapping[str, Json], monotonic: Callable[[], float] = time.monotonic
+) -> None:
+    """Store facts of a node by name, None deletes one; they are on the disk when this returns."""
+
+    async def write() -> None:
+        async with StateManager(folder.node_state, monotonic) as store:
+            await store.save_state(facts)
+
+    asyncio.run(write())
+
+
+def rename_folder_aside(path: Path, label: str, at: datetime) -> Path:
+    """Rename a folder so that it is kept with a label and a date in its name; return the new path."""
+    archived = path.with_name(f"{path.name}.{label}-{at:%Y%m%dT%H%M%SZ}")
+    path.rename(archived)
+    fsync_folder(path.parent)
+    return archived

@@ -1,0 +1,162 @@
+"""VoterMonitor: the status of the voters as this node sees it; queries the other voters when a user requests it.
+
+They are queried at the same time with a short timeout, so there is a response even if most of them are gone.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Literal
+
+from pydantic import ValidationError
+
+from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.printable_line import one_line
+from managers.state.records.members import LEADER, Member
+from p2p.auth.member_keys import is_acting_voter
+from p2p.consensus.engine_switch import ConsensusSwitch
+from p2p.consensus.nonvoter.polling_replica import NonVoterConsensus, SignedRequestSender
+from p2p.consensus.voter_replica import RaftConsensus
+from p2p.membership.join.bootstrap import list_voter_contacts
+from p2p.membership.voters.status_reports import VOTERS_MAX, VoterReport, VotersResponse, merge_voter_reports
+from p2p.transport.client.signed_calls import CallError
+
+if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
+    from managers.local_node import LocalNode
+
+REQUEST_S = 3.0  # for one node
+RESPONSE_BYTES_MAX = 2 << 20  # members that are not heard are named
+QUERIED_MAX = 16  # nodes at once
+REPORT_ROUTE = "/cluster/standing"
+
+
+class VoterMonitor:
+    """The voters as one node sees them; call `update_disconnected` each second, to track how long one is missing."""
+
+    def __init__(
+        self,
+        node: "LocalNode",
+        consensus: ConsensusSwitch[ClusterState, CommandResult],
+        calls: SignedRequestSender,
+        monotonic: Callable[[], float],
+    ) -> None:
+        self._node = node
+        self._consensus = consensus
+        self._calls = calls
+        self._monotonic = monotonic
+        self._missing: dict[str, float] = {}  # since when, by voter
+        self.copy_holders: set[str] = set()  # nodes that do not vote and have reported a copy of the state on disk
+
+    @property
+    def is_voter(self) -> bool:
+        """Whether this node votes now, so that it may admit nodes and serve the state to non-voters."""
+        is_non_voter = isinstance(self._consensus.engine, NonVoterConsensus)
+        return not is_non_voter and is_acting_voter(self._consensus.state, self._node.name)
+
+    @property
+    def current_voters(self) -> tuple[str, ...]:
+        """The nodes that vote now, as far as this one knows; the voters in the state are those that should."""
+        engine = self._consensus.engine
+        if isinstance(engine, RaftConsensus):
+            return () if engine.voter_status is None else engine.voter_status.voters
+        return self._consensus.state.voters if isinstance(engine, NonVoterConsensus) else ()
+
+    @property
+    def leader(self) -> Member | None:
+        """The leader, as far as this node knows."""
+        state = self._consensus.state
+        leadership = state.roles.get(LEADER)
+        return None if leadership is None else state.members.get(leadership.node)
+
+    @property
+    def cluster_write_problem(self) -> str:
+        """Why no node can write to the replicated state, as far as this one knows; "" if one may."""
+        engine = self._consensus.engine
+        is_local_problem = isinstance(engine, RaftConsensus) and engine.voter_status is None  # others may still work
+        return "" if is_local_problem else self._consensus.write_problem
+
+    def on_leader_unresponsive(self, leader: str) -> None:
+        """The leader is not responding: ask another voter who the leader is now, if there is another."""
+        if isinstance(self._consensus.engine, NonVoterConsensus) and len(self._consensus.state.voters) > 1:
+            self._consensus.engine.leave_voter(leader)
+
+    @property
+    def unresponsive_voters(self) -> tuple[str, ...]:
+        """Voters that this node is not connected to, as of the latest update."""
+        return tuple(self._missing)
+
+    def update_disconnected(self) -> None:
+        """Record which voters this node is not connected to."""
+        engine, now = self._consensus.engine, self._monotonic()
+        missing: set[str] = set()
+        if isinstance(engine, RaftConsensus) and engine.voter_status is not None:
+            missing = set(engine.voter_status.voters) - {self._node.name, *engine.connected_peers}
+        self._missing = {node: self._missing.get(node, now) for node in missing}
+
+    def own_voter_report(self) -> VoterReport:
+        """This node's own status; only for the event loop's thread."""
+        consensus, node = self._consensus, self._node
+        state, engine = consensus.state, consensus.engine
+        leadership = state.roles.get(LEADER)
+        voters, leader, term, serves = state.voters, None if leadership is None else leadership.node, None, False
+        if isinstance(engine, RaftConsensus):
+            found = engine.voter_status
+            voters = () if found is None else found.voters
+            leader = None if found is None else found.leader
+            term = None if found is None else found.term
+            serves = found is not None and found.quorum and leader is not None and node.name in voters
+        return VoterReport(
+            node=node.name,
+            runs=_consensus_mode(engine),
+            cluster_id=state.cluster_id,
+            epoch=state.epoch,
+            seq=state.seq,
+            version=consensus.version,
+            wanted=state.voters[:VOTERS_MAX],
+            voters=voters[:VOTERS_MAX],
+            leader=leader,
+            term=term,
+            serves=serves,
+            trouble=one_line(consensus.write_problem),
+            waits_for=self._explain_voter_selection() if node.is_leader else "",
+            silent_s=dict(node.status.silent_s) if node.is_leader else {},
+            contacts=list_voter_contacts(state),
+        )
+
+    async def collect_status(self) -> VotersResponse:
+        """The status of all voters, from this node and from those that respond now."""
+        own, now = self.own_voter_report(), self._monotonic()
+        others = await fetch_voter_reports(self._calls, sorted({*own.voters, *own.wanted} - {self._node.name}))
+        return merge_voter_reports(own, others, {node: now - since for node, since in self._missing.items()})
+
+    def _explain_voter_selection(self) -> str:
+        """What the choice of voters waits for, and which members cannot vote because no other node can dial them."""
+        waits, members = self._node.status.voter_change_wait, self._consensus.state.members.values()
+        unreachable = ", ".join(it.node for it in members if not it.addresses)
+        if not (waits and unreachable and len(members) > 1):
+            return waits
+        return f"{waits}; these nodes cannot vote, because no other node can connect to them: {unreachable}"
+
+
+async def fetch_voter_reports(calls: SignedRequestSender, nodes: Iterable[str]) -> dict[str, VoterReport | CallError]:
+    """Ask nodes for their own status, or get the error if one does not respond. Only the first QUERIED_MAX, at once."""
+    names = [*nodes][:QUERIED_MAX]
+    return dict(zip(names, await asyncio.gather(*(_fetch_report(calls, node) for node in names)), strict=True))
+
+
+async def _fetch_report(calls: SignedRequestSender, node: str) -> VoterReport | CallError:
+    try:
+        content = await calls.request(node, "GET", REPORT_ROUTE, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
+        found = VoterReport.model_validate_json(content)
+    except CallError as error:
+        return error
+    except ValidationError:
+        return CallError(node, "it appears to run another version of RingRift")
+    if found.node != node:
+        return CallError(node, f"a different node ({found.node}) is responding at its address")
+    return found
+
+
+def _consensus_mode(engine: object) -> Literal["alone", "voter", "follower"]:
+    if isinstance(engine, RaftConsensus):
+        return "voter"
+    return "follower" if isinstance(engine, NonVoterConsensus) else "alone"

@@ -1,0 +1,58 @@
+"""Finds risks to the cluster's state. Pure."""
+
+from collections.abc import Iterator, Sequence, Set
+
+from managers.deciders.audit.implausible_records import find_implausible_records
+from managers.deciders.voter_policy import current_leader
+from managers.runtime.condition import Condition, ConditionType
+from managers.state.cluster_state import ClusterState
+from managers.state.records.learners import COUNTED_MAX
+from managers.state.records.members import MEMBERS_MAX, member_removal_advice
+
+WARNING_SHARE = 0.9  # share of a limit at which a warning is shown
+
+
+def find_state_risks(state: ClusterState, node: str, copies: Set[str], peers: Sequence[str]) -> Iterator[Condition]:
+    """What a person should change; nothing at a node that does not lead.
+
+    `copies` are nodes that do not vote and have a copy of the state, `peers` this node's configured peer addresses.
+    """
+    leader, members = current_leader(state), state.members
+    if leader is None or leader.node != node or (len(members) == 1 and not peers):
+        return
+    voters = [members[it] for it in state.voters if it in members] or [leader]
+    if len(voters) == 1 and not copies & members.keys():
+        remedy = "start a node on another machine, or update the other nodes, so that each keeps a copy of the state"
+        if len(members) == 1:
+            remedy = f"start the node at {peers[0]} too, and let it join"
+        text = f"the cluster state is stored only on {node}"
+        yield Condition(type=ConditionType.STATE_NOT_REPLICATED, message=text, remedy=remedy)
+    spot = [it.node for it in voters if it.spot]
+    if 2 * len(spot) >= len(voters):
+        text = f"the cluster will stop when its spot instances are reclaimed ({', '.join(spot)})"
+        remedy = "start a node without --spot on a permanent machine; it will take over after a minute"
+        yield Condition(type=ConditionType.VOTERS_PREEMPTIBLE, message=text, remedy=remedy)
+    if not leader.addresses and len(members) > 1:
+        text = f"{node} is the leader, but no other node can reach it directly"
+        remedy = "open its port to the other nodes, or start a reachable node, which will take over after a minute"
+        yield Condition(type=ConditionType.LEADER_UNREACHABLE, message=text, remedy=remedy)
+    yield from state_size_warnings(state)
+    for it, reason in find_implausible_records(state).items():
+        if members[it].is_real:  # else it is unfit
+            text, remedy = f"{it} has reported implausible data, {reason}", member_removal_advice(it)
+            yield Condition(type=ConditionType.IMPLAUSIBLE_DATA, message=text, remedy=remedy, node=it)
+
+
+def state_size_warnings(state: ClusterState) -> Iterator[Condition]:
+    """The size limits that the state is about to reach."""
+    if (count := state.member_and_token_count) > WARNING_SHARE * MEMBERS_MAX:
+        text = f"the cluster has {count:,} members and invitations, and the maximum is {MEMBERS_MAX:,}"
+        remedy = "remove nodes that no longer exist (ringrift-p2p nodes remove)"
+        yield Condition(type=ConditionType.MEMBER_LIMIT_NEAR, message=text, remedy=remedy)
+    for game, learner in state.learners.items():
+        if (count := len(learner.data)) > WARNING_SHARE * COUNTED_MAX:
+            text = (
+                f"{count:,} machines have played {game}, but only the games of {COUNTED_MAX:,} machines can be counted"
+            )
+            remedy = "restart machines with their existing data folders instead of adding them as new nodes"
+            yield Condition(type=ConditionType.COUNT_LIMIT_NEAR, message=text, game=game, remedy=remedy)

@@ -1,0 +1,160 @@
+"""What a node's data folder says about it before it runs; locks the folder, and opens the state of a stopped node."""
+
+import asyncio
+import ssl
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from enum import StrEnum
+
+from managers.log.disk import DiskFolder, FolderInUseError
+from managers.log.durable_log import DurableLog
+from managers.log.local_consensus import LocalConsensus, LogWriteLimits
+from managers.machine.format_versions import check_and_record_versions
+from managers.machine.node_folder import NodeFolder
+from managers.machine.state_manager import StateManager
+from managers.runtime.clock import SteadyClock
+from managers.runtime.every import wait_for_tick
+from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.state_machine import StateMachine
+from p2p.auth.node_key import NodeKey
+from p2p.consensus.raft.log_store import RaftStore
+from p2p.membership.repair.quorum_recovery import RECOVERED
+from p2p.membership.repair.stopped_node import NON_VOTER_FACT
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.schema import Settings
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import exists, make_writable_folder
+
+FOLDER_CHECK_S = 10.0
+NEEDS_RUNNING_NODE = (
+    "belongs to a node in a multi-node cluster; this action needs a running node: start it (ringrift-p2p), then "
+    "try again"
+)
+
+
+class ConsensusMode(StrEnum):
+    """How a node takes part in the consensus, as its data folder shows."""
+
+    ALONE = "alone"  # a single-node cluster, or a new folder
+    VOTER = "voter"
+    FOLLOWER = "follower"  # a non-voter
+
+
+@dataclass(frozen=True, slots=True)
+class NodeStartupContext:
+    """What a node has before it takes part in a cluster."""
+
+    settings: Settings
+    folder: NodeFolder
+    store: StateManager  # facts that it stores for itself
+    key: NodeKey
+    tls: ssl.SSLContext | None = None  # for calls to other nodes over https; None: plain HTTP
+    is_guest: bool = False  # invited with a token of its own: it needs no admission, and never votes
+    pins: Mapping[str, str] | None = None  # public keys by node, if its token had them (p2p/transport/tls/key_pins.py)
+    last_schema: int = 1  # the state schema of its cluster in its last run
+
+
+@asynccontextmanager
+async def open_stopped_node_state(settings: Settings) -> AsyncIterator[LocalConsensus[ClusterState, CommandResult]]:
+    """Open the replicated state in the folder of a single-node cluster that is not running.
+
+    StorageError if another process uses the folder, or if it belongs to a node of a larger cluster.
+    """
+    folder = NodeFolder(settings.node.data_dir.absolute())
+    make_writable_folder(folder.root)
+    async with lock_data_folder(folder):
+        async with StateManager(folder.node_state, SteadyClock()) as state_manager:
+            known = await state_manager.load_state()
+        if await asyncio.to_thread(detect_consensus_mode, folder, known) is not ConsensusMode.ALONE:
+            raise StorageError(f"{folder.root}: {NEEDS_RUNNING_NODE}")
+        log = DurableLog(DiskFolder(folder.log))
+        async with LocalConsensus(StateMachine(), log, log_compaction_settings(settings)) as consensus:
+            yield consensus
+
+
+@asynccontextmanager
+async def lock_data_folder(folder: NodeFolder) -> AsyncIterator[None]:
+    """Lock a data folder against other processes until the block ends; FolderInUseError if another one holds the lock.
+
+    StorageError if the folder has files of a newer format.
+    """
+    files = DiskFolder(folder.lock_folder)
+    await asyncio.to_thread(files.lock)
+    try:
+        await asyncio.to_thread(check_and_record_versions, folder)
+        yield
+    finally:
+        files.unlock()
+
+
+async def raise_when_folder_lost(folder: NodeFolder) -> None:
+    """Raise StorageError once the folder of a running node is gone: else new files would go to an empty one."""
+
+    def is_gone() -> bool:
+        with suppress(OSError):  # a disk that fails is reported by those who write to it
+            return not (folder.key.exists() or folder.node_state.exists())
+        return False
+
+    while not await asyncio.to_thread(is_gone):
+        await wait_for_tick(FOLDER_CHECK_S)
+    raise StorageError(f"{folder.root} was renamed, moved or removed; start the node again with its new --data-dir")
+
+
+def detect_consensus_mode(folder: NodeFolder, known: Mapping[str, object]) -> ConsensusMode:
+    """Find out from its folder how a node last took part in the consensus; reads the disk.
+
+    `known` are the facts stored by the StateManager. StorageError if `voters recover` was started and not finished.
+    """
+    if (folder.log / RECOVERED).exists() and not folder.group.exists():
+        raise StorageError(
+            f"{folder.root} has an unfinished recovery; complete it with: ringrift-p2p voters recover --data-dir "
+            f"{folder.root}"
+        )
+    if has_raft_log(folder):
+        return ConsensusMode.VOTER
+    is_non_voter = known.get(NON_VOTER_FACT) and not has_single_node_log(folder)
+    return ConsensusMode.FOLLOWER if is_non_voter else ConsensusMode.ALONE
+
+
+def has_raft_log(folder: NodeFolder) -> bool:
+    """Whether a folder holds the log of a voter that has received or founded its group's state; reads the disk.
+
+    Also True while the Raft process of an earlier run still locks the log.
+    """
+    if not exists(folder.group):
+        return False
+    store = RaftStore(DiskFolder(folder.group))
+    try:
+        store.open()
+    except FolderInUseError:
+        return True
+    try:
+        return not store.has_no_snapshot
+    finally:
+        store.close()
+
+
+def has_single_node_log(folder: NodeFolder) -> bool:
+    """Whether a folder holds the log of a single-node cluster; reads the disk."""
+    return exists(folder.log) and any(path.is_file() and path.name != "lock" for path in folder.log.iterdir())
+
+
+def log_compaction_settings(settings: Settings) -> LogWriteLimits:
+    """When the log of a single-node cluster is compacted."""
+    return LogWriteLimits(compact_records=settings.log.snapshot_records, compact_bytes=settings.log.snapshot_bytes)
+
+
+def apply_stored_node_id(settings: Settings, known: object) -> Settings:
+    """Use the node name stored in the folder, whatever the machine is called; ConfigError if the settings name another.
+
+    Data and jobs are counted by node: under a new name the same games would count twice.
+    """
+    if not isinstance(known, str) or settings.node.node_id == known:
+        return settings
+    if "node_id" in settings.node.model_fields_set:
+        raise ConfigError(
+            f"{settings.node.data_dir.absolute()} belongs to node {known}, not {settings.node.node_id}; remove "
+            "node.node_id (RINGRIFT_NODE_ID), or choose another folder"
+        )
+    return settings.model_copy(update={"node": settings.node.model_copy(update={"node_id": known})})

@@ -1,0 +1,41 @@
+"""What a running node stores for itself at intervals, and the health checks of other nodes (docs/design/runtime.md)."""
+
+from managers.cluster.health_check_orchestrator import HealthCheckOrchestrator, LocalHealthInputs
+from managers.local_node import LocalNode
+from managers.machine.state_saver import SAVE_S, LocalStateSaver
+from managers.report.status_cache import StatusCache
+from managers.runtime.circuit_breaker import CircuitBreaker
+from managers.runtime.every import every
+from managers.runtime.service import Beat, Service
+from p2p.api.peer_health import HttpNodeProbe
+from p2p.node.cluster_link import ClusterLink
+
+PROBE_S = 10.0  # between two rounds of probes of silent nodes
+PROBE_TIMEOUT_S = 60.0
+
+
+async def build_saver_and_peer_probe(node: LocalNode, link: ClusterLink, board: StatusCache) -> tuple[Service, ...]:
+    """The services that store facts of the node and probe silent nodes; StorageError if reading the facts fails."""
+    breaker = CircuitBreaker()
+    saver = LocalStateSaver(link.basics.store, node.clock, node, node.machine, breaker)
+    await saver.restore()
+    node.conditions.add_source(lambda: saver.save_failure_conditions(node.name))
+    checks = HealthCheckOrchestrator(
+        node.name,
+        lambda: LocalHealthInputs(board.health(), node.machine.resources),
+        lambda: node.state.members,
+        HttpNodeProbe(lambda other: next(iter(link.addresses_of(other)), None), link.basics.tls, link.find_tls_pin),
+        breaker,
+        node.clock,
+    )
+
+    async def probe_silent() -> None:
+        node.status.probe_results = await checks.probe_silent(node.silent_nodes if node.is_leader else {})
+
+    async def probe(beat: Beat) -> None:
+        await every(PROBE_S, probe_silent, timeout_s=PROBE_TIMEOUT_S, beat=beat)
+
+    return (
+        Service(name="STATE_MANAGER", run=saver.run, progress_s=10 * SAVE_S),
+        Service(name="HEALTH_CHECKS", run=probe, progress_s=10 * PROBE_S),
+    )

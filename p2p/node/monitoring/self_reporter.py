@@ -1,0 +1,86 @@
+"""SelfReporter: what a node reports about itself, by gossip or by heartbeat: docs/design/membership.md."""
+
+from collections.abc import Callable
+from dataclasses import asdict
+from itertools import islice
+
+from managers.cluster.contacts import champions_digest
+from managers.cluster.forwarded_conditions import select_forwarded
+from managers.cluster.heartbeat_table import ACCUSED_MAX, NodeReport
+from managers.pipeline import Pipeline
+from managers.runtime.health import compute_health
+from managers.state.cluster_state import is_large_cluster
+from managers.state.ports import JobMessage
+from managers.state.records.jobs import Job
+from p2p.file_services.file_exchange import PeerFileExchange
+from p2p.gossip.member_record import ADDRESSES_MAX, Dialability, MemberHealth, NodeMetadata
+from p2p.membership.liveness.heartbeat_sender import RoundTripAndSkew
+
+ROOT_CHANGE_S = 0.2  # per member: least time between two new manifest roots, because each one travels to all members
+
+
+class SelfReporter:
+    """Makes the content of a node's gossip record and of its heartbeats."""
+
+    def __init__(self, pipeline: Pipeline, exchange: PeerFileExchange, monotonic: Callable[[], float]) -> None:
+        self._pipeline = pipeline
+        self._node = pipeline.node
+        self._exchange = exchange
+        self._monotonic = monotonic
+        self._sent, self._sent_at = b"", 0.0
+
+    # ---- by gossip, to all: where it is, how well it is, what it holds ----
+
+    def build_gossip_record(self) -> NodeMetadata:
+        """The content of the gossip record as of now."""
+        addresses, (health, cause) = self._node.own_record.addresses, self._current_health()
+        return NodeMetadata(
+            addresses=addresses[:ADDRESSES_MAX],
+            reach=Dialability.DIALABLE if addresses else Dialability.OUTBOUND,
+            health=health,
+            cause=cause,
+            manifest=self._throttled_manifest_root(),
+            champions=champions_digest(self._node.report.champions),
+        )
+
+    def _current_health(self) -> tuple[MemberHealth, str]:
+        found = compute_health(self._pipeline.supervisor.status().values(), "", halted=False)
+        if found.status == "failing":
+            return MemberHealth.FAILING, "services"
+        if self._node.machine.pause.reason:
+            return MemberHealth.DEGRADED, "paused"
+        if self._node.name in self._node.unfit_nodes:
+            return MemberHealth.DEGRADED, "no room for jobs"
+        return (MemberHealth.DEGRADED, "services") if found.degraded else (MemberHealth.OK, "")
+
+    def _throttled_manifest_root(self) -> bytes:
+        """The root of this node's list of files; none in a large cluster, where only its neighbours read the list."""
+        if is_large_cluster(self._node.state):
+            return b""
+        root, now = bytes.fromhex(self._exchange.manifest_root), self._monotonic()
+        if root != self._sent and now - self._sent_at >= ROOT_CHANGE_S * len(self._node.state.members):
+            self._sent, self._sent_at = root, now
+        return self._sent
+
+    # ---- by heartbeat, to the leader: its machine and its jobs ----
+
+    def build_heartbeat(self, measured: RoundTripAndSkew) -> NodeReport:
+        """The node's report as of now, with what only the leader needs."""
+        accused = dict(islice(self._pipeline.files.audit_failures.items(), ACCUSED_MAX))
+        conditions = select_forwarded(self._node.conditions.active, self._node.name)
+        fields = {**dict(self._node.report), **asdict(measured), "accused": accused, "conditions": conditions}
+        return NodeReport.model_validate(fields)
+
+    def can_skip_heartbeat(self) -> bool:
+        """Whether the leader needs no heartbeat now: this node is idle, and gossip shows every member to everybody."""
+        members, observed = self._node.state.members, self._node.membership.gossip.member_observations()
+        return not self._node.jobs.running and len(observed.keys() & members.keys()) == len(members) - 1
+
+    def wake_on_gauntlet_progress(self, wake: Callable[[], None]) -> None:
+        """Call `wake` when a gauntlet begins its next games: the leader gives parts of the rest to other nodes."""
+
+        def on_report(_job: Job, report: JobMessage) -> None:
+            if report.get("event") == "playing":
+                wake()
+
+        self._node.report_listeners.append(on_report)

@@ -1,0 +1,236 @@
+"""SettingsSync: seeds the cluster's settings, and applies what has changed locally since this node's last start.
+
+The node stores the explicit values with which it last started (docs/formats/started-settings.md). Before it proposes a
+change, it also stores the revision that the change will get. After a crash, the history then shows whether the change
+was made, so it is neither lost nor repeated over a later `config set`.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Literal
+
+from pydantic import ValidationError
+
+from managers.deciders.settings_changes import settings_patch_for_restart
+from managers.local_node import LocalNode
+from managers.runtime.condition import Condition, ConditionType, Severity
+from managers.runtime.every import periodic_service
+from managers.runtime.service import Service
+from managers.state.commands import ChangeSettings
+from managers.state.records.base import Count, StateRecord
+from managers.state.records.settings import ClusterSettings, SettingsChangeSource, SettingValues
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.settings_catalog import format_yaml_value
+from ringrift_core.config.settings_patch import (
+    SettingsPatch,
+    Values,
+    describe_differences,
+    effective_values,
+    find_differences,
+    find_overridden_values,
+    validate_patch,
+)
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import write_atomic
+
+RETRY_S = 5.0
+RETRY_MIN_S = 0.2  # while the state changes often
+TIMEOUT_S = 120.0  # for a proposal and two writes to the disk
+
+logger = logging.getLogger(__name__)
+
+
+class PendingSettingsChange(StateRecord):
+    """Explicit values that take effect if this node writes the revision."""
+
+    revision: Count
+    values: SettingValues
+
+
+class LastStartSettings(StateRecord):
+    """For each cluster-wide setting, the explicit value with which a node last started."""
+
+    version: Literal[1] = 1
+    cluster_id: str
+    values: SettingValues
+    pending: PendingSettingsChange | None = None
+
+    def applied_values(self, settings: ClusterSettings, node: str) -> Values:
+        """The values that the cluster has already seen. A change that is older than the history is not repeated."""
+        if self.pending is None or self.pending.revision > settings.revision:
+            return self.values
+        revision = settings.find_revision(self.pending.revision)
+        is_written = revision is None or (revision.origin.by == node and revision.origin.source.is_from_node)
+        return self.pending.values if is_written else self.values
+
+
+class SettingsSync:
+    """Writes the local settings of one session of a node to the cluster, where they should take effect."""
+
+    def __init__(self, local: LocalNode, explicit: Values, is_founder: Callable[[], bool], *, may_write: bool) -> None:
+        """`is_founder`: whether the node has the cluster's only log, as in a new or restored cluster."""
+        self._local, self._is_founder, self._may_write = local, is_founder, may_write
+        self.explicit = explicit
+        self.ignored: Values | None = None  # explicit values that did not take effect; None: not decided yet
+        self._omitted: Values = {}  # values of earlier starts that this one does not mention
+        self._is_recorded = False  # whether this start is in the file
+        self._problem = ""  # why the latest attempt failed; it is retried
+        self._rejection = ""  # why the changes of this start were dropped
+        self._lock, self._wake = asyncio.Lock(), asyncio.Event()
+        local.consensus.on_applied(lambda *_: self._wake_if_due())
+        local.consensus.on_snapshot(lambda *_: self._wake_if_due())
+
+    @property
+    def service(self) -> Service:
+        """Calls `push_local_settings` whenever it has work."""
+        return periodic_service(
+            "SETTINGS_SYNC",
+            RETRY_S,
+            self.push_local_settings,
+            timeout_s=TIMEOUT_S,
+            wake=self._wake,
+            min_interval_s=RETRY_MIN_S,
+        )
+
+    def conditions(self) -> Iterator[Condition]:
+        """Where this start has not had the effect that its owner may expect."""
+        yield from self._failure_conditions()
+        yield from self._omitted_setting_conditions()
+
+    def start_notes(self) -> Iterator[str]:
+        """The conditions and conflicts that are known so far, for the terminal in which the node starts."""
+        yield from (condition.summary for condition in self.conditions())
+        in_force = effective_values((self._local.state.settings or ClusterSettings()).values)
+        for key, value in (self.ignored or {}).items():
+            difference = describe_differences({key: value}, in_force, "cluster")
+            yield f"not applied: {difference}; change the cluster's value with `ringrift-p2p config set`"
+
+    def _omitted_setting_conditions(self) -> Iterator[Condition]:
+        settings = self._local.state.settings or ClusterSettings()
+        kept = [
+            f"{key} = {format_yaml_value(value)}"
+            for key, value in find_differences(self._omitted, effective_values({})).items()
+            if (key, value) in settings.values.items() and settings.origins[key].source.is_from_node
+        ]
+        if kept:
+            yield Condition(
+                type=ConditionType.SETTINGS_NOT_APPLIED,
+                reason="Omitted",
+                severity=Severity.INFO,
+                message=f"settings of an earlier start still apply: {', '.join(kept)}",
+                remedy="to return one to its default, use `ringrift-p2p config unset KEY`",
+                node=self._local.name,
+                subject="omitted settings",
+            )
+
+    def _failure_conditions(self) -> Iterator[Condition]:
+        """A write that is failing, or dropped changes for as long as they differ from the cluster's settings."""
+        settings = self._local.state.settings or ClusterSettings()
+        if self._problem:
+            reason, remedy = "WriteFailed", "check this node's disk and its connection to the leader; it keeps retrying"
+        elif self._rejection and find_overridden_values(self.explicit, effective_values(settings.values)):
+            reason, remedy = "Rejected", "apply them with `ringrift-p2p config set`, or restart without them"
+        else:
+            return
+        yield Condition(
+            type=ConditionType.SETTINGS_NOT_APPLIED,
+            reason=reason,
+            message="its settings have not been applied to the cluster",
+            detail=self._problem or self._rejection,
+            remedy=remedy,
+            node=self._local.name,
+        )
+
+    async def push_local_settings(self) -> None:
+        """Seed or change the cluster's settings if that is due; what cannot be written is left for the next call."""
+        async with self._lock:
+            if not self._is_push_due():
+                return
+            try:
+                if self._may_write and not await self._propose_local_changes():
+                    return
+            except StorageError as error:
+                if str(error) != self._problem:
+                    logger.warning("cannot apply the settings of this node to the cluster: %s; retrying", error)
+                self._problem = str(error)
+                return
+            self._is_recorded, self._problem = True, ""
+            if (settings := self._local.state.settings) is not None:
+                self.ignored = find_overridden_values(self.explicit, effective_values(settings.values))
+
+    def _wake_if_due(self) -> None:
+        if self._is_push_due():
+            self._wake.set()
+
+    def _is_push_due(self) -> bool:
+        local, state = self._local, self._local.state
+        member = state.members.get(local.name)
+        if self.ignored is not None or member is None or member.session < local.session:
+            return False  # a state without this session may be an outdated copy
+        if state.schema_version < ClusterSettings.SINCE:
+            return not self._is_recorded
+        return state.settings is not None or local.is_leader
+
+    async def _propose_local_changes(self) -> bool:
+        """Propose what this start changes, and record the start; False if another change came first."""
+        local, path = self._local, self._local.folder.started_settings
+        try:
+            stored = await asyncio.to_thread(load_last_start_settings, path)
+            previous = self._previous_values(stored)
+        except StorageError as error:
+            logger.warning("%s; changed flags are not applied at this start: use `ringrift-p2p config set`", error)
+            self._rejection = str(error)
+            stored, previous = None, self.explicit
+        # Omitted values stay on record, so that returning to the usual command is not taken for an edit.
+        self._omitted = {key: value for key, value in previous.items() if key not in self.explicit}
+        started = LastStartSettings(cluster_id=local.state.cluster_id, values={**previous, **self.explicit})
+        if (command := self._build_change_command(previous)) is not None:
+            pending = PendingSettingsChange(revision=command.expected + 1, values=started.values)
+            stored = started.model_copy(update={"values": dict(previous), "pending": pending})
+            await asyncio.to_thread(write_atomic, path, stored.model_dump_json().encode())
+            result = await local.proposer("SETTINGS_SYNC").propose_once(command)
+            if not result.accepted:
+                if (local.state.settings or ClusterSettings()).revision != command.expected:
+                    return False
+                logger.warning("the cluster has refused the settings of this node: %s", result.reason)
+                self._rejection = result.reason
+        if stored != started:
+            await asyncio.to_thread(write_atomic, path, started.model_dump_json().encode())
+        return True
+
+    def _previous_values(self, stored: LastStartSettings | None) -> Values:
+        """What to compare this start with. All values of a founder are new; none of a joiner are."""
+        state = self._local.state
+        if stored is not None and (stored.cluster_id == state.cluster_id or self._is_founder()):
+            return stored.applied_values(state.settings or ClusterSettings(), self._local.name)
+        return {} if self._is_founder() else self.explicit
+
+    def _build_change_command(self, previous: Values) -> ChangeSettings | None:
+        state, name = self._local.state, self._local.name
+        if state.settings is None:
+            if state.schema_version < ClusterSettings.SINCE or not self._local.is_leader:
+                return None
+            return ChangeSettings(expected=0, values=dict(self.explicit), by=name, source=SettingsChangeSource.SEED)
+        patch = settings_patch_for_restart(state, name, previous, self.explicit)
+        if patch == SettingsPatch():
+            return None
+        try:
+            validate_patch(state.settings.values, patch)
+        except ConfigError as error:
+            logger.warning("the changed settings of this node do not fit the cluster's and are ignored: %s", error)
+            self._rejection = str(error)
+            return None
+        revision, values = state.settings.revision, dict(patch.values)
+        return ChangeSettings(expected=revision, values=values, by=name, source=SettingsChangeSource.RESTART)
+
+
+def load_last_start_settings(path: Path) -> LastStartSettings | None:
+    """The record of the last start; None if there is none. StorageError if it cannot be used."""
+    try:
+        return LastStartSettings.model_validate_json(path.read_bytes())
+    except FileNotFoundError:
+        return None
+    except (OSError, ValidationError) as error:
+        raise StorageError(f"{path} is damaged, unreadable or from a newer release") from error

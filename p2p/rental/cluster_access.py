@@ -1,0 +1,129 @@
+"""What renting needs from a running cluster: guest invitations, draining, and addresses that machines can reach.
+
+Rented machines join as guests, each with its own token: they compute, and never vote. Their owners can read
+everything on them, so the cluster token never goes there.
+"""
+
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from ipaddress import ip_address
+from typing import Literal
+from urllib.parse import urlsplit
+
+from managers.local_node import LocalNode
+from managers.rental.cluster_view import ClusterView
+from managers.rental.view_builder import RenterObservations, build_cluster_view
+from managers.state.commands import CommandPayload, Drain
+from managers.state.records.members import RENTER
+from p2p.membership.join.bootstrap import NodeContact, list_voter_contacts
+from p2p.membership.join.guest_tokens import create_join_token
+from p2p.membership.member_admin import MemberAdmin
+from p2p.rental.source_package import SourcePackage
+from p2p.transport.server.error_responses import RequestError
+from ringrift_core.errors import RingriftError
+
+LOCAL_ENDINGS = (".local", ".lan", ".localdomain", ".home", ".home.arpa", ".internal", ".corp", ".ts.net")
+ORDER_S = 180.0  # 120 s for an order (providers/api_client.py), and 60 s by which the clocks of two nodes may differ
+CONTACTS_MAX = 3  # that a token names
+ADVERTISE = "start a node with --host 0.0.0.0 and with --advertise set to its public address"
+NO_SOURCE = "rented machines could not download RingRift from this node: {why}; set rental.source"
+
+
+class LiveClusterAdapter:
+    """The cluster of one node; a `RenterClusterProtocol`."""
+
+    def __init__(
+        self,
+        node: LocalNode,
+        orders: MemberAdmin,
+        apis: Collection[str],
+        package: SourcePackage | None,
+        observe: Callable[[], RenterObservations] | None = None,
+    ) -> None:
+        """`apis`: the URLs of the providers that this node has keys for; `package`: the one that it serves."""
+        self._node = node
+        self._admin = orders
+        self._apis = apis
+        self._package = package
+        self._observe = observe or (lambda: RenterObservations(silent=node.silent_nodes))
+
+    def holds_renter_role(self) -> bool:
+        """Whether this node has the role, and will have it while an order is carried out."""
+        role = self._node.state.roles.get(RENTER)
+        return role is not None and role.node == self._node.name and role.until - self._node.clock() > ORDER_S
+
+    def view(self) -> ClusterView:
+        """The nodes of rented machines, and whether there is work for more."""
+        return build_cluster_view(self._node.state, self._node.settings, self._observe(), self._find_join_problem())
+
+    async def create_join_token(self, for_s: float) -> tuple[str, str]:
+        """The name of a new node, and the token with which it can join."""
+        if problem := self._find_join_problem():
+            raise RingriftError(problem)
+        tls = self._node.settings.node.tls_cert is not None
+        contacts, until = self._reachable_contacts(), self._node.clock() + for_s
+        record, token = create_join_token(self._node.state, contacts, until, rented=True, tls=tls)
+        await self._write_command(record)
+        return record.node, token
+
+    async def drain(self, node: str) -> bool:
+        """Give a node no new jobs and have others copy its files; True when that is done."""
+        return (await self._admin.drain(node)).done
+
+    async def resume(self, node: str) -> None:
+        """Give jobs to a draining node again."""
+        await self._write_command(Drain(node=node, draining=False))
+
+    async def remove_node(self, node: str) -> None:
+        """Remove a node that is gone, or never joined."""
+        with suppress(RequestError):  # it is not a member
+            await self._admin.remove(node)
+
+    @property
+    def package_download_url(self) -> str:
+        """The URL from which rented machines download RingRift; "" if there is none."""
+        if (chosen := self._node.settings.rental.source) is not None:
+            return chosen
+        own = self._node.state.members.get(self._node.name)
+        addresses = [it for it in (() if own is None else own.addresses) if is_reachable_from_provider(it, self._apis)]
+        if not addresses or self._package is None:
+            return ""
+        return f"http://{addresses[0]}/package/{self._package.digest}#sha256={self._package.digest}"
+
+    def _reachable_contacts(self) -> tuple[NodeContact, ...]:
+        contacts = list_voter_contacts(self._node.state)
+        return tuple(it for it in contacts if is_reachable_from_provider(it.address, self._apis))[:CONTACTS_MAX]
+
+    def _find_join_problem(self) -> str:
+        """Why a new machine could not join; "" if nothing is known to prevent it."""
+        if not self._reachable_contacts():
+            known = ", ".join(it.address for it in list_voter_contacts(self._node.state))
+            return f"no rented machine could reach this cluster{f' at {known}' if known else ''}: {ADVERTISE}"
+        if not self.package_download_url:
+            return NO_SOURCE.format(why="the node has no public address" if self._package else "see its log")
+        return ""
+
+    async def _write_command(self, payload: CommandPayload) -> None:
+        result = await self._node.write(payload)
+        if not result.accepted:
+            raise RingriftError(f"{payload.kind} was refused: {result.reason}")
+
+
+def is_reachable_from_provider(address: str, apis: Collection[str]) -> bool:
+    """Whether machines of the providers with these API URLs may reach HOST:PORT.
+
+    A provider whose API is in a private network, or on this machine, is taken to have its machines there too.
+    """
+    scope = _classify_host_scope(address.rpartition(":")[0].strip("[]"))
+    return scope == "internet" or {_classify_host_scope(urlsplit(it).hostname or "") for it in apis} == {scope}
+
+
+def _classify_host_scope(host: str) -> Literal["internet", "network", "machine"]:
+    try:
+        address = ip_address(host)
+    except ValueError:
+        name = host.strip(".").lower()
+        if f".{name}".endswith(".localhost"):
+            return "machine"
+        return "internet" if "." in name and not name.endswith(LOCAL_ENDINGS) else "network"
+    return "machine" if address.is_loopback else "internet" if address.is_global else "network"

@@ -1,0 +1,70 @@
+"""Handlers for rented machines.
+
+GET  /costs
+POST /admin/budget         {"budget_dollars": 20, "max_nodes": 12}
+GET  /cluster/rental       the ledger, for other own nodes
+GET  /cluster/traffic      this machine's network counters, for the node that rents
+GET  /package/{digest}     the RingRift that rented machines install; only their orders have the digest
+"""
+
+import asyncio
+import hmac
+
+from aiohttp import web
+from pydantic import ValidationError
+
+from managers.rental.cost_report import BudgetChangeRequest, CostReport
+from p2p.api.query_forwarder import PeerQueryForwarder
+from p2p.rental.service import RentalService
+from p2p.rental.traffic_poller import read_network_counters
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
+
+NO_KEY = (
+    "this node has no provider API key: start a node with VAST_API_KEY or RUNPOD_API_KEY, and send the request there"
+)
+
+
+def build_rental_handlers(renting: RentalService, elsewhere: PeerQueryForwarder) -> Handlers:
+    """The handlers, by route."""
+
+    async def show(request: web.Request) -> web.Response:
+        other = renting.other_renting_node
+        if other is not None and elsewhere.should_forward_to(request, other):
+            return json_response(await elsewhere.fetch_record(other, "/costs", CostReport))
+        return json_response(renting.cost_report())
+
+    async def set_budget(request: web.Request) -> web.Response:
+        budget, other = await parse_request_body(request, BudgetChangeRequest), renting.other_renting_node
+        if other is not None:
+            message = f"{other} rents the machines for this cluster: send the request there"
+            raise RequestError(message, 409, {"node": other}, code="not_renter")
+        if not renting.has_provider_key:
+            raise RequestError(NO_KEY, 409, code="no_key")
+        try:
+            await renting.set_budget(budget)
+        except ValidationError as error:
+            raise RequestError(
+                f"the rental plan has a value that is out of range: {error.errors()[0]['msg']}"
+            ) from None
+        return json_response(renting.cost_report())
+
+    async def ledger(_request: web.Request) -> web.Response:
+        return json_response(renting.ledger)
+
+    async def traffic(_request: web.Request) -> web.Response:
+        return json_response(await asyncio.to_thread(read_network_counters))
+
+    async def package(request: web.Request) -> web.Response:
+        own = renting.package
+        if own is None or not hmac.compare_digest(own.digest, request.match_info["digest"]):
+            raise RequestError("this node has no RingRift package with the requested digest", 404)
+        return web.Response(body=own.archive, content_type="application/gzip")
+
+    return {
+        "GET /costs": show,
+        "POST /admin/budget": set_budget,
+        "GET /cluster/rental": ledger,
+        "GET /cluster/traffic": traffic,
+        "GET /package/{digest}": package,
+    }

@@ -1,0 +1,377 @@
+"""Renter: carries out what managers/rental decides: it rents machines, watches them and destroys them.
+
+It exists on one node at a time (service.py). Each intent is on the disk before the order is sent.
+The ledger is only replaced atomically, between two awaits, so orders may be under way while machines are watched.
+"""
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Protocol
+
+from managers.rental import actions, ledger_updates
+from managers.rental.auto_scaling import CLOSED_S, NO_OFFERS, AutoScaler, MatchedOffer, count_useful_machines
+from managers.rental.cluster_view import ClusterView
+from managers.rental.ledger import Ledger, Rental
+from managers.rental.limits import release_over_limits
+from managers.rental.machine_health import extend_deadlines_after_pause, update_rental_phases
+from managers.rental.provider import (
+    AccountBlockedError,
+    BulkDestroyer,
+    MachineLaunchSpec,
+    OrderRefusedError,
+    Provider,
+    ProviderError,
+)
+from managers.runtime.condition import Condition, ConditionType
+from managers.state.printable_line import one_line
+from p2p.rental.concurrency import run_concurrently
+from p2p.rental.offers import explain_no_offers, fetch_offers
+from ringrift_core.config.rental_section import MachineRequest, RentalSettings
+from ringrift_core.errors import RingriftError, StorageError
+
+POLL_S = 30.0  # between two polls of all machines
+SWEEP_S = 300.0  # between two lists while nothing is rented or wanted
+REFUSALS_MAX = 10  # in a row, after which a check gives up
+BATCH = 20  # orders, after which the offers and the demand are read again
+ORDERING_S = 660.0  # after which a check stops ordering; with the last order it must fit service.STEP_S
+UPKEEP_S = 120.0  # after which a poll leaves the remaining calls to a provider to the next poll
+PROVIDER_CALLS = 8  # at a time; they queue for the provider's rate limit
+NODE_CALLS = 32  # at a time
+INVITED_S = 3600.0  # how long a machine can join, on top of the time that it may take to start
+
+logger = logging.getLogger(__name__)
+Clock = Callable[[], float]  # unix seconds
+
+
+class RenterClusterProtocol(Protocol):
+    """What renting needs of the cluster; its methods raise a RingriftError when they cannot be carried out now."""
+
+    def holds_renter_role(self) -> bool:
+        """Whether this node is the one that rents, and will be while an order is carried out."""
+
+    def view(self) -> ClusterView:
+        """The nodes of rented machines, and whether there is work for more."""
+
+    async def create_join_token(self, for_s: float) -> tuple[str, str]:
+        """The name of a new node, and the token with which it can join."""
+
+    async def drain(self, node: str) -> bool:
+        """Give a node no new jobs and have others copy its files; True when that is done. Repeat it until then."""
+
+    async def resume(self, node: str) -> None:
+        """Give jobs to a draining node again."""
+
+    async def remove_node(self, node: str) -> None:
+        """Remove a node that is gone, or never joined."""
+
+
+def poll_interval_s(settings: RentalSettings) -> float:
+    """The time between two calls of `Renter.manage_machines`."""
+    return min(POLL_S, settings.proof_seconds / 2)
+
+
+class Renter:
+    """Rents for one cluster with the accounts of one node."""
+
+    def __init__(
+        self,
+        settings: RentalSettings,
+        providers: Mapping[str, Provider],
+        cluster: RenterClusterProtocol,
+        order: Callable[[MachineRequest, str, str], MachineLaunchSpec],
+        save: Callable[[Ledger], Awaitable[None]],
+        clock: Clock,
+        ledger: Ledger,
+    ) -> None:
+        """`order` makes the order for a machine from an entry of the plan, its name, and its node's token.
+
+        `save` stores a ledger; StorageError if it cannot. The renter continues from `ledger`.
+        """
+        self._settings = settings
+        self._providers = providers
+        self._cluster = cluster
+        self._build_order = order
+        self._save = save
+        self._clock = clock
+        self._storing = asyncio.Lock()
+        self._stored: Ledger | None = None
+        self._scaling = AutoScaler(settings)
+        named = {*(it.provider for it in ledger.rentals.values()), *(it.provider for it in ledger.plan.machines)}
+        for name in named - providers.keys():
+            ledger = ledger_updates.record_listing_error(ledger, name, "this node has no API key for this provider")
+        self.ledger = ledger
+        self._watched_at = ledger.charged_at or clock()
+        self._refusals = 0  # in a row, in this check
+        self._error = ""  # that prevents renting, in this check
+        self._recent_errors = deque(("", ""), maxlen=2)  # of the finished checks; a single one raises no alarm
+        self.useful: int | None = None  # how many of the plan's machines the cluster could use at the latest check
+        self.waits = ""  # why no more machines are rented
+        self.would_rent: tuple[MatchedOffer, ...] = ()  # if there were a budget
+
+    async def save_ledger(self) -> None:
+        """Return when the present ledger is on the disk."""
+        async with self._storing:
+            present = self.ledger
+            if self._stored is not present:
+                await self._save(present)
+                self._stored = present
+
+    # ---- AUTO_SCALING ----
+
+    async def scale_up(self) -> None:
+        """Rent more machines if they are wanted and allowed; without a budget only say which."""
+        self.would_rent = ()
+        if not self._cluster.holds_renter_role():
+            return
+        cluster, now = self._cluster.view(), self._clock()
+        to_resume = self._scaling.machines_to_resume(self.ledger, cluster)
+        await run_concurrently(to_resume, self._undrain_machine, NODE_CALLS)
+        count, self.waits = self._scaling.decide_scale_up(self.ledger, cluster, now)
+        self.useful, self._refusals = count_useful_machines(self.ledger, cluster), 0
+        self._error = cluster.join_problem if self.waits == cluster.join_problem else ""
+        try:
+            if count:
+                await self._refresh_machine_lists(age_s=2 * self.ledger.listing_allowance_s)
+                await self._rent_machines(count, now + ORDERING_S)
+        except RingriftError as error:  # the next check tries again
+            logger.warning("not renting a machine: %s", error)
+            self.waits = self._error = one_line(str(error))
+        self._recent_errors.append(self._error if self.ledger.plan.budget_dollars else "")
+
+    async def _fetch_all_offers(self) -> list[MatchedOffer]:
+        offers = list[MatchedOffer]()
+        for request in self.ledger.plan.machines:
+            provider = self._providers.get(request.provider)
+            if provider is None:
+                continue
+            try:
+                offers += await fetch_offers(provider, request)
+            except ProviderError as error:
+                self._error = f"cannot list offers from {request.provider}: {error}"
+                logger.warning("%s", self._error)
+        return offers
+
+    async def _rent_machines(self, count: int, deadline: float) -> None:
+        """Rent the best machines that are allowed, or only name them if no budget is set."""
+        while count and self._may_order(deadline):
+            plan, choices = self.ledger.plan, await self._fetch_all_offers()
+            if self.ledger.plan != plan:  # the offers may be for other machines
+                continue
+            if not plan.budget_dollars:
+                self.would_rent = tuple(self._scaling.preview_offers(self.ledger, choices, count, self._clock()))
+                self.waits = "no budget is set, so this is a dry run"
+                return
+            if not choices and not self._error:
+                self.waits = await self._explain_no_offers()
+                return
+            ordered = await self._rent_batch(choices, min(count, BATCH), deadline)
+            if not ordered:
+                return
+            count -= ordered
+
+    async def _explain_no_offers(self) -> str:
+        requests = [request for request in self.ledger.plan.machines if request.provider in self._providers]
+        causes = [await explain_no_offers(self._providers[request.provider], request) for request in requests]
+        return "; ".join(filter(None, (NO_OFFERS, *causes)))
+
+    async def _rent_batch(self, choices: list[MatchedOffer], count: int, deadline: float) -> int:
+        """Order up to `count` machines; returns how many. The limits may change while an order is under way."""
+        cluster, plan, ordered = self._cluster.view(), self.ledger.plan, 0
+        self.useful = count_useful_machines(self.ledger, cluster)
+        while ordered < count and self.ledger.plan == plan and self._may_order(deadline):
+            headroom, self.waits = self._scaling.count_rentable_machines(self.ledger, cluster, self._clock())
+            if not headroom:
+                break
+            choice, self.waits = self._scaling.best_offer(self.ledger, choices, self._clock())
+            if choice is None:
+                break
+            is_rented = await self._rent(choice)
+            ordered, self._refusals = ordered + is_rented, 0 if is_rented else self._refusals + 1
+            if not (is_rented and choice.offer.is_pool):
+                choices.remove(choice)
+        return ordered
+
+    def _may_order(self, deadline: float) -> bool:
+        return self._refusals < REFUSALS_MAX and self._clock() < deadline and self._cluster.holds_renter_role()
+
+    async def _rent(self, choice: MatchedOffer) -> bool:
+        """Rent one machine; False if there is surely none."""
+        node, token = await self._cluster.create_join_token(INVITED_S + 60 * self._settings.start_minutes)
+        name, offer = self.ledger.machine_name(node), choice.offer
+        order = self._build_order(choice.request, name, token)
+        self.ledger = ledger_updates.record_order_intent(self.ledger, offer, choice.request, name, self._clock())
+        try:
+            machine_id = await self._send_order(choice, order)
+        except (OrderRefusedError, StorageError) as error:
+            logger.warning("no machine was rented: %s", error)
+            self.waits = one_line(str(error))
+            if not isinstance(error, OrderRefusedError):  # offers are often taken by others
+                self._error = self.waits
+            closed = one_line(str(error)) if isinstance(error, AccountBlockedError) else ""
+            self.ledger = ledger_updates.record_order_refused(self.ledger, name, self._clock(), closed)
+            await self._remove_node(node)
+            return False
+        except ProviderError as error:
+            logger.warning("%s may or may not have been rented: %s", name, error)
+            self.ledger = ledger_updates.record_order_unconfirmed(self.ledger, name, self._clock())
+        else:
+            gpu = offer.gpu or "no GPU"
+            logger.info("rented %s: %s at %s, %.3f dollars per hour", name, gpu, offer.provider, offer.dollars_per_hour)
+            self.ledger = ledger_updates.record_order_accepted(self.ledger, name, machine_id, self._clock())
+        await self.save_ledger()
+        return True
+
+    async def _send_order(self, choice: MatchedOffer, order: MachineLaunchSpec) -> str:
+        """Store the intent, then send the order; returns the id of the machine."""
+        await self.save_ledger()
+        if not self._cluster.holds_renter_role():
+            raise OrderRefusedError("another node may have taken over renting machines")
+        return await self._providers[choice.offer.provider].rent(choice.offer, order)
+
+    async def _undrain_machine(self, rental: Rental) -> None:
+        try:
+            await self._cluster.resume(rental.node_name)
+        except RingriftError as error:
+            logger.warning("rented machine %s could not be put back to work yet: %s", rental.node_name, error)
+        else:
+            self.ledger = actions.mark_resumed(self.ledger, rental, self._clock())
+
+    def conditions(self) -> Iterator[Condition]:
+        """Why machines cannot be rented. The rental duty watches machines that are already rented."""
+        ledger = self.ledger
+        if all(self._recent_errors):
+            yield Condition(
+                type=ConditionType.RENTAL_BLOCKED,
+                reason="Failing",
+                message="The planned machines cannot be rented.",
+                detail=self._recent_errors[-1],
+                remedy="Fix the cause; renting is retried automatically.",
+                node=ledger.node,
+            )
+        for provider, account in ledger.accounts.items():
+            is_refusing = self._clock() - account.closed_at < 2 * CLOSED_S  # the next attempt follows after CLOSED_S
+            if error := account.closed if is_refusing else "" if ledger.rentals else account.trouble:
+                yield Condition(
+                    type=ConditionType.PROVIDER_UNAVAILABLE,
+                    message=f"no machines can be rented from {provider}",
+                    detail=error,
+                    remedy="check the API key and the credit of the account",
+                    node=ledger.node,
+                    subject=provider,
+                )
+
+    # ---- IDLE_SHUTDOWN ----
+
+    async def manage_machines(self) -> None:
+        """Read the lists of all machines, update their phases, and end those that are not wanted."""
+        if not self._cluster.holds_renter_role():
+            return
+        await self._refresh_machine_lists()
+        before, now = self.ledger, self._clock()
+        pause_s = now - self._watched_at - 2 * poll_interval_s(self._settings) - before.listing_allowance_s
+        ledger = extend_deadlines_after_pause(ledger_updates.accrue_running_costs(before, now), pause_s, now)
+        self._watched_at = now
+        ledger = update_rental_phases(ledger, self._cluster.view(), self._settings, now)
+        self.ledger = release_over_limits(ledger, self._settings, now)
+        self._log_phase_changes(before)
+        try:
+            await self.save_ledger()
+        except StorageError as error:  # machines must still be destroyed
+            logger.error("%s", error)  # noqa: TRY400
+        if not self._cluster.holds_renter_role():
+            return
+        gone = [rental.node_name for name, rental in before.rentals.items() if name not in self.ledger.rentals]
+        ending = actions.machines_to_destroy(self.ledger, now, self._settings.proof_seconds)
+        keeping, until = actions.shutdowns_to_postpone(self.ledger, now)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(run_concurrently(gone, self._remove_node, NODE_CALLS, UPKEEP_S))
+            for name, provider in self._providers.items():
+                tasks.create_task(self._destroy_all(provider, [rental for rental in ending if rental.provider == name]))
+                due = [rental for rental in keeping if rental.provider == name]
+                postpone = partial(self._postpone_shutdown, until=until)
+                tasks.create_task(run_concurrently(due, postpone, PROVIDER_CALLS, UPKEEP_S))
+
+    async def _refresh_machine_lists(self, age_s: float = 0.0) -> None:
+        """Read the providers' lists, unless they are newer than `age_s`; rarely where nothing is rented or wanted."""
+        ledger, now = self.ledger, self._clock()
+        wants_some = bool(ledger.plan.machines) and not ledger.end_all_at
+        async with asyncio.TaskGroup() as tasks:
+            for name, provider in self._providers.items():
+                account = ledger.account_status(name)
+                if account.listed_at > max(now - age_s, ledger.trusted_from):
+                    continue
+                known_since = max(account.clean_since, ledger.trusted_from)  # lists before that prove nothing
+                is_quiet = account.listed_at - known_since > self._settings.lag_seconds
+                if ledger.rentals or wants_some or not is_quiet or now - account.listed_at >= SWEEP_S:
+                    tasks.create_task(self._refresh_machine_list(name, provider, now))
+
+    async def _refresh_machine_list(self, name: str, provider: Provider, now: float) -> None:
+        try:
+            machines = await provider.list_machines()
+        except ProviderError as error:
+            logger.warning("cannot list the machines at %s: %s", name, error)
+            self.ledger = ledger_updates.record_listing_error(self.ledger, name, one_line(str(error)))
+        else:
+            lag_s = self._settings.lag_seconds
+            self.ledger = ledger_updates.reconcile_with_listing(self.ledger, name, machines, now, lag_s)
+
+    async def _destroy_all(self, provider: Provider, rentals: Sequence[Rental]) -> None:
+        """Destroy machines in bulk where possible; those that survive it are also destroyed one by one."""
+        if len(rentals) > 1 and isinstance(provider, BulkDestroyer):
+            try:
+                await provider.destroy_many([rental.machine_id for rental in rentals])
+            except ProviderError as error:
+                logger.warning("could not destroy %d machines at once; trying one by one: %s", len(rentals), error)
+            else:
+                for rental in rentals:
+                    self.ledger = actions.record_destroy_call(self.ledger, rental, self._clock())
+                rentals = [rental for rental in rentals if rental.called_at and not rental.absent_at]
+        await run_concurrently(rentals, self._destroy, PROVIDER_CALLS, UPKEEP_S)
+
+    async def _destroy(self, rental: Rental) -> None:
+        self.ledger = actions.record_destroy_call(self.ledger, rental, self._clock())
+        try:
+            await self._providers[rental.provider].destroy(rental.machine_id)
+        except ProviderError as error:
+            logger.warning("rented machine %s has not been destroyed yet: %s", rental.name, error)
+
+    async def drain(self) -> None:
+        """Have the nodes of machines that drain hand over their work and their files.
+
+        That takes time, during which `manage_machines` keeps running: it destroys them when their time is up.
+        """
+        await run_concurrently(actions.machines_to_drain(self.ledger), self._drain, NODE_CALLS)
+
+    async def _drain(self, rental: Rental) -> None:
+        current = self.ledger.rentals.get(rental.name)
+        if current is None or current.phase is not rental.phase:  # it changed while waiting for its turn
+            return
+        try:
+            if self._cluster.holds_renter_role() and await self._cluster.drain(rental.node_name):
+                self.ledger = actions.mark_drained(self.ledger, rental, self._clock())
+        except RingriftError as error:
+            logger.warning("could not start draining rented machine %s yet: %s", rental.node_name, error)
+
+    async def _postpone_shutdown(self, rental: Rental, until: float) -> None:
+        try:
+            await self._providers[rental.provider].schedule_shutdown(rental.machine_id, until)
+        except ProviderError as error:
+            logger.warning("could not postpone the shutdown of %s: %s", rental.name, error)
+        else:
+            self.ledger = actions.record_scheduled_shutdown(self.ledger, rental, until)
+
+    async def _remove_node(self, node: str) -> None:
+        try:
+            await self._cluster.remove_node(node)
+        except RingriftError as error:  # the leader forgets it later, because it is silent
+            logger.info("rented machine %s has not been removed from the cluster yet: %s", node, error)
+
+    def _log_phase_changes(self, before: Ledger) -> None:
+        for name in before.rentals.keys() | self.ledger.rentals.keys():
+            old, new = before.rentals.get(name), self.ledger.rentals.get(name)
+            if new is None or old is None or old.phase is not new.phase:
+                reason = f": {new.why}" if new and new.why else ""
+                logger.info("%s is %s%s", name, "gone" if new is None else new.phase, reason)

@@ -1,0 +1,335 @@
+"""RentalService: the services of a node that has keys for providers of machines.
+
+One node rents at a time: it holds the role RENTER, a lease in the replicated state. All own nodes copy its ledger,
+and one with keys takes over when the lease expires. A copy may lack the latest machines, so the new node first waits
+until lists have all of them.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Container, Coroutine, Iterable, Mapping
+from contextlib import AsyncExitStack
+from functools import partial
+from typing import Any, Self
+
+from pydantic import ValidationError
+
+from managers.essentials import is_ledger_complete
+from managers.local_node import LocalNode
+from managers.rental import cost_report
+from managers.rental.actions import explain_runaway_cost_risk
+from managers.rental.cost_report import BudgetChangeRequest, CostReport, build_cost_report, is_all_destroyed
+from managers.rental.ledger import Ledger
+from managers.rental.ledger_storage import BYTES_MAX
+from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
+from managers.rental.plan_edits import describe_plan_values, find_plan_differences
+from managers.rental.provider import MachineLaunchSpec, Provider
+from managers.rental.traffic_costs import READING_S
+from managers.rental.view_builder import RenterObservations
+from managers.runtime.condition import Condition, ConditionType, Severity
+from managers.runtime.duties import DutySpec
+from managers.runtime.every import every
+from managers.runtime.service import Beat, Service
+from managers.state.exclusive_role import ExclusiveRole
+from managers.state.records.members import RENTER, RoleLease
+from p2p.auth.token_credentials import SecretToken
+from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
+from p2p.membership.member_admin import MemberAdmin
+from p2p.rental.cluster_access import ORDER_S, LiveClusterAdapter
+from p2p.rental.guest_check import demote_guests_not_in_ledger
+from p2p.rental.launch_spec import build_launch_spec
+from p2p.rental.ledger_file import LedgerFile
+from p2p.rental.providers.provider_factory import URLS, open_provider_client
+from p2p.rental.renter import Renter, poll_interval_s
+from p2p.rental.source_package import SourcePackage, build_source_package
+from p2p.rental.traffic_poller import TrafficPoller
+from p2p.transport.client.signed_calls import CallError
+from ringrift_core.config.rental_section import MachineRequest, RentalSettings
+from ringrift_core.errors import StorageError
+
+ROLE_S = 20.0  # between two checks of the role, and two copies of the ledger
+STEP_S = 900.0  # for one pass: providers are slow during outages
+LEDGER = "/cluster/rental"
+COPY_S = 10.0
+RENTAL = DutySpec(
+    "rental",
+    ConditionType.RENTAL_STALLED,
+    "Managing rented machines",
+    "They still cost money. Check the API key and the provider's status, or destroy them in the provider's console.",
+    Severity.CRITICAL,
+)
+
+logger = logging.getLogger(__name__)
+Action = Callable[[], Awaitable[None]]
+
+
+class RentalService:
+    """The renting of one node; `async with` opens its accounts."""
+
+    def __init__(
+        self,
+        node: LocalNode,
+        orders: MemberAdmin,
+        keys: Mapping[str, SecretToken],
+        calls: SignedRequestSender,
+        withdrawn: Container[str] = (),
+    ) -> None:
+        """`keys`: by provider; without one this node never rents. `withdrawn`: guests that failed verification."""
+        self._node = node
+        self._admin = orders
+        self._role = ExclusiveRole(RENTER, node.name, node.session, node, node.write, node.clock)
+        self._keys = keys
+        self._file = LedgerFile(node.folder.rental)
+        self._calls = calls
+        self._withdrawn = withdrawn
+        self._traffic = TrafficPoller(calls, node.clock)
+        self._settings: RentalSettings = node.settings.rental
+        self._stack = AsyncExitStack()
+        self._providers: dict[str, Provider] = {}
+        self._saved_ledger = Ledger(cluster=node.state.cluster_id[:8] or "0" * 8, node=node.name)
+        self._read_error = ""  # why the stored ledger was discarded
+        self._plan_conflicts: list[str] = []  # fields of the plan in the settings that did not take effect
+        self._wakes = set[asyncio.Event]()  # of the services, for users' requests
+        self.renter: Renter | None = None  # while this node has the role
+        self.package: SourcePackage | None = None  # that rented machines download from this node
+        self._duty = node.duties.register(
+            RENTAL, STEP_S, is_pending=lambda: bool(keys and self.ledger.rentals) and self.other_renting_node is None
+        )
+
+    async def __aenter__(self) -> Self:
+        self._saved_ledger = await self._load_ledger()
+        if self._keys and self._settings.source is None:
+            try:
+                self.package = await asyncio.to_thread(build_source_package)
+            except StorageError as error:
+                logger.warning("%s", error)
+        for name, key in self._keys.items():
+            account = open_provider_client(name, key, self._node.clock, self._provider_url(name))
+            self._providers[name] = await self._stack.enter_async_context(account)
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        self.renter = None
+        await self._stack.aclose()
+
+    @property
+    def services(self) -> tuple[Service, ...]:
+        """The services under their public names; none without keys."""
+        periodic, poll_s = self._periodic_runner, poll_interval_s(self._settings)
+        role_s, check_s = min(ROLE_S, poll_s), self._settings.check_seconds
+        services = (
+            Service(name="RENTER", run=periodic(role_s, self._run_role_step), progress_s=STEP_S),
+            Service(name="AUTO_SCALING", run=periodic(check_s, self._scale_up), progress_s=STEP_S + check_s),
+            Service(name="IDLE_SHUTDOWN", run=periodic(poll_s, self._manage_machines), progress_s=STEP_S),
+            Service(name="RENTAL_DRAIN", run=periodic(poll_s, self._drain), progress_s=STEP_S),
+            Service(name="RENTAL_TRAFFIC", run=periodic(READING_S, self._poll_traffic), progress_s=STEP_S),
+        )
+        return services if self._keys else ()
+
+    def _periodic_runner(self, interval_s: float, action: Action) -> Callable[[Beat], Coroutine[Any, Any, None]]:
+        async def run(beat: Beat) -> None:
+            wake = asyncio.Event()
+            self._wakes.add(wake)
+            try:
+                await every(interval_s, action, timeout_s=STEP_S, wake=wake, beat=beat)
+            finally:
+                self._wakes.discard(wake)
+
+        return run
+
+    async def _run_role_step(self) -> None:
+        await self.maintain_renter_role()
+        await demote_guests_not_in_ledger(self._node, self.ledger, self._keys)
+
+    async def _scale_up(self) -> None:
+        if self.renter is not None:
+            await self.renter.scale_up()
+
+    async def _manage_machines(self) -> None:
+        if (renter := self.renter) is not None:
+            with self._duty.track_attempt():
+                charged_at = renter.ledger.charged_at
+                await renter.manage_machines()
+                if renter.ledger.charged_at == charged_at:
+                    self._duty.record_failure("this node could not renew its renter role")
+                elif error := explain_runaway_cost_risk(renter.ledger, self._node.clock()):
+                    self._duty.record_failure(error)
+
+    async def _drain(self) -> None:
+        if self.renter is not None:
+            await self.renter.drain()
+
+    async def _poll_traffic(self) -> None:
+        if self.renter is not None:
+            await self._traffic.poll(self.renter.ledger)
+
+    def _collect_observations(self) -> RenterObservations:
+        node = self._node
+        return RenterObservations(
+            node.silent_nodes, self._withdrawn, node.reports, self._traffic.readings, node.status.gpu_efficiency
+        )
+
+    # ---- who rents ----
+
+    @property
+    def other_renting_node(self) -> str | None:
+        """The other node that rents now; None if there is none."""
+        return self._role.other_holder
+
+    async def maintain_renter_role(self) -> None:
+        """Take or renew the role while there is something to rent or to end; else copy the ledger of who has it."""
+        other, ledger = self.other_renting_node, self.ledger
+        if other is not None:
+            self.renter = None
+            await self._fetch_ledger_from_peer(other)
+        elif ledger.rentals or ledger.plan.machines or self._settings.machines or ledger.end_all_at:
+            await self._acquire_role()
+
+    async def _acquire_role(self) -> None:
+        await self.copy_ledger()
+        before = self._role.lease
+        if reason := await self._role.acquire():
+            logger.warning("this node is not allowed to rent machines right now: %s", reason)
+            return
+        role = self._node.state.roles[RENTER]
+        if self.renter is None or self.renter.ledger.grant != role.seq:  # a renewal keeps it
+            self.renter = self._create_renter(role, before)
+            logger.info("this node is now renting machines for the cluster")
+            self._wake_services()
+        elif before is not None and before.until - self._node.clock() <= ORDER_S < role.until - self._node.clock():
+            self._wake_services()  # the services have been skipping their turns, as after a sleep
+
+    def _create_renter(self, role: RoleLease, before: RoleLease | None) -> Renter:
+        """The Renter for the role that this node has just acquired; `before`: the previous lease."""
+        grant = RenterRoleGrant(self._node.name, role.seq, 0 if before is None else before.seq)
+        settings, urls = self._settings, [self._provider_url(name) for name in self._keys]
+        ledger = take_over_ledger(self._saved_ledger, grant, settings.plan, self._node.clock(), settings.lag_seconds)
+        self._plan_conflicts = find_plan_differences(settings.plan, ledger.plan)
+        cluster = LiveClusterAdapter(self._node, self._admin, urls, self.package, self._collect_observations)
+        order = partial(self._build_order, cluster)
+        return Renter(settings, self._providers, cluster, order, self._save_ledger, self._node.clock, ledger)
+
+    def _build_order(
+        self, cluster: LiveClusterAdapter, request: MachineRequest, name: str, token: str
+    ) -> MachineLaunchSpec:
+        settings, url = self._settings, self._provider_url(request.provider)
+        return build_launch_spec(
+            name,
+            token,
+            cluster.package_download_url,
+            image=settings.image,
+            disk_gb=request.disk_gb,
+            lost_minutes=settings.lost_minutes,
+            url="" if url == URLS[request.provider] else url,
+        )
+
+    def _provider_url(self, provider: str) -> str:
+        return self._settings.provider_urls[provider]
+
+    # ---- the ledger ----
+
+    @property
+    def ledger(self) -> Ledger:
+        """The ledger as it is on this node's disk, or newer."""
+        return self._saved_ledger if self.renter is None else self.renter.ledger
+
+    async def _save_ledger(self, ledger: Ledger) -> None:
+        self._saved_ledger = ledger
+        await self._file.write(ledger)
+
+    async def _load_ledger(self) -> Ledger:
+        """The stored ledger. If it is damaged all machines end: it is not known what has been spent."""
+        try:
+            return await self._file.read() or self._saved_ledger
+        except StorageError as error:
+            if not self._keys:
+                logger.warning("%s; waiting for another node's copy", error)
+                return self._saved_ledger
+            logger.error("%s; shutting down all rented machines until a new budget is set", error)  # noqa: TRY400
+            self._read_error = str(error)
+            changes = {"settings_plan": self._settings.plan, "end_all_at": self._node.clock()}
+            return self._saved_ledger.model_copy(update=changes)
+
+    async def copy_ledger(self, source: str | None = None) -> None:
+        """Copy the ledger from `source`; while it is incomplete, also from the last renter and the voters."""
+        if self.renter is not None:
+            return
+        if source is not None:
+            await self._fetch_ledger_from_peer(source)
+        node = self._node
+        last_renter = [lease.node] if (lease := self._role.lease) else []
+        for peer in dict.fromkeys([*last_renter, *node.state.acting_voters]):
+            if is_ledger_complete(node.state, self.ledger):
+                return
+            if peer not in {node.name, source, *node.silent_nodes}:
+                await self._fetch_ledger_from_peer(peer)
+
+    async def _fetch_ledger_from_peer(self, node: str) -> None:
+        try:
+            content = await self._calls.request(node, "GET", LEDGER, timeout_s=COPY_S, bytes_max=BYTES_MAX)
+            ledger = Ledger.model_validate_json(content, extra="ignore")
+        except (CallError, ValidationError) as error:
+            logger.info("could not copy the rental ledger from %s: %s", node, error)
+            return
+        is_newer = node == self.other_renting_node or ledger.updated_at > self._saved_ledger.updated_at
+        if is_newer and self.renter is None and ledger != self._saved_ledger:
+            await self._save_ledger(ledger)
+
+    # ---- for people ----
+
+    def conditions(self) -> Iterable[Condition]:
+        """What is wrong with renting, on the node that rents."""
+        if self.renter is None:
+            return
+        if self._read_error and self.ledger.end_all_at:
+            yield Condition(
+                type=ConditionType.RENTAL_BLOCKED,
+                reason="LedgerUnreadable",
+                message="All rented machines are being shut down, because their spending is unknown.",
+                detail=self._read_error,
+                remedy="Check the spending in the provider's console, then set a new budget.",
+                node=self._node.name,
+            )
+        if self._plan_conflicts and not self.ledger.end_all_at:
+            yield Condition(
+                type=ConditionType.SETTINGS_CONFLICT,
+                reason="RentalPlan",
+                message="the rental plan in this node's settings differs from the cluster's",
+                detail=f"the cluster keeps {describe_plan_values(self.ledger.plan, self._plan_conflicts)}",
+                remedy="correct the settings, or apply them with `ringrift-p2p rent FILE`",
+                node=self._node.name,
+                subject="rental plan",
+            )
+        yield from self.renter.conditions()
+
+    async def set_budget(self, request: BudgetChangeRequest) -> None:
+        """Apply a user's request; it is on the disk when this returns. StorageError if that is impossible."""
+        if self.renter is None:
+            await self._acquire_role()
+        if self.renter is None:
+            raise StorageError(
+                "this node cannot rent machines right now: the cluster has not assigned the renter role to any node"
+            )
+        self.renter.ledger = cost_report.apply_budget_request(self.renter.ledger, request, self._node.clock())
+        await self.renter.save_ledger()
+        self._plan_conflicts = [name for name in self._plan_conflicts if getattr(request, name) is None]
+        self._read_error = ""
+        self._wake_services()
+
+    def _wake_services(self) -> None:
+        for wake in self._wakes:
+            wake.set()
+
+    @property
+    def has_provider_key(self) -> bool:
+        """Whether this node has a key."""
+        return bool(self._keys)
+
+    def cost_report(self) -> CostReport:
+        """What this node rents, or what is known of it."""
+        ledger, renter = self.ledger, self.renter
+        is_empty = renter is not None and is_all_destroyed(ledger, self._providers, self._settings.proof_seconds)
+        waits = "no node is renting machines right now" if renter is None else renter.waits
+        would_rent = () if renter is None else renter.would_rent
+        costs = build_cost_report(ledger, waits, would_rent, self._node.clock(), nothing_left=is_empty)
+        return costs if renter is None else costs.model_copy(update={"useful_nodes": renter.useful})

@@ -1,0 +1,87 @@
+"""Carries out users' commands for rented machines while the node that rented them is not running."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import AsyncExitStack, suppress
+
+from managers.rental.cluster_view import ClusterView
+from managers.rental.cost_report import is_all_destroyed
+from managers.rental.ledger import Ledger
+from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
+from managers.rental.plan_edits import apply_plan_for_rent
+from managers.rental.provider import MachineLaunchSpec
+from managers.runtime.clock import SteadyClock
+from p2p.auth.token_credentials import SecretToken
+from p2p.rental.ledger_file import LedgerFile
+from p2p.rental.providers.provider_factory import open_provider_client
+from p2p.rental.renter import Renter
+from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
+from ringrift_core.errors import InvariantError, RingriftError, StorageError
+
+
+class OfflineClusterStub:
+    """The cluster of a node that does not run; a `RenterClusterProtocol`."""
+
+    def holds_renter_role(self) -> bool:
+        """No other node is renting."""
+        return True
+
+    def view(self) -> ClusterView:
+        """A cluster without nodes."""
+        return ClusterView()
+
+    async def create_join_token(self, for_s: float) -> tuple[str, str]:
+        """Nothing is rented."""
+        raise InvariantError(f"a machine is rented while all end ({for_s:.0f} s)")
+
+    async def drain(self, node: str) -> bool:
+        """No other node can copy its files."""
+        return bool(node)
+
+    async def resume(self, node: str) -> None:
+        """Do nothing."""
+
+    async def remove_node(self, node: str) -> None:
+        """Do nothing: the cluster forgets it when it runs again."""
+
+
+async def save_plan_for_next_start(file: LedgerFile, plan: RentalPlan) -> None:
+    """Make the node use an edited plan when it starts, even after all machines were to be destroyed."""
+    ledger = None
+    with suppress(StorageError):  # the node reports what is wrong with it
+        ledger = await file.read()
+    if ledger is not None:
+        await file.write(apply_plan_for_rent(ledger, plan))
+
+
+async def destroy_all_machines(
+    file: LedgerFile, settings: RentalSettings, keys: Mapping[str, SecretToken], show: Callable[[Ledger], None]
+) -> None:
+    """Return when no machine is left. RingriftError if this folder does not say which belong to its cluster."""
+    ledger, clock = await file.read(), SteadyClock()
+    if ledger is None:
+        raise RingriftError(
+            "no node is running in this folder, and no machines were rented from it: use --data-dir or --url"
+        )
+    async with AsyncExitStack() as stack:
+        providers = {
+            name: await stack.enter_async_context(open_provider_client(name, key, clock, settings.provider_urls[name]))
+            for name, key in keys.items()
+        }
+        if missing := {it.provider for it in ledger.rentals.values()} - providers.keys():
+            raise RingriftError(
+                f"machines are rented from {', '.join(sorted(missing))}, but no matching API key is set"
+            )
+        grant = RenterRoleGrant(ledger.node, ledger.grant, before=-1)  # another node may have rented since
+        ledger = take_over_ledger(ledger, grant, settings.plan, clock(), settings.lag_seconds)
+        ledger = ledger.model_copy(update={"end_all_at": clock()})
+        renter = Renter(settings, providers, OfflineClusterStub(), order_builder_that_raises, file.write, clock, ledger)
+        while not is_all_destroyed(renter.ledger, providers, settings.proof_seconds):
+            await renter.manage_machines()
+            show(renter.ledger)
+            await asyncio.sleep(settings.proof_seconds / 2)
+
+
+def order_builder_that_raises(request: MachineRequest, name: str, token: str) -> MachineLaunchSpec:
+    """Nothing is rented."""
+    raise InvariantError(f"{name} is rented while all end ({request.label}, {len(token)})")

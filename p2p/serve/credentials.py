@@ -1,0 +1,58 @@
+"""ServeCredentials: the certificate and tokens of a server, kept up to date with their files."""
+
+import ssl
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from managers.runtime.condition import Condition
+from p2p.auth.expiry_warnings import check_certificate_expiry
+from p2p.auth.secret_reloader import SecretReloader, ignored_file_conditions
+from p2p.auth.token_credentials import CLUSTER_VARIABLE, Credentials, find_token_conflicts, load_cluster_tokens
+from p2p.serve.admission import CallerTokens, ServeRequestGuard
+from p2p.serve.options import ServeOptions
+from p2p.transport.tls.certificate_reloading import ReloadingTlsContexts
+from p2p.transport.tls.contexts import create_server_context
+from ringrift_core.config.environment import ConfigError
+
+
+class ServeCredentials:
+    """The constructor reads the files and raises ConfigError; `reloader` reads them again while it runs."""
+
+    def __init__(self, options: ServeOptions, environment: Mapping[str, str]) -> None:
+        self.reloader = SecretReloader()
+        self.credentials = Credentials()  # for the followed cluster
+        uses_tls = options.tls is not None or any(url.scheme == "https" for url in options.node_urls)
+        self._files = files = ReloadingTlsContexts(self.reloader, options.tls, _load_server_tls) if uses_tls else None
+        self.tls = files.server if files and options.tls else None
+        self.trust = files.client if files else None
+        path = options.cluster_token_file
+
+        def load() -> None:
+            tokens = load_cluster_tokens("--cluster-token-file", path, environment)
+            conflicts = find_token_conflicts({CLUSTER_VARIABLE: path}, environment)
+            self.credentials.replace(Credentials(cluster=next(iter(tokens), None), conflicts=conflicts))
+
+        if options.node_urls:
+            self.reloader.watch_files("cluster token file", [] if path is None else [path], load)
+
+    def watch_token_file(self, path: Path, guard: ServeRequestGuard) -> None:
+        """Admit the callers that a file lists, now and whenever it changes."""
+
+        def load() -> None:
+            guard.tokens = CallerTokens(path)
+
+        self.reloader.watch_files("token file", [path], load)
+
+    def conditions(self, now: float) -> Iterator[Condition]:
+        """Files that cannot be reloaded, and certificates that expire."""
+        yield from self.reloader.failure_conditions()
+        yield from ignored_file_conditions(self.credentials)
+        if self._files is not None:
+            yield from check_certificate_expiry(self._files.chain, now)
+
+
+def _load_server_tls(cert: Path, key: Path) -> ssl.SSLContext:
+    try:
+        return create_server_context(cert, key)
+    except ConfigError as error:
+        raise ConfigError(str(error).replace("node.tls_", "--tls-")) from error

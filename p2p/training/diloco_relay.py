@@ -1,0 +1,50 @@
+"""DilocoHelperRelay: passes the weights of a DiLoCo round to this node's helper job, and returns its weight delta."""
+
+import asyncio
+
+from managers.jobs.job_manager import ActiveJob
+from managers.state.ports import JobMessage, LaunchError
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import TrainingHelperTask
+from p2p.exchange.context import FileExchangeContext
+from p2p.training.protocol import ROUND_S, WeightsRef, fetch_weights, publish_weights_blob
+from ringrift_core.training.diloco_files import DELTA_FILE, START_FILE
+
+
+class DilocoHelperRelay:
+    """Serves one round at a time for each helper job."""
+
+    def __init__(self, files: FileExchangeContext) -> None:
+        self._files, self._node = files, files.node
+        self._rounds: dict[str, asyncio.Future[None]] = {}  # by helper job; done when the delta is written
+
+    def on_job_report(self, job: Job, report: JobMessage) -> None:
+        """Handle a report of a job."""
+        if report.get("event") == "ready" and (trained := self._rounds.get(job.id)) and not trained.done():
+            trained.set_result(None)
+
+    async def train_round(self, sender: str, run: str, start: WeightsRef) -> WeightsRef:
+        """Train from some weights and return the delta; RingriftError says why that has failed."""
+        helper = self._find_helper_job(sender, run)
+        if helper is None or helper.job.id in self._rounds:
+            raise LaunchError(f"this node is not waiting for a round of {run} from {sender}")
+        job, folder = helper.job, self._node.folder.job(helper.job.id)
+        self._rounds[job.id] = trained = asyncio.get_running_loop().create_future()
+        try:
+            await fetch_weights(self._files, start, job.game, sender, folder / START_FILE)
+            await asyncio.wait({trained, helper.task}, timeout=ROUND_S, return_when=asyncio.FIRST_COMPLETED)
+            if not trained.done():
+                raise LaunchError(f"{job.id} did not finish the round")
+            return await publish_weights_blob(self._files, folder / DELTA_FILE)
+        finally:
+            del self._rounds[job.id]
+
+    def _find_helper_job(self, sender: str, name: str) -> ActiveJob | None:
+        run = self._node.state.jobs.active.get(name)
+        if run is None or run.node != sender:
+            return None
+        for active in self._node.jobs.running.values():
+            task = active.job.task
+            if isinstance(task, TrainingHelperTask) and task.run_fence == run.fence and not active.stop_reason:
+                return active
+        return None

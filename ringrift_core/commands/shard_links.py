@@ -1,0 +1,44 @@
+"""Keeps the shards of a manual training run readable while their node merges and deletes its own files."""
+
+import shutil
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from ringrift_core.selfplay.shard_files import list_shard_paths
+from ringrift_core.selfplay.shard_manifest import MANIFEST_SUFFIX
+from ringrift_core.storage import copy_atomic, make_folder
+from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE, WINDOW_FILE
+
+SNAPSHOT = "shard-snapshot"  # in the run's folder
+
+
+@contextmanager
+def hardlink_shards(folders: Sequence[Path], run: Path, notify: Callable[[str], None]) -> Iterator[tuple[Path, ...]]:
+    """Hard-link shards into a run's folder, and yield the folders to read. They stay while the run can be resumed."""
+    snapshot = run / SNAPSHOT
+    make_folder(snapshot)
+    try:
+        if (run / WINDOW_FILE).exists():
+            yield (snapshot, *folders)
+            return
+        if any(folder.stat().st_dev != snapshot.stat().st_dev for folder in folders):
+            notify(f"note: copying the node's games to {snapshot}; an --out on the same disk needs no copy")
+        for folder in folders:
+            for arrays in list_shard_paths(folder):
+                if _link_or_copy(arrays, snapshot):
+                    _link_or_copy(arrays.with_suffix(MANIFEST_SUFFIX), snapshot)
+        yield (snapshot,)
+    finally:
+        if (run / CANDIDATE_FILE).exists() or not (run / WINDOW_FILE).exists():
+            shutil.rmtree(snapshot)
+
+
+def _link_or_copy(source: Path, folder: Path) -> bool:
+    """False if the source has vanished."""
+    target = folder / source.name
+    try:
+        target.hardlink_to(source)
+    except OSError:  # another disk, another user's file, or a shard that two folders have
+        return target.exists() or copy_atomic(source, target)
+    return True

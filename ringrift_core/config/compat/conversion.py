@@ -1,0 +1,79 @@
+"""Writes a copy of a settings file, a hosts file or a `node.conf` in the current format.
+
+The copy is built from what the loaders read, so it has the same effect as its source.
+"""
+
+import os
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+import yaml
+
+from ringrift_core.config.compat.migration_report import MigrationReport, printable_name
+from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import load_settings, nest_entries, read_settings_file
+from ringrift_core.config.readers.env_file import DOUBLE_QUOTE_ESCAPES, read_node_conf
+from ringrift_core.config.readers.hosts_file import GROUPS, HOSTS, read_hosts
+from ringrift_core.config.readers.strict_yaml import FILE_BYTES_MAX, RestrictedYamlLoader, read_settings_text, read_yaml
+
+ASSIGNMENT = re.compile(r"\s*(export\s+)?\w+\s*=")
+PLAIN_VALUE = re.compile(r"[\w.,:/@+-]+")  # the same without quotes for systemd and for a shell
+
+
+class _SettingsDumper(yaml.SafeDumper):
+    """Writes what RestrictedYamlLoader reads: no aliases, and quotes around text such as `1e3`."""
+
+    yaml_implicit_resolvers = RestrictedYamlLoader.yaml_implicit_resolvers
+
+    def ignore_aliases(self, data: object) -> bool:  # noqa: ARG002 - true for all data
+        return True
+
+
+def convert_file(source: Path, target: Path, environment: Mapping[str, str]) -> MigrationReport:
+    """Write `target`, readable only by its owner because it may hold secrets.
+
+    ConfigError if the source is invalid or the target exists; OSError if the target cannot be written.
+    """
+    text, migration = _render_converted_file(source, environment)
+    if migration.ignored:
+        text += "\n# Left out, because these have no effect:\n"
+    for name in migration.ignored:
+        text += f"#   {printable_name(name)}" + (f": {RETIRED_SECTIONS[name]}\n" if name in RETIRED_SECTIONS else "\n")
+    try:
+        descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    except FileExistsError:
+        raise ConfigError(f"{target} already exists; choose another name with --output") from None
+    try:
+        with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+            file.write(text)
+    except OSError:
+        target.unlink()  # a truncated file may still load
+        raise
+    return migration
+
+
+def _render_converted_file(source: Path, environment: Mapping[str, str]) -> tuple[str, MigrationReport]:
+    lines = (read_settings_text(source, str(source), "a settings file", FILE_BYTES_MAX) or "").splitlines()
+    first = next((line for line in lines if line.strip()[:1] not in {"", "#", ";"}), "")
+    if source.suffix == ".conf" or ASSIGNMENT.match(first):
+        conf = read_node_conf(source)
+        assignments = (f"{name}={_quote_env_value(value.text)}\n" for name, value in conf.variables.items())
+        return "".join(assignments), conf.migration
+    if not read_yaml(source, str(source)).keys().isdisjoint(GROUPS):
+        hosts = read_hosts(source)
+        return _dump_yaml({HOSTS: hosts.fields_by_host}), hosts.migration
+    load_settings(source, environment={})  # reports invalid names and values
+    entries, migration = read_settings_file(source, environment, [])
+    return _dump_yaml(nest_entries(entries)), migration
+
+
+def _dump_yaml(tree: Mapping[str, object]) -> str:
+    return yaml.dump(tree, Dumper=_SettingsDumper, sort_keys=False, allow_unicode=True) if tree else ""
+
+
+def _quote_env_value(text: str) -> str:
+    if PLAIN_VALUE.fullmatch(text):
+        return text
+    return '"' + "".join(f"\\{char}" if char in DOUBLE_QUOTE_ESCAPES else char for char in text) + '"'

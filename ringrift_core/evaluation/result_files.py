@@ -1,0 +1,106 @@
+"""Reads and writes results: JSON files named by the first 16 hex digits of their SHA-256 (docs/formats/match.md).
+
+Matches and gauntlets are such records. The name shows whether the content was changed. A file that an editor saved in
+another layout or encoding is still accepted if `write_named_by_digest` would give its values the same name.
+"""
+
+import hashlib
+from pathlib import Path
+from typing import Annotated, ClassVar, TypeVar
+
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError
+
+from ringrift_core.config.readers.text_decoding import decode_text
+from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.search.settings import NEWEST_SEARCH
+from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
+
+STEM_DIGITS = 16
+
+
+def _check_config_key(value: str) -> str:
+    try:
+        ConfigKey.parse(value)
+    except RulesError as error:
+        raise ValueError(str(error)) from None  # read_record then adds the path of the file
+    return value
+
+
+Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
+Stem = Annotated[str, Field(pattern=f"^[0-9a-f]{{{STEM_DIGITS}}}$")]
+Label = Annotated[str, Field(min_length=1, max_length=200)]
+GameName = Annotated[str, AfterValidator(_check_config_key)]
+# Version 1 is not written, so that its records have the bytes that earlier releases read and write.
+SearchVersion = Annotated[int, Field(ge=1, le=NEWEST_SEARCH, exclude_if=lambda version: version == 1)]
+
+
+class FrozenRecordBase(BaseModel):
+    """A part of a file; it is immutable, and unknown fields are rejected."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
+
+
+class ResultFileBase(FrozenRecordBase):
+    """A whole file, with the configuration that was played and the digest of the rules."""
+
+    INDENT: ClassVar[int | None] = None  # spaces per level in the file; None: all on one line
+    form: str
+    config_key: GameName
+    rules_digest: Digest = RULES_DIGEST
+
+
+ResultT = TypeVar("ResultT", bound=ResultFileBase)
+
+
+def write_named_by_digest(folder: Path, record: ResultFileBase) -> Path:
+    """Write a record under the name of its digest, complete or not at all; return its path."""
+    content = _serialize(record)
+    make_folder(folder)
+    path = folder / f"{_digest_stem(content)}.json"
+    write_atomic(path, content)
+    fsync_folder(folder)
+    return path
+
+
+def record_stem(record: ResultFileBase) -> str:
+    """The name under which a record would be written."""
+    return _digest_stem(_serialize(record))
+
+
+def read_record(path: Path, kind: type[ResultT], what: str, size_max: int) -> ResultT:
+    """Read a record; StorageError, with `what` as the expected type, if it is invalid, changed or of other rules."""
+    content = read_bounded(path, size_max)
+    untouched = path.stem == _digest_stem(content)
+    try:
+        record = kind.model_validate_json(content if untouched else decode_text(content, str(path)))
+    except ValidationError as error:
+        found = error.errors()[0]
+        place = "".join(f"{part}: " for part in (".".join(map(str, found["loc"])),) if part)
+        raise StorageError(f"{path}: not a valid {what}: {replace_unprintable(place + found['msg'])}") from None
+    except ValueError as error:
+        raise StorageError(str(error)) from None
+    if not untouched and path.stem != (stem := record_stem(record)):
+        raise StorageError(
+            f"{path}: damaged or renamed: its content requires the name {stem}.json; copy the original again "
+            "without renaming it"
+        )
+    if record.rules_digest != RULES_DIGEST:
+        raise StorageError(
+            f"{path}: played under rules {record.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+        )
+    return record
+
+
+def replace_unprintable(label: str) -> str:
+    """Replace unprintable characters of a label, which could control a terminal or break an SVG."""
+    return "".join(letter if letter.isprintable() else "?" for letter in label)
+
+
+def _serialize(record: ResultFileBase) -> bytes:
+    return record.model_dump_json(indent=record.INDENT).encode()
+
+
+def _digest_stem(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()[:STEM_DIGITS]

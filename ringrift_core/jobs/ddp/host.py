@@ -1,0 +1,216 @@
+"""The job of a run that may have DDP helpers: restarts torchrun from the checkpoint whenever the group changes.
+
+A failure in a group never fails the job. The run continues with the helpers that still respond, or else alone, where a
+fault of this machine shows again. torchrun's own elastic mode does not fit: it may give rank 0 to a machine that does
+not have the run's files.
+"""
+
+from pathlib import Path
+from time import monotonic, sleep
+
+from ringrift_core.errors import TrainingError
+from ringrift_core.jobs.contest import (
+    ContestReportRelay,
+    contestant_folder,
+    contestant_training_spec,
+)
+from ringrift_core.jobs.ddp.heartbeat_membership import LOST_S, GroupMembership
+from ringrift_core.jobs.ddp.step_rate import SPEED_EVENT, StepRate
+from ringrift_core.jobs.ddp.trusted_interface import LOOPBACK, NetworkInterface, require_interface
+from ringrift_core.jobs.runtime.lifecycle import OUT_OF_MEMORY_EVENT, EmitReport, JobControl
+from ringrift_core.jobs.spec import DdpGroupSpec, TrainingSpec
+from ringrift_core.jobs.torchrun import POLL_S, Rendezvous, Report, TorchrunProcess
+from ringrift_core.storage import make_folder, write_atomic
+from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
+
+RANK_SPEC = "group-spec.json"
+GATHER_S = 15.0  # that a ready helper waits for the other planned ones, because each admission costs a restart
+STALL_S = 120.0  # without a report from the ranks of a group
+FAILURES_MAX = 2  # of groups whose machines all kept responding; then all helpers are dropped
+SPEED_WINDOW_S = 30.0  # over which a group is compared with one machine
+MACHINE_FAULTS = frozenset({"device_failed", OUT_OF_MEMORY_EVENT})  # a lost peer can look like one
+
+
+class DdpHostSupervisor:
+    """Supervises the ranks on the machine of a run, and decides who trains with them."""
+
+    def __init__(
+        self, path: Path, spec: TrainingSpec, group: DdpGroupSpec, processes: int, control: JobControl
+    ) -> None:
+        """`path` is the file of the spec."""
+        self._path, self._spec, self._group, self._processes, self._control = path, spec, group, processes, control
+        self._interface = require_interface(group.network, group.preferred)
+        self._membership = GroupMembership(self._interface, spec.seed)
+        self._on_gpu = False
+        self._size = ""  # of the net in training, once its pace is known
+        self._members: tuple[str, ...] = ()  # the helpers of the present launch
+        self._waiting_since: float | None = None  # of helpers that are ready, but not members
+        self._failures = 0
+        self._solo_speed, self._group_speed = StepRate(), StepRate()
+        self._launched_at = self._startup_s = self._remaining_s = 0.0
+
+    def run(self) -> int:
+        """Train to the end or until the job is stopped; returns the exit code."""
+        while not self._control():
+            self._launched_at, self._startup_s, self._waiting_since = monotonic(), 0.0, None
+            code = self._train_together() if self._members else self._train_alone()
+            if code is not None:
+                return code
+            self._members = self._ready_helpers()
+            if not self._control():
+                self._control.emit({"event": "group", "machines": 1 + len(self._members)})
+        return 0
+
+    def _train_alone(self) -> int | None:
+        """Return the job's exit code; None if the run has stopped before its end."""
+        with TorchrunProcess(self._path, self._processes, require_interface(LOOPBACK)) as launch:
+            for report in launch.poll_reports():
+                if report:
+                    self._control()  # only working ranks keep the job's heartbeat going
+                    self._forward_report(report, self._control.emit)
+                if report.get("event") == "stopped":
+                    return None
+                self._drop_unusable_helpers()
+                if self._control.stop_requested or self._should_admit_helpers():
+                    launch.request_stop()
+        code = launch.exit_code()
+        return None if launch.was_interrupted else code
+
+    def _train_together(self) -> int | None:
+        """Return 0 if the job is done, else None."""
+        spec, emit = self._group_spec_and_emit()
+        path = self._group.folder / RANK_SPEC
+        make_folder(path.parent)
+        write_atomic(path, spec.model_copy(update={"rounds": None}).model_dump_json().encode())
+        self._group_speed, failure = StepRate(), ""
+        rendezvous = Rendezvous(machines=1 + len(self._members))
+        try:
+            with TorchrunProcess(path, self._processes, self._require_same_interface(), rendezvous) as launch:
+                self._membership.publish_generation(self._members, launch.port)
+                if self._supervise_group(launch, emit) == "done" and self._spec.rival is None:
+                    return 0
+        except TrainingError as error:
+            failure = str(error)
+        self._disband_group(failure)
+        return None
+
+    def _require_same_interface(self) -> NetworkInterface:
+        """TrainingError if the machine's addresses have changed: gloo and NCCL would bind a different one."""
+        if require_interface(self._group.network, self._group.preferred) != self._interface:
+            raise TrainingError(f"this machine no longer has the address {self._interface.address}")
+        return self._interface
+
+    def _supervise_group(self, launch: TorchrunProcess, emit: EmitReport) -> object:
+        """Return the group's last event, "done" or "stopped"; TrainingError if the group fails."""
+        heard_at = monotonic()
+        for report in launch.poll_reports():
+            if report and report["event"] not in MACHINE_FAULTS:
+                heard_at = monotonic()
+                self._forward_report(report, emit)
+                if report["event"] in {"done", "stopped"}:
+                    return report["event"]
+            self._drop_unusable_helpers()
+            if launch.failure_reason:
+                break
+            if not self._membership.helpers.keys() >= {*self._members}:
+                raise TrainingError("a machine was lost")
+            if monotonic() - heard_at > STALL_S:
+                raise TrainingError(f"the group made no progress for {STALL_S:g} s")
+            if self._control() or self._should_admit_helpers():
+                launch.request_stop()
+        raise TrainingError(launch.failure_reason or "a training process ended unexpectedly")
+
+    def _disband_group(self, failure: str) -> None:
+        """Wait until each member has ended its ranks or is gone."""
+        membership, deadline = self._membership, monotonic() + 2 * LOST_S
+        members, self._members = self._members, ()
+        membership.publish_generation()
+        if failure and not self._control():
+            self._control.emit({"event": "group_failed", "reason": failure})
+        while not self._control():
+            self._drop_unusable_helpers()
+            remaining = [key for key in members if key in membership.helpers]
+            late = [key for key in remaining if membership.helpers[key].generation < membership.generation.number]
+            if late and monotonic() < deadline:
+                sleep(POLL_S)
+                continue
+            for key in late:
+                self._drop_helper(key, "its training processes are stuck")
+            if failure and not late and len(remaining) == len(members):
+                self._failures += 1
+                for key in members if self._failures >= FAILURES_MAX else ():
+                    self._drop_helper(key, f"the group failed repeatedly: {failure}")
+            return
+
+    def _group_spec_and_emit(self) -> tuple[TrainingSpec, EmitReport]:
+        """What a group trains, and where its reports go; of a contest, only the net that the helpers know."""
+        if self._spec.rival is None:
+            return self._spec, self._control.emit
+        is_larger = self._size == self._spec.rival.size
+        spec = contestant_training_spec(self._spec, is_larger=is_larger)
+        return spec, ContestReportRelay(self._control.emit, int(is_larger))
+
+    def _forward_report(self, report: Report, emit: EmitReport) -> None:
+        """Pass on a report of the ranks, so that the node sees one uninterrupted run."""
+        if report["event"] == "device":
+            self._on_gpu = report["device"] != "cpu"
+        if report["event"] == SPEED_EVENT:
+            self._record_speed(report)
+        elif report["event"] == "pace":
+            if report["size"] != self._size:
+                self._size, self._solo_speed = str(report["size"]), StepRate()
+                emit(report | self._membership.endpoint.model_dump(include={"address", "port"}))
+        elif report["event"] != "stopped" or self._control.stop_requested:
+            emit(report)
+
+    def _record_speed(self, report: Report) -> None:
+        speed = self._group_speed if self._members else self._solo_speed
+        match report:
+            case {"timed_steps": int(steps), "seconds": float(seconds), "remaining_steps": int(remaining)}:
+                speed.steps += steps
+                speed.seconds += seconds
+                self._remaining_s = remaining / speed.steps_per_s
+        self._startup_s = self._startup_s or monotonic() - self._launched_at
+        if self._members and speed.seconds >= SPEED_WINDOW_S:
+            self._group_speed = StepRate()
+            if speed.steps_per_s < self._solo_speed.steps_per_s:
+                ratio = speed.steps_per_s / self._solo_speed.steps_per_s
+                self._control.emit({"event": "slow_group", "relative_speed": round(ratio, 2)})
+
+    def _should_admit_helpers(self) -> bool:
+        """Whether to restart now for helpers that are waiting."""
+        ready = self._ready_helpers()
+        if not self._startup_s or not self._solo_speed.steps or {*ready} <= {*self._members}:
+            self._waiting_since = None
+            return False
+        self._waiting_since = self._waiting_since or monotonic()
+        saved_s = self._remaining_s * (1 - (1 + len(self._members)) / (1 + len(ready)))
+        if self._group.only_if_faster and saved_s < self._startup_s:
+            return False
+        is_complete = 1 + len(ready) >= self._membership.helpers[ready[0]].machines
+        return is_complete or monotonic() - self._waiting_since > GATHER_S
+
+    def _ready_helpers(self) -> tuple[str, ...]:
+        helpers = self._membership.helpers.items()
+        ready = tuple(key for key, status in helpers if status.size == self._size and not status.has_left)
+        spec = self._spec
+        out = spec.out if spec.rival is None else contestant_folder(spec, is_larger=self._size == spec.rival.size)
+        return () if (out / CANDIDATE_FILE).exists() else ready
+
+    def _drop_unusable_helpers(self) -> None:
+        membership, ranks = self._membership, self._processes
+        membership.read_heartbeats()
+        for key, status in [*membership.helpers.items()]:
+            if status.has_left:
+                if key not in self._members or membership.is_silent(key):  # until then, rank 0 may be saving
+                    membership.remove(key)
+            elif membership.is_silent(key):
+                self._drop_helper(key, f"it has not responded in the trusted network for {LOST_S:g} s")
+            elif status.on_gpu != self._on_gpu:
+                self._drop_helper(key, "GPUs and CPUs cannot train in one group")
+            elif (ranks := ranks + status.processes) > self._spec.batch:
+                self._drop_helper(key, f"a batch of {self._spec.batch} is too small for {ranks} processes")
+
+    def _drop_helper(self, key: str, reason: str) -> None:
+        self._control.emit({"event": "helper_dropped", "job": self._membership.helpers[key].job, "reason": reason})
+        self._membership.remove(key)

@@ -1,0 +1,207 @@
+"""Gives a training run priority over the other jobs on its GPU (docs/design/jobs.md#training-has-priority).
+
+The driver gives all busy processes equal time slices, so the others must pause voluntarily. The run holds a lease: a
+file whose modification time is its expiry, and whose size is the number of selfplay processes that may continue. Each
+step renews it, so it lapses when the run waits, hangs or is killed. In a process that no node has granted a GPU,
+nothing here has an effect.
+"""
+
+import fcntl
+import logging
+import os
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from time import monotonic, perf_counter, sleep, time  # noqa: TID251 - file times follow the wall clock
+from typing import IO, TypeVar
+
+from ringrift_core.config.environment import gpu_lease_path, is_background_training
+from ringrift_core.fallback_reports import ComputeFallback
+from ringrift_core.jobs.runtime.selfplay_quota import PROCESSES_MAX, SelfplayProcessQuota
+
+POLL_S = 0.02  # between two checks of a lease, and at least between two renewals
+LEASE_STEPS = 4  # a lease outlasts this many steps like the last one
+LEASE_MIN_S = 0.25
+LEASE_MAX_S = 30.0
+DRAIN_S = 0.25  # for other processes to finish the batches that they have begun
+REST_RATIO = 4  # beside a run, matches rest this many times as long as they compute
+REST_MAX_S = 30.0  # a longer unit of work was spent loading or compiling, not on the GPU
+TRAINING, QUIET, TURN, SLOT = "training", "quiet", "turn", "slot"  # suffixes of a GPU's files
+
+Item = TypeVar("Item")
+logger = logging.getLogger(__name__)
+
+
+class GpuPriorityLease:
+    """A lease on this process's GPU. Runs that share the GPU renew the same lease; a background job only reads it."""
+
+    def __init__(self, purpose: str = TRAINING) -> None:
+        self._path = gpu_lease_path(purpose)
+        self._is_read_only = purpose == TRAINING and is_background_training()
+        self._stepped_at: float | None = None
+        self._renew_at = 0.0
+        self._quota = SelfplayProcessQuota()
+
+    def is_held(self) -> bool:
+        """Whether any process holds the lease."""
+        return self.should_pause_slot(PROCESSES_MAX)
+
+    def should_pause_slot(self, slot: int) -> bool:
+        """Whether the selfplay process in a slot must pause; an expiry from before the clock was set back is void."""
+        if self._path is None:
+            return False
+        try:
+            status = self._path.stat()
+        except OSError:
+            return False
+        return slot >= status.st_size and 0 < status.st_mtime - time() <= 2 * LEASE_MAX_S
+
+    def renew(self) -> None:
+        """Take or extend the lease; call this before each step."""
+        now = monotonic()
+        step_s = LEASE_MIN_S if self._stepped_at is None else now - self._stepped_at
+        self._stepped_at = now
+        if now >= self._renew_at:
+            self._renew_at = now + POLL_S
+            self.set_expiry_after(min(LEASE_MAX_S, max(LEASE_MIN_S, LEASE_STEPS * step_s)))
+
+    def renew_per_batch(self, batches: Iterable[Item], *, shared: bool = False) -> Iterator[Item]:
+        """Yield the batches, and renew the lease whenever one is ready; if `shared`, selfplay gets a quota."""
+        for batch in batches:
+            if shared:
+                self._quota.record_training_step(perf_counter())
+            self.renew()
+            yield batch
+
+    def set_expiry_after(self, seconds: float) -> None:
+        """Let the lease expire this many seconds from now."""
+        if self._path is None or self._is_read_only:
+            return
+        expiry = time() + seconds
+        try:
+            with self._path.open("ab") as file:
+                if file.tell() != self._quota.processes:
+                    file.truncate(self._quota.processes)
+                os.utime(self._path, (expiry, expiry))
+        except OSError as error:
+            extra = ComputeFallback.PRIORITY.log_extra
+            logger.warning("other jobs will not yield the GPU to this one: %s", error, extra=extra)
+            self._path = None
+
+    def release(self) -> None:
+        """End the lease at once."""
+        self._stepped_at, self._renew_at = None, 0.0
+        if self._path is not None and not self._is_read_only:
+            with suppress(OSError):  # it expires anyway
+                self._path.unlink()
+
+
+@contextmanager
+def pause_other_gpu_jobs() -> Iterator[None]:
+    """Pause selfplay and matches on this process's GPU for a measurement, for at most LEASE_MAX_S."""
+    lease = GpuPriorityLease(QUIET)
+    lease.set_expiry_after(LEASE_MAX_S)
+    try:
+        if lease.is_held():
+            sleep(DRAIN_S)
+        yield
+    finally:
+        lease.release()
+
+
+class SelfplayPauser:
+    """Pauses a selfplay process while a run on its GPU has no time to spare for it."""
+
+    def __init__(self) -> None:
+        self._leases = GpuPriorityLease(), GpuPriorityLease(QUIET)
+        self.is_paused = False
+        self._paused_s = 0.0
+
+    def unpaused_time_s(self) -> float:
+        """A monotonic clock, in seconds, that does not advance during pauses."""
+        return monotonic() - self._paused_s
+
+    def iter_ticks_with_pauses(self, ticks: Iterable[list[Item]]) -> Iterator[list[Item]]:
+        """Yield the games of each tick, and empty ticks in a pause, so that the job still reports and can stop."""
+        with _claim_selfplay_slot() as slot:
+            for games in ticks:
+                self.is_paused = False
+                yield games
+                while any(lease.should_pause_slot(slot) for lease in self._leases):
+                    self.is_paused, started = True, monotonic()
+                    sleep(POLL_S)
+                    yield []
+                    self._paused_s += monotonic() - started
+
+
+@contextmanager
+def _claim_selfplay_slot() -> Iterator[int]:
+    """Number this process among the selfplay on its GPU; one that gets no lock is outside every quota."""
+    for slot in range(PROCESSES_MAX):
+        path, lock = gpu_lease_path(f"{SLOT}{slot}"), None
+        with suppress(OSError):
+            lock = None if path is None else _try_lock(path)
+        if lock is not None:
+            with lock:
+                yield slot
+            return
+    yield PROCESSES_MAX
+
+
+def _try_lock(path: Path) -> IO[bytes] | None:
+    """The file, locked until it is closed; None if another process has locked it."""
+    with ExitStack() as stack, suppress(BlockingIOError):
+        file = stack.enter_context(path.open("ab"))
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        stack.pop_all()
+        return file
+    return None
+
+
+class GpuYieldThrottle:
+    """Wraps the `stopped` callback of a job that plays matches, or trains in the background.
+
+    Beside a run, all such jobs together compute for a fifth of the time: they take turns under a lock, which each
+    holds for one unit of work and the rest after it. The unit during which a run begins is followed by a rest too.
+    """
+
+    def __init__(self, stopped: Callable[[], bool]) -> None:
+        self._stopped = stopped
+        self._training, self._quiet = GpuPriorityLease(), GpuPriorityLease(QUIET)
+        self._lock_path = gpu_lease_path(TURN)
+        self._lock: IO[bytes] | None = None
+        self._resumed_at: float | None = None
+
+    def __call__(self) -> bool:
+        """Wait for this job's next turn; True when the job should end."""
+        if self._resumed_at is not None and (self._lock is not None or self._training.is_held()):
+            now = monotonic()
+            rest_until = now + min(REST_MAX_S, REST_RATIO * (now - self._resumed_at))
+            while (left_s := rest_until - monotonic()) > 0 and self._training.is_held() and not self._stopped():
+                sleep(min(POLL_S, left_s))
+            self.close()
+            sleep(POLL_S)  # lets a waiting job take the lock
+        while not (stopping := self._stopped()) and not self._may_compute():
+            sleep(POLL_S)
+        self._resumed_at = monotonic()
+        return stopping
+
+    def close(self) -> None:
+        """Give up the turn."""
+        if self._lock is not None:
+            self._lock.close()
+            self._lock = None
+
+    def _may_compute(self) -> bool:
+        if self._quiet.is_held():
+            return False
+        return self._lock_path is None or not self._training.is_held() or self._try_lock_turn(self._lock_path)
+
+    def _try_lock_turn(self, path: Path) -> bool:
+        try:
+            self._lock = _try_lock(path)
+        except OSError as error:
+            extra = ComputeFallback.PRIORITY.log_extra
+            logger.warning("this job will not yield the GPU to training: %s", error, extra=extra)
+            self._lock_path = None
+        return self._lock is not None

@@ -1,0 +1,25 @@
+"""Lets a job record some of its games with their search data, if its spec requests it."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from ringrift_core.jobs.spec import GauntletSpec, SelfplaySpec
+from ringrift_core.play.recorder import GameRecorder
+from ringrift_core.play.schemas import SeatInfo
+
+
+@contextmanager
+def open_game_recorder(
+    spec: SelfplaySpec | GauntletSpec, players: Sequence[SeatInfo] = ()
+) -> Iterator[GameRecorder | None]:
+    """A recorder that is closed when the block ends; None if no games are recorded. `players`: see GameRecorder."""
+    record = spec.record
+    if record is None:
+        yield None
+        return
+    recorder = GameRecorder(record.folder, record.bytes_max, spec.game, spec.kind)
+    recorder.players = players
+    try:
+        yield recorder
+    finally:
+        recorder.close()

@@ -1,0 +1,95 @@
+"""CpuNet: evaluates positions with our own kernels, on a CPU in fp32 or int8.
+
+torch convolves a whole grid, with the padding around a hex board and the two taps that are not neighbours there: half
+of its work is wasted. The layers of small nets are also so short that the overhead between them matters.
+"""
+
+import numpy as np
+import torch
+import torch.nn.functional as F  # noqa: N812 - its usual name
+from torch import Tensor
+
+from ringrift_core.game.actions import ActionKind
+from ringrift_core.game.board import Board
+from ringrift_core.game.rules import jit
+from ringrift_core.nn.backends import weight_packing as packing
+from ringrift_core.nn.kernels import forward
+from ringrift_core.nn.kernels.arrays import BIAS, CELL, LANDING, NONE, PLANE, PolicyHeadArrays
+from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS
+from ringrift_core.nn.net import Net, NetInputs, NetOutputs, PolicyHead
+
+FP32_BATCH_MIN = LANES // 4  # positions; in fp32 they take as long as LANES
+
+
+class CpuNet:
+    """A copy of a frozen net's weights. Not thread-safe: calls share their scratch memory."""
+
+    def __init__(self, net: Net, *, int8: bool = False) -> None:
+        """With `int8` the convolutions compute with rounded numbers (kernels/int8_trunk.py)."""
+        self.batch_min = 1 if int8 else FP32_BATCH_MIN  # positions of a call; PyTorch is faster for fewer
+        self._net = net  # for the few numbers that a position has besides its cells
+        board, matrices = Board.of(net.key.board_type), packing.PackedMatrices()
+        blocks, biases = packing.pack_residual_blocks(net, matrices)
+        self._policy = pack_policy_head(net, board, matrices)
+        weights, table = torch.cat(matrices.parts), packing.cell_embedding_table(net)
+        pairs = packing.list_neighbour_taps(board)
+        neighbours = packing.pack_neighbour_taps(pairs, net)
+        self._trunk = packing.pack_trunk(net, table, weights, blocks, biases, neighbours)
+        self._quantized = packing.pack_int8_trunk(net, pairs, used=int8)
+        self._scratch = packing.allocate_scratch(net, len(self._policy.planes_bias))
+
+    def __call__(self, inputs: NetInputs) -> NetOutputs:
+        """Evaluate positions, without score and ownership."""
+        net, count = self._net, len(inputs.counts)
+        vector = net.stem.encode_globals(inputs.globals)
+        offsets = np.zeros(count + 1, np.int64)
+        np.cumsum(inputs.counts.numpy(), out=offsets[1:])
+        logits = np.zeros(len(inputs.ids), np.float32)
+        pooled = np.zeros((count, 2 * packing.padded_channels(net)), np.float32)
+        arrays = (
+            inputs.cells.flatten(1).numpy(),
+            packing.pad_channels(net, net.stem.globals(vector), 1).numpy(),
+            offsets,
+            *(it.numpy() for it in (inputs.ids, inputs.member_of, inputs.member_cell)),
+            logits,
+            pooled,
+        )
+        kernel_args = map(jit.as_kernel_arg, arrays)
+        forward.run_forward_pass(self._trunk, self._quantized, self._policy, self._scratch, *kernel_args)
+        win = net.win(net.summary(packing.trim_channels(net, torch.from_numpy(pooled)), vector))
+        return NetOutputs(torch.from_numpy(logits), win, None, None)
+
+
+def pack_policy_head(net: Net, board: Board, matrices: packing.PackedMatrices) -> PolicyHeadArrays:
+    """The arrays of a policy head; its matrices go to `matrices`."""
+    policy = net.policy
+    arrays = {
+        "planes_bias": broadcast_bias_to_lanes(policy.out.bias),
+        "special_bias": broadcast_bias_to_lanes(policy.special.bias),
+        "reach": policy.reach.numpy(),
+        "ids": build_logit_index(policy, board),
+    }
+    return PolicyHeadArrays(
+        planes=matrices.add(packing.pad_channels(net, policy.out.weight, 1)),
+        special=matrices.add(packing.pad_channels(net, policy.special.weight, 1)),
+        **{name: jit.as_kernel_arg(array) for name, array in arrays.items()},
+    )
+
+
+def broadcast_bias_to_lanes(bias: Tensor) -> packing.Array:
+    """A bias as [output][lane], with as many outputs as the matrix has in `PackedMatrices`."""
+    array: packing.Array = F.pad(bias, (0, -len(bias) % OUTPUTS)).repeat_interleave(LANES).numpy()
+    return array
+
+
+def build_logit_index(policy: PolicyHead, board: Board) -> packing.Array:
+    """The `ids` of `PolicyHeadArrays`: where the kernel finds the logit of each action."""
+    first = board.actions.first
+    index = np.full((board.actions.size, 4), NONE, np.int32)
+    index[:, CELL], index[:, PLANE] = np.divmod(policy.place_of.numpy(), policy.planes)
+    special = index[first[ActionKind.SPECIAL] :]
+    special[:, CELL], special[:, PLANE] = board.cell_count, np.arange(len(special))
+    rays = index[first[ActionKind.RAY] : first[ActionKind.LINE_ALL]]
+    rays[:, CELL], rays[:, PLANE] = policy.ray_from.numpy(), policy.planes
+    rays[:, LANDING], rays[:, BIAS] = policy.ray_to.numpy(), policy.ray_bias.numpy()
+    return index

@@ -1,0 +1,69 @@
+"""The size and cost of each net size, computed without torch or a net.
+
+`layer_shapes` repeats the shapes of net.py; tests/unit/nn/test_net_cost.py compares them.
+"""
+
+from dataclasses import dataclass
+from functools import lru_cache
+
+from ringrift_core.config.net_sizes import NET_VERSION
+from ringrift_core.game import geometry as geo
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.nn.architecture_presets import DISTANCES, FINISH_ROUNDS, POOL_EVERY, RAY_WIDTH, NetArch
+
+PLANES = {1: 58, 2: 107}  # of a cell by net version, as input_features.py defines them
+GLOBALS = 65  # features of the whole position
+TAPS = 9  # of a convolution
+WEIGHT_BYTES = 4  # in a checkpoint
+ROUNDED_WEIGHTS_MIN = 1_000_000  # training publishes nets from `small` up rounded to bfloat16
+
+
+@dataclass(frozen=True, slots=True)
+class LinearLayerShape:
+    """A linear map with a bias, applied `times` to evaluate a position."""
+
+    inputs: int
+    outputs: int
+    times: int = 1
+
+    @property
+    def parameter_count(self) -> int:
+        """Number of weights, with those of the bias."""
+        return (self.inputs + 1) * self.outputs
+
+
+@lru_cache
+def count_parameters(game: str, size: str, version: int = NET_VERSION) -> int:
+    """Number of weights of a net."""
+    return sum(layer.parameter_count for layer in layer_shapes(game, size, version))
+
+
+def inference_multiplications(game: str, size: str) -> float:
+    """Multiplications to evaluate a position, to compare sizes and games; hex cells count with nine neighbours too."""
+    return float(sum(layer.inputs * layer.outputs * layer.times for layer in layer_shapes(game, size)))
+
+
+@lru_cache
+def layer_shapes(game: str, size: str, version: int = NET_VERSION) -> tuple[LinearLayerShape, ...]:
+    """The layers of a net; RulesError for an unknown game, InvalidArgumentError for an unknown size."""
+    key, arch = ConfigKey.parse(game), NetArch.parse(size, version)
+    shape, channels = geo.SHAPES[key.board_type], arch.channels
+    cells = len(geo.list_cells(shape))
+    directions, axes = (geo.HEX_DIRS, geo.HEX_AXES) if shape.hexagonal else (geo.SQUARE_DIRS, geo.SQUARE_AXES)
+    planes = at.PLACE_MAX + 2 * len(axes) + 1 + at.REGION_COLOURS
+    pools = len(range(1, arch.blocks, POOL_EVERY))
+    hidden = arch.value_hidden_width
+    return (
+        LinearLayerShape(PLANES[version] + GLOBALS, channels),
+        *[LinearLayerShape(TAPS * channels, channels, cells)] * (2 * arch.blocks),
+        *[LinearLayerShape(2 * channels, channels)] * pools,
+        LinearLayerShape(channels, planes + 2 * RAY_WIDTH, cells),
+        LinearLayerShape(2 * channels, at.SPECIALS),
+        LinearLayerShape(0, len(directions) * DISTANCES),  # the biases of rays
+        LinearLayerShape(2 * channels + GLOBALS, hidden),
+        LinearLayerShape(hidden, key.players),
+        LinearLayerShape(hidden, 2 * key.players, times=0),  # this head and the next ones are for training only
+        LinearLayerShape(channels, key.players + 1, times=0),
+        *([LinearLayerShape(hidden, key.players * len(FINISH_ROUNDS), times=0)] if version > 1 else []),
+    )

@@ -1,0 +1,103 @@
+"""Finds positions that decided the match of two nets: from the same seat and opening one won and the other lost."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import islice, permutations
+from pathlib import Path
+from typing import NamedTuple
+
+from ringrift_core.errors import StorageError
+from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, read_gauntlet
+from ringrift_core.evaluation.matches.match_file import StoredGame, StoredMatch, read_match
+from ringrift_core.game.ply_descriptions import describe_ply
+from ringrift_core.play import schemas as api
+from ringrift_core.play.annotated_replay import GameReplay, parse_ply_cells
+
+POSITIONS_MAX = 3
+NEW = 0  # the player that a gauntlet tests
+
+
+class GameDivergence(NamedTuple):
+    """Two games of one opening, up to the first decision that differs: there the new net moves in the first game."""
+
+    at: int  # number of the decision
+    won: int  # numbers of the games in the match
+    lost: int
+
+
+def find_gauntlet_match(results: Path, new: str, old: str) -> Path | None:
+    """The latest match in which a gauntlet tested the net `new` against `old`; None if no result here names one.
+
+    `results` has a folder for each configuration; the nets are named by the first digits of their digests.
+    """
+    matches = []
+    for path in results.glob(f"*/{FOLDER}/[!.]*.json"):
+        with suppress(StorageError):
+            result = read_gauntlet(path)
+            if result.candidate.sha256.startswith(new):
+                matchups = (matchup for matchup in result.rows if matchup.agent.sha256.startswith(old))
+                matches += [(result.created_at, path.parent.parent / f"{matchup.match}.json") for matchup in matchups]
+    return max(matches)[1] if matches else None
+
+
+def find_decisive_positions(path: Path) -> api.DecisivePositionsResponse:
+    """The positions of a stored match, those late in a game first, because openings decide least."""
+    match = read_match(path)
+    decisive = (split for split in sorted(iter_divergences(match), reverse=True) if _is_decisive(match, split))
+    positions = (_describe_divergence(path.stem, match, split) for split in islice(decisive, POSITIONS_MAX))
+    return api.DecisivePositionsResponse(positions=tuple(positions))
+
+
+def iter_divergences(match: StoredMatch) -> Iterator[GameDivergence]:
+    """The first differences between the games of each block, where the new net won the first of the two."""
+    for first in range(0, len(match.games), match.players):
+        for won, lost in permutations(range(first, first + match.players), 2):
+            a, b = match.games[won], match.games[lost]
+            pairs = enumerate(zip(a.decisions, b.decisions, strict=False))
+            at = next((i for i, (x, y) in pairs if x != y), None)
+            if at is not None and a.winner == NEW:
+                yield GameDivergence(at, won, lost)
+
+
+def _is_decisive(match: StoredMatch, split: GameDivergence) -> bool:
+    """Whether the new net is to move in the game that it won, and a net that lost in the other."""
+    won, lost = match.games[split.won], match.games[split.lost]
+    replay = GameReplay(match.config_key)
+    replay.replay_decisions(won.decisions[: split.at], {}, complete=True)
+    agent = replay.game.agent_of_seat[replay.game.player - 1]
+    in_won, in_lost = (agent_to_match_player(game, agent, match.players) for game in (won, lost))
+    return in_won == NEW and in_lost not in {NEW, lost.winner}
+
+
+def agent_to_match_player(game: StoredGame, agent: int, players: int) -> int:
+    """The number of the player that is an agent of a game."""
+    return (agent - 1 + game.rotation) % players
+
+
+def _describe_divergence(stem: str, match: StoredMatch, split: GameDivergence) -> api.DecisivePosition:
+    games = match.games
+    new, old = (_replay_ply_at(match, games[number].decisions, split.at) for number in (split.won, split.lost))
+    players = NEW, agent_to_match_player(games[split.lost], old.agent, match.players)
+    names = [api.short_player_name(match.agents[player].name) for player in players]
+    game_id, says = f"{stem}.{split.won}", f"{names[0]} {new.says} and wins. {names[1]} {old.says} and loses."
+    return api.DecisivePosition(id=game_id, ply=new.ply, seat=new.seat, new=new.choice, old=old.choice, says=says)
+
+
+class _ReplayedPly(NamedTuple):
+    agent: int
+    seat: int
+    ply: int
+    choice: api.NetMoveChoice
+    says: str
+
+
+def _replay_ply_at(match: StoredMatch, decisions: Sequence[int], at: int) -> _ReplayedPly:
+    """The ply that the decision number `at` begins."""
+    replay = GameReplay(match.config_key)
+    replay.replay_decisions(decisions[:at], {}, complete=True)
+    game, number, state = replay.game, len(replay.plies), replay.game.row
+    seat, agent = game.player, game.agent_of_seat[game.player - 1]
+    replay.replay_decisions(decisions[at:], {}, complete=True, plies=number + 1)
+    text = replay.plies[number].text
+    choice = api.NetMoveChoice(text=text, cells=parse_ply_cells(replay.board, text), values=None)
+    return _ReplayedPly(agent, seat, number, choice, describe_ply(replay.board, state, text))

@@ -1,0 +1,37 @@
+"""Filters and paging for lists of games."""
+
+from typing import NamedTuple
+
+from ringrift_core.play.schemas import GameKind, GameRow, ResultFilter, newest_first_key
+
+
+class GamesQuery(NamedTuple):
+    """Which games to list; None: any."""
+
+    game: str | None = None
+    kind: GameKind | None = None
+    model: str | None = None  # first digits of a digest
+    after: tuple[float, str] | None = None  # time and id of the last game of the page before
+    limit: int = 50
+    result: ResultFilter | None = None  # won or lost by `model`, or what decided the game
+    plies_min: int = 0
+    plies_max: int | None = None
+    surprise_min: int = 0  # above 0, games whose surprise is not known are left out
+
+
+def matches_query(row: GameRow, query: GamesQuery) -> bool:
+    """Whether a game passes the filters; those for configuration and kind select files, and are not checked here."""
+    models = (seat.sha256 or "" for seat in row.seats)
+    is_of_model = query.model is None or any(it.startswith(query.model) for it in models)
+    is_later = query.after is None or newest_first_key(row) > (-query.after[0], query.after[1])
+    is_of_length = query.plies_min <= row.plies and (query.plies_max is None or row.plies <= query.plies_max)
+    is_surprising = (row.surprise or 0) >= query.surprise_min
+    return is_of_model and is_later and is_of_length and is_surprising and _passes_result_filter(row, query)
+
+
+def _passes_result_filter(row: GameRow, query: GamesQuery) -> bool:
+    """A net that played against itself has both won and lost."""
+    if query.result in {"won", "lost"}:
+        seats = (seat for number, seat in enumerate(row.seats, 1) if (number == row.winner) == (query.result == "won"))
+        return any((seat.sha256 or "").startswith(query.model or "") for seat in seats)
+    return query.result in {None, row.reason if row.reason in {"ring", "territory"} else "other"}

@@ -1,0 +1,138 @@
+"""Decides whether, and by which decisions, the mover can win in this turn, and corrects a search that missed it.
+
+Such a win often needs one of 150 placements and then one of 15 moves. A short search finds it only if the net expects
+it, and the net learns to expect only what the search has found (docs/design/search.md#the-turn-solver).
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from functools import cache
+
+import numpy as np
+import numpy.typing as npt
+
+from ringrift_core.errors import InvalidArgumentError
+from ringrift_core.game import Board, GameBatch, geometry
+from ringrift_core.game.batch import Int16Array, IntArray
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.rules import jit
+from ringrift_core.game.state_vector import scratch_length, state_length
+from ringrift_core.search.gumbel import RootResults
+from ringrift_core.search.kernels import bitboard, solver_claims, solver_frames
+from ringrift_core.search.kernels.turn_solver import WIN, SolverArrays, solve_turns
+from ringrift_core.search.kernels.winning_decisions import mark_winning_decisions
+
+DEFAULT_EFFORT = 4096
+EFFORT_MAX = 1 << 20
+DEPTH_MAX = 64  # decisions in a turn, in a search with the full rules
+WIN_DEPTH_MAX = 12  # decisions in a turn
+TRIES_MAX = 128  # positions after each decision; chain captures and orders of regions can have millions
+WIN_SURPRISE = 10.0  # nats; gives these rare samples the highest weight in training
+WIN_CELLS_MAX = 64  # of a board; a turn on a large one takes about a hundred times as long
+
+
+def solve_positions(
+    board: Board, players: int, states: Int16Array, effort: int = DEFAULT_EFFORT
+) -> npt.NDArray[np.int8]:
+    """WIN, NO_WIN or UNKNOWN (kernels/turn_solver.py) for each of `states` [k, words].
+
+    `effort` limits the work: chains of captures can branch into millions of positions.
+    """
+    if states.shape[1:] != (state_length(board, players),) or not 1 <= effort <= EFFORT_MAX:
+        raise InvalidArgumentError(f"the solver needs states of the given game, and an effort from 1 to {EFFORT_MAX}")
+    verdicts = np.zeros(len(states), np.int8)
+    rows, arrays = jit.as_kernel_arg(np.array(states, np.int16, order="C")), allocate_solver(board, players, effort)
+    solve_turns(jit.as_kernel_arg(board.flat), rows, arrays, effort, jit.as_kernel_arg(verdicts))
+    return verdicts
+
+
+def can_win_this_turn(
+    board: Board, players: int, states: Int16Array, effort: int = DEFAULT_EFFORT
+) -> npt.NDArray[np.bool_]:
+    """For each of `states` [k, words], whether the solver proves a win within the turn."""
+    wins: npt.NDArray[np.bool_] = solve_positions(board, players, states, effort) == WIN
+    return wins
+
+
+def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays:
+    """The arrays that one thread needs to solve positions with up to this effort."""
+    frames = effort_max + solver_claims.PENDING_MAX + 1
+    arrays = (
+        _build_bitboard_tables(board).copy(),
+        np.zeros(solver_frames.QUEUE + frames * solver_frames.FRAME_WORDS_MAX, np.int64),
+        np.empty((DEPTH_MAX, state_length(board, players)), np.int16),
+        np.empty((DEPTH_MAX, board.actions.size), np.uint16),
+        np.empty(DEPTH_MAX, np.int64),
+        np.zeros(scratch_length(board), np.int16),
+    )
+    return SolverArrays(*(jit.as_kernel_arg(array) for array in arrays))
+
+
+def is_small_enough_to_solve(key: ConfigKey) -> bool:
+    """Whether the board is small enough to look for such wins at every decision."""
+    return Board.of(key.board_type).cell_count <= WIN_CELLS_MAX
+
+
+def winning_decision_mask(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bool_]:
+    """For each id of `batch.legal(rows)`, whether a win in this turn was found after it."""
+    legal, states, board = batch.legal(rows), batch.states[rows], batch.board
+    wins = np.zeros(len(legal.ids), np.int8)
+    mark_winning_decisions(
+        jit.as_kernel_arg(board.flat),
+        jit.as_kernel_arg(states),
+        jit.as_kernel_arg(legal.offsets),
+        jit.as_kernel_arg(legal.ids),
+        TRIES_MAX,
+        jit.as_kernel_arg(np.zeros(scratch_length(board), np.int16)),
+        jit.as_kernel_arg(np.empty((WIN_DEPTH_MAX, states.shape[1]), np.int16)),
+        jit.as_kernel_arg(np.empty((WIN_DEPTH_MAX, board.actions.size), np.uint16)),
+        jit.as_kernel_arg(np.empty(WIN_DEPTH_MAX, np.int64)),
+        jit.as_kernel_arg(wins),
+    )
+    return wins.view(np.bool_)
+
+
+def override_with_wins(roots: RootResults, batch: GameBatch, rows: IntArray) -> RootResults:
+    """The results of searches in these games; where the mover can win in this turn, only such decisions count."""
+    wins, offsets = winning_decision_mask(batch, rows), roots.legal.offsets
+    target, values, surprise = roots.target.copy(), roots.values.copy(), roots.surprise.copy()
+    best, drawn = roots.best.copy(), roots.drawn.copy()
+    for i in np.flatnonzero(np.logical_or.reduceat(wins, offsets[:-1])):
+        own = slice(offsets[i], offsets[i + 1])
+        best[i] = drawn[i] = roots.legal.ids[own][np.where(wins[own], target[own], -1).argmax()]
+        target[own] = wins[own] / wins[own].sum()
+        values[i] = np.arange(1, values.shape[1] + 1) == batch.deciding_agents(rows[i : i + 1])
+        surprise[i] = 0 if wins[own].all() else WIN_SURPRISE
+    return replace(roots, target=target, values=values, surprise=surprise, best=best, drawn=drawn)
+
+
+@cache
+def _build_bitboard_tables(board: Board) -> IntArray:
+    """The `tables` of kernels/bitboard.py."""
+    if board.cell_count > bitboard.CELLS:
+        return np.zeros(1, np.int64)
+    tables = [0] * bitboard.TABLE_WORDS
+    tables[bitboard.BOARD] = _to_bits(range(board.cell_count))
+    for cell in range(board.cell_count):
+        for axis, (x, y) in enumerate(board.axes):
+            for table, step in (bitboard.RAY_UP, (x, y)), (bitboard.RAY_DOWN, (-x, -y)):
+                number = cell * len(board.directions) + board.directions.index(step)
+                ray = board.ray_to[board.ray_start[number] : board.ray_start[number + 1]].tolist()
+                tables[table + cell * bitboard.DIRECTIONS + axis] = _to_bits(ray)
+                for i, other in enumerate(ray):
+                    tables[bitboard.BETWEEN + cell * bitboard.CELLS + other] = _to_bits(ray[:i])
+                    tables[bitboard.BEYOND + cell * bitboard.CELLS + other] = _to_bits(ray[i + 1 :])
+                    tables[bitboard.DISTANT + cell * bitboard.HEIGHTS + i + 1] |= _to_bits(ray[i:])
+    border_steps = geometry.SQUARE_DIRS if board.shape.border_grows else ()
+    border = geometry.build_neighbour_table(board.cells, board.index, border_steps)
+    for table, neighbours in (bitboard.SIDE_STEP, board.neighbours), (bitboard.BORDER_STEP, border):
+        for cell, others in enumerate(neighbours.tolist()):
+            cells = _to_bits(other for other in others if other < board.cell_count)
+            for byte in range(256):
+                if byte >> cell % 8 & 1:
+                    tables[table + cell // 8 * 256 + byte] |= cells
+    return np.array(tables, np.uint64).view(np.int64)
+
+
+def _to_bits(cells: Iterable[int]) -> int:
+    return sum(1 << cell for cell in cells)

@@ -1,0 +1,280 @@
+"""Counts all samples that were ever made, including those in deleted shards: an index of shards in one SQLite file.
+
+    index = ShardIndex(Path("data/shards.sqlite"))
+    found = index.scan(Path("data/shards"))
+    index.totals(key).samples
+
+A scan lists the folder and reads only manifests that are new, so it can run every few seconds. A shard that is gone
+from its folder still counts, unless it is in the folder's quarantine. A shard in several folders counts once. When the
+index is lost, the next scan makes a new one from the folders; it then lacks the shards that were deleted before.
+"""
+
+import os
+import sqlite3
+from collections.abc import Iterator, Mapping, Set
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from enum import StrEnum
+from pathlib import Path
+
+from ringrift_core.errors import StorageError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.selfplay import shard_manifest
+from ringrift_core.sqlite_database import DatabaseFormat, SqliteDatabase
+from ringrift_core.storage import UnreadableError, read_bounded, stat_if_exists
+
+APPLICATION_ID = 0x52525348  # "RRSH"
+TABLES = """
+CREATE TABLE shards (
+    stem TEXT PRIMARY KEY, config_key TEXT NOT NULL, games INTEGER NOT NULL, samples INTEGER NOT NULL,
+    evaluations INTEGER NOT NULL, created_at TEXT NOT NULL, state TEXT NOT NULL) WITHOUT ROWID;
+CREATE INDEX by_key ON shards (config_key, state, games, samples, evaluations, created_at);
+CREATE TABLE places (folder TEXT NOT NULL, stem TEXT NOT NULL, PRIMARY KEY (stem, folder)) WITHOUT ROWID;
+CREATE INDEX by_folder ON places (folder);
+CREATE TABLE refused (
+    folder TEXT NOT NULL, stem TEXT NOT NULL, version TEXT NOT NULL, reason TEXT NOT NULL,
+    PRIMARY KEY (folder, stem)) WITHOUT ROWID;
+"""
+DAMAGE_ADVICE = (
+    "move it elsewhere (with its -wal and -shm files): the next scan rebuilds it, omitting previously deleted shards"
+)
+DATABASE_FORMAT = DatabaseFormat("index of shards", APPLICATION_ID, 1, TABLES, DAMAGE_ADVICE)
+SUMS = """
+SELECT config_key, sum(games), sum(samples), sum(evaluations), max(created_at), count(*), sum(state = 'kept')
+FROM shards WHERE state != 'quarantined'
+"""
+
+ShardIndexRow = tuple[str, str, int, int, int, str, str]  # of the table `shards`
+
+
+class ShardPresence(StrEnum):
+    """Whether a shard still exists."""
+
+    KEPT = "kept"
+    DELETED = "deleted"  # no longer in any folder; it still counts
+    QUARANTINED = "quarantined"  # moved away because it is faulty; it does not count
+
+
+@dataclass(frozen=True, slots=True)
+class ShardTotals:
+    """Everything that was ever made for one configuration."""
+
+    games: int = 0
+    samples: int = 0
+    evaluations: int = 0  # positions that nets evaluated in selfplay; those of the heuristic are not counted
+    newest_at: datetime | None = None  # of any shard, deleted ones included
+    shards: int = 0
+    shards_kept: int = 0  # of these, still in a folder
+
+
+@dataclass(frozen=True, slots=True)
+class RefusedShard:
+    """A shard in the folder that does not count, and why."""
+
+    file: str
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class ShardScanResult:
+    """The result of a scan; totals include all folders that were ever scanned."""
+
+    totals: Mapping[str, ShardTotals]  # by config key
+    new: int  # shards that this folder did not have at its last scan
+    gone: int  # shards that have gone from the folder since then
+    refused: tuple[RefusedShard, ...]  # all in the folder, sorted by name
+    is_complete: bool = True  # False: it has read as many manifests as it should, and there are more
+
+    def of(self, key: ConfigKey) -> ShardTotals:
+        """The totals of one configuration."""
+        return self.totals.get(str(key), ShardTotals())
+
+
+@dataclass(frozen=True, slots=True)
+class _IndexedShards:
+    stems: Set[str]
+    refused: Mapping[str, tuple[str, str]]  # by name of the shard: version of its manifest's file, and the reason
+
+
+@dataclass(frozen=True, slots=True)
+class _FolderDiff:
+    found: tuple[shard_manifest.ShardManifest, ...]
+    refused: Mapping[str, tuple[str, str]]  # all that are refused now, as in _IndexedShards
+    gone: Set[str]
+    quarantined: Set[str]  # those of `gone` that are in quarantine
+
+
+class ShardIndex:
+    """The index file; nothing is held open, and several processes may use it at once."""
+
+    def __init__(self, path: Path) -> None:
+        self._database = SqliteDatabase(path, DATABASE_FORMAT)
+
+    def scan(self, folder: Path, most: int | None = None, names: Set[str] | None = None) -> ShardScanResult:
+        """Update the index from a folder; StorageError when the folder cannot be listed or the index is damaged.
+
+        It adds at most `most` shards, by default all that are new. With `names` the folder is not listed, but taken to
+        hold these shards.
+
+        A scan is one transaction: after a kill the index is unchanged, and the next scan finds the same differences.
+        """
+        place = self._relative_path(folder)
+        with self._database.read_transaction() as connection:
+            known = _load_indexed(connection, place)
+        # after `known`, so that a concurrent scan loses nothing
+        present = set(_list_shard_stems(folder)) if names is None else names
+        change = _diff_folder(folder, present, known, most)
+        if not (change.found or change.gone or change.refused != known.refused) and self._database.path.exists():
+            with self._database.read_transaction() as connection:
+                totals = _query_totals(connection)
+        else:
+            with self._database.write_transaction() as connection:
+                _apply_diff_to_index(connection, place, change)
+                totals = _query_totals(connection)
+        suffix = shard_manifest.MANIFEST_SUFFIX
+        refused = tuple(RefusedShard(f"{stem}{suffix}", change.refused[stem][1]) for stem in sorted(change.refused))
+        return ShardScanResult(
+            totals, len(change.found), len(change.gone), refused, is_complete=len(change.found) != most
+        )
+
+    def totals(self, key: ConfigKey) -> ShardTotals:
+        """The totals of a configuration in all scanned folders."""
+        with self._database.read_transaction() as connection:
+            return _query_totals(connection, key).get(str(key), ShardTotals())
+
+    def names_in(self, folder: Path) -> frozenset[str]:
+        """The names of the shards that were in a folder at its last scan."""
+        with self._database.read_transaction() as connection:
+            return frozenset(_load_indexed(connection, self._relative_path(folder)).stems)
+
+    def _relative_path(self, folder: Path) -> str:
+        """The path of a folder relative to the index, so that both can be moved together."""
+        return os.path.relpath(folder.resolve(), self._database.path.parent.resolve())
+
+
+def _load_indexed(connection: sqlite3.Connection, place: str) -> _IndexedShards:
+    stems = connection.execute("SELECT stem FROM places WHERE folder = ?", (place,)).fetchall()
+    refused = connection.execute("SELECT stem, version, reason FROM refused WHERE folder = ?", (place,)).fetchall()
+    return _IndexedShards({stem for (stem,) in stems}, {stem: (version, reason) for stem, version, reason in refused})
+
+
+def _diff_folder(folder: Path, present: Set[str], known: _IndexedShards, most: int | None) -> _FolderDiff:
+    """Compare a folder with its entries in the index; reads only the manifests that are new, `most` valid ones."""
+    found, refused = list[shard_manifest.ShardManifest](), dict[str, tuple[str, str]]()
+    for stem in sorted(present - known.stems):
+        if len(found) == most:
+            break
+        path = folder / f"{stem}{shard_manifest.MANIFEST_SUFFIX}"
+        version = _file_fingerprint(path)
+        if version is None:  # deleted since it was listed
+            continue
+        if stem in known.refused and known.refused[stem][0] == version:
+            refused[stem] = known.refused[stem]
+            continue
+        try:
+            found.append(_read_valid_manifest(path))
+        except UnreadableError as error:  # without a version, so that the next scan reads it again
+            refused[stem] = "", str(error).removeprefix(f"{path}: ")
+        except StorageError as error:
+            if _file_fingerprint(path) is not None:
+                refused[stem] = version, str(error).removeprefix(f"{path}: ")
+    gone = known.stems - present
+    quarantined = gone & set(_list_quarantined(folder / shard_manifest.QUARANTINE)) if gone else set()
+    return _FolderDiff(tuple(found), refused, gone, quarantined)
+
+
+def _list_shard_stems(folder: Path) -> Iterator[str]:
+    """The names of the shards that have a manifest in a folder; other JSON files are left out."""
+    for name in _list_file_names(folder):
+        stem = name.removesuffix(shard_manifest.MANIFEST_SUFFIX)
+        if stem != name and shard_manifest.STEM.fullmatch(stem):
+            yield stem
+
+
+def _list_quarantined(folder: Path) -> Iterator[str]:
+    """The names of the shards in a quarantine, whose files may have a number or `.reason` after the name."""
+    for name in _list_file_names(folder) if folder.is_dir() else []:
+        if shard_manifest.STEM.fullmatch(name[: shard_manifest.STEM_DIGITS]):
+            yield name[: shard_manifest.STEM_DIGITS]
+
+
+def _list_file_names(folder: Path) -> list[str]:
+    try:
+        with os.scandir(folder) as entries:
+            return [entry.name for entry in entries]
+    except OSError as error:
+        raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error
+
+
+def _file_fingerprint(path: Path) -> str | None:
+    """A string that changes when a file is replaced; None if the file is missing."""
+    if (state := stat_if_exists(path)) is None:
+        return None
+    return f"{state.st_size} {state.st_mtime_ns} {state.st_ino}"
+
+
+def _read_valid_manifest(path: Path) -> shard_manifest.ShardManifest:
+    """Read the manifest of a shard; StorageError when the shard does not count, with the reason."""
+    manifest = shard_manifest.ShardManifest.parse(read_bounded(path, shard_manifest.MANIFEST_BYTES_MAX))
+    if manifest.stem != path.stem:
+        raise StorageError(f"{path}: its name does not match its content; expected {manifest.stem}")
+    if manifest.rules_digest != RULES_DIGEST:
+        raise StorageError(
+            f"{path}: played under rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+        )
+    return manifest
+
+
+def _apply_diff_to_index(connection: sqlite3.Connection, place: str, change: _FolderDiff) -> None:
+    connection.executemany(
+        "INSERT INTO shards VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (stem) DO UPDATE SET state = excluded.state, "
+        "created_at = min(created_at, excluded.created_at)",
+        [_shard_row(manifest) for manifest in change.found],
+    )
+    parts = [row for manifest in change.found for row in _merged_source_rows(manifest)]
+    connection.executemany("INSERT OR IGNORE INTO shards VALUES (?, ?, ?, ?, ?, ?, ?)", parts)
+    added = [(place, manifest.stem) for manifest in change.found]
+    connection.executemany("INSERT OR IGNORE INTO places VALUES (?, ?)", added)
+    connection.executemany("DELETE FROM places WHERE folder = ? AND stem = ?", [(place, stem) for stem in change.gone])
+    states = [
+        (ShardPresence.QUARANTINED if it in change.quarantined else ShardPresence.DELETED, it) for it in change.gone
+    ]
+    connection.executemany(
+        "UPDATE shards SET state = ?1 WHERE stem = ?2 AND NOT EXISTS (SELECT 1 FROM places WHERE stem = ?2)", states
+    )
+    connection.execute("DELETE FROM refused WHERE folder = ?", (place,))
+    rows = [(place, stem, version, reason) for stem, (version, reason) in change.refused.items()]
+    connection.executemany("INSERT INTO refused VALUES (?, ?, ?, ?)", rows)
+
+
+def _shard_row(manifest: shard_manifest.ShardManifest) -> ShardIndexRow:
+    """The entry of a shard; a merged one adds nothing to the totals, since its parts have entries."""
+    counts, evaluations = manifest.counts, manifest.header.evaluations
+    made = (0, 0, 0) if manifest.parts else (counts.games, counts.samples, evaluations)
+    return _build_row(manifest, manifest.stem, made, ShardPresence.KEPT)
+
+
+def _merged_source_rows(manifest: shard_manifest.ShardManifest) -> Iterator[ShardIndexRow]:
+    """The entries of the parts of a merged shard, for an index that has never seen them."""
+    for part in manifest.parts:
+        yield _build_row(manifest, part.stem, (part.games, part.samples, part.evaluations), ShardPresence.DELETED)
+
+
+def _build_row(
+    manifest: shard_manifest.ShardManifest, stem: str, made: tuple[int, int, int], state: ShardPresence
+) -> ShardIndexRow:
+    games, samples, evaluations = made
+    created_at = manifest.header.created_at.astimezone(UTC).strftime(shard_manifest.TIME_FORMAT)
+    evaluated = evaluations if manifest.searched_by_net else 0
+    return stem, str(manifest.header.config_key), games, samples, evaluated, created_at, state
+
+
+def _query_totals(connection: sqlite3.Connection, key: ConfigKey | None = None) -> dict[str, ShardTotals]:
+    """The totals of one configuration, or of all, by config key."""
+    where, given = ("", ()) if key is None else (" AND config_key = ?", (str(key),))
+    rows = connection.execute(f"{SUMS}{where} GROUP BY config_key", given)
+    return {
+        name: ShardTotals(games, samples, evaluations, datetime.fromisoformat(newest), shards, kept)
+        for name, games, samples, evaluations, newest, shards, kept in rows
+    }

@@ -1,0 +1,109 @@
+"""Replays the games of a shard with the rules engine, and compares how they end with what is recorded."""
+
+from dataclasses import dataclass
+
+import numpy as np
+import numpy.typing as npt
+
+from ringrift_core.errors import StorageError
+from ringrift_core.game import Board, Game
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.rules import jit
+from ringrift_core.game.state_vector import END_REASONS, StateVector, scratch_length
+from ringrift_core.selfplay.kernels import replay as kernels
+from ringrift_core.selfplay.played_game import Uint16Array
+from ringrift_core.selfplay.shard_arrays import IntArray, ShardColumns, counts_to_offsets
+
+Int16Array = npt.NDArray[np.int16]
+
+# maximum that one kernel call replays when games are only checked; limits memory
+CHUNK_GAMES = 64
+CHUNK_SAMPLES = 4096
+PROBLEMS = {
+    kernels.ENDED_EARLY: "the game is already over at that point",
+    kernels.ILLEGAL: "it is not legal",
+    kernels.WRONG_LENGTH: "its policy target does not match the number of legal decisions",
+    kernels.UNFINISHED: "the game continues after the last choice",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayedStates:
+    """States that replayed games pass through; a sample is a choice with a policy target."""
+
+    states: Int16Array  # [samples, words] the state at each sample
+    legal: Uint16Array  # [policy entries] the legal ids of all samples, end to end
+    finals: Int16Array  # [games, words] the final states
+
+
+class ShardReplayer:
+    """Replays the games of one shard."""
+
+    def __init__(self, key: ConfigKey, columns: ShardColumns, *, swap: bool) -> None:
+        game = Game.start(key, swap=swap)
+        self.board: Board = game.board
+        self.seats = key.players
+        self.columns = columns
+        self.choice_offsets = counts_to_offsets(columns.counts)
+        full = (columns.flags & kernels.FULL_FLAG) != 0
+        self.sample_offsets: IntArray = np.concatenate([[0], np.cumsum(full)])[self.choice_offsets]
+        self.id_offsets = counts_to_offsets(columns.policy_counts)
+        self._start: StateVector = game.row
+
+    def replay(self, first: int, last: int) -> ReplayedStates:
+        """Replay the games first .. last - 1; StorageError names the first one that differs from its record."""
+        columns = self.columns
+        games = last - first
+        choices = slice(self.choice_offsets[first], self.choice_offsets[last])
+        samples = slice(self.sample_offsets[first], self.sample_offsets[last])
+        id_offsets = self.id_offsets[samples.start : samples.stop + 1] - self.id_offsets[samples.start]
+        words = len(self._start)
+        replayed = ReplayedStates(
+            states=np.zeros((samples.stop - samples.start, words), np.int16),
+            legal=np.zeros(id_offsets[-1], np.uint16),
+            finals=np.zeros((games, words), np.int16),
+        )
+        endings = np.zeros((games, kernels.RANKS + self.seats), np.int64)
+        problems = np.zeros((games, 2), np.int64)
+        arrays = (
+            *(self.board.flat, self._start, np.zeros(scratch_length(self.board), np.int16)),
+            *(np.zeros(self.board.actions.size, np.uint16), columns.choices[choices]),
+            *(columns.flags[choices].view(np.int8), self.choice_offsets[first : last + 1] - choices.start),
+            *(columns.policy_counts[samples], self.sample_offsets[first:last] - samples.start, id_offsets),
+            *(replayed.finals, replayed.states, replayed.legal, endings, problems),
+        )
+        kernels.replay_games(*map(jit.as_kernel_arg, arrays))
+        self._check_endings(first, endings, problems)
+        return replayed
+
+    def check_all_games(self) -> None:
+        """Replay every game, a few at a time; StorageError names the first one that differs from its record."""
+        games, first = len(self.columns.counts), 0
+        while first < games:
+            fitting = int(np.searchsorted(self.sample_offsets, self.sample_offsets[first] + CHUNK_SAMPLES, "right")) - 1
+            last = min(max(first + 1, fitting), first + CHUNK_GAMES, games)
+            self.replay(first, last)
+            first = last
+
+    def _check_endings(self, first: int, endings: IntArray, problems: IntArray) -> None:
+        stopped = np.flatnonzero(problems[:, 0])
+        if len(stopped):
+            problem, choice = problems[stopped[0]].tolist()
+            raise StorageError(f"game {first + stopped[0]} does not replay at choice {choice}: {PROBLEMS[problem]}")
+        columns, games = self.columns, slice(first, first + len(endings))
+        for name, recorded, found in (
+            ("hash", columns.hashes[games], endings[:, kernels.HASH]),
+            ("winner", columns.winners[games], endings[:, kernels.WINNER]),
+            ("reason", columns.reasons[games], endings[:, kernels.REASON]),
+            ("plies", columns.plies[games], endings[:, kernels.PLIES]),
+            ("ranks", columns.ranks[games], endings[:, kernels.RANKS :]),
+        ):
+            wrong = np.flatnonzero((recorded != found).reshape(len(found), -1).any(axis=1))
+            if len(wrong):
+                i = int(wrong[0])
+                stored, actual = recorded[i].tolist(), found[i].tolist()
+                if name == "reason":
+                    stored, actual = END_REASONS[stored], END_REASONS[actual]
+                raise StorageError(
+                    f"game {first + i} does not replay: {name} {stored} was recorded, but the replay gives {actual}"
+                )

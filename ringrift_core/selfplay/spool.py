@@ -1,0 +1,118 @@
+"""Packs the small shards of all selfplay processes of a machine into a few large ones.
+
+The processes write to a spool folder that no node lists. Whichever finds it due moves the games into ordinary shards.
+The names of a batch are stored first, and packing is deterministic, so a kill at any moment neither loses a game nor
+repeats one.
+"""
+
+import fcntl
+import json
+import logging
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from ringrift_core.errors import StorageError
+from ringrift_core.selfplay.merge_policy import MERGED_SAMPLES_MAX
+from ringrift_core.selfplay.shard_arrays import ShardColumns
+from ringrift_core.selfplay.shard_check import quarantine_shard
+from ringrift_core.selfplay.shard_errors import ShardError
+from ringrift_core.selfplay.shard_files import list_abandoned_files, list_shard_paths
+from ringrift_core.selfplay.shard_io import read_shard, write_shard_columns
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, GAMES_MAX, MANIFEST_SUFFIX, ShardManifest
+from ringrift_core.selfplay.shard_merge import BYTES_MAX
+from ringrift_core.storage import exists, make_folder, move_atomic, write_atomic
+
+PACK_S = 60.0  # between two batches; a machine that vanishes loses the games of about this long
+DATE_LAG_S = 5 * PACK_S  # from games to the date of their shard, at most: audits match that date with their job
+LOCK, PACKING, PACKED = "lock", "packing.txt", "packed.txt"
+
+logger = logging.getLogger(__name__)
+
+
+def pack_spool(spool: Path, out: Path, now: float, *, force: bool = False, interval_s: float = PACK_S) -> list[Path]:
+    """Move the games in `spool` to shards in `out` and return these; only every `interval_s`, unless `force`.
+
+    StorageError when a folder cannot be read or written.
+    """
+    if not force and not _is_packing_due(spool, now, interval_s):
+        return []
+    with lock_spool(spool):
+        if not force and not _is_packing_due(spool, now, interval_s):  # another process was faster
+            return []
+        packed = _pack_pending_batch(spool, out, now)  # of a process that was killed
+        if names := [path.stem for path in list_shard_paths(spool)]:
+            write_atomic(spool / PACKING, "\n".join(names).encode())
+            packed += _pack_pending_batch(spool, out, now)
+        for path in list_abandoned_files(spool, now):
+            path.unlink(missing_ok=True)
+        return packed
+
+
+@contextmanager
+def lock_spool(spool: Path) -> Iterator[None]:
+    """Keep other processes from packing; raises the OSErrors of the block as StorageError."""
+    make_folder(spool)
+    try:
+        with (spool / LOCK).open("a") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
+    except OSError as error:
+        raise StorageError(f"{spool}: cannot be read or written: {error.strerror}") from error
+
+
+def _is_packing_due(spool: Path, now: float, interval_s: float) -> bool:
+    for name in (PACKING, PACKED):  # so that no process waits for the lock while another one is packing
+        with suppress(OSError):
+            return abs(now - (spool / name).stat().st_mtime) >= interval_s
+    return True
+
+
+def _pack_pending_batch(spool: Path, out: Path, now: float) -> list[Path]:
+    """Pack the batch that is stored, if there is one, and delete what has been packed."""
+    packed = list[Path]()
+    if exists(spool / PACKING):
+        for group in _group_by_settings(list(_read_pending_manifests(spool))):
+            evaluations = sum(it.header.evaluations for it in group)
+            made_at = min(now, max(manifest.header.created_at.timestamp() for manifest in group) + DATE_LAG_S)
+            header = replace(group[0].header, created_at=datetime.fromtimestamp(made_at, UTC), evaluations=evaluations)
+            columns = ShardColumns.concatenate([read_shard(spool / it.stem).columns for it in group])
+            takeovers = tuple(choice for manifest in group for choice in manifest.takeovers or ())
+            packed.append(write_shard_columns(out, columns, header, (), takeovers or None))
+        move_atomic(spool / PACKING, spool / PACKED)
+    for name in (spool / PACKED).read_text().split() if (spool / PACKED).exists() else ():
+        for suffix in (MANIFEST_SUFFIX, ARRAYS_SUFFIX):
+            (spool / f"{name}{suffix}").unlink(missing_ok=True)
+    return packed
+
+
+def _read_pending_manifests(spool: Path) -> Iterator[ShardManifest]:
+    for name in (spool / PACKING).read_text().split():
+        try:
+            yield read_shard(spool / name).manifest
+        except ShardError as error:
+            logger.warning("moving a spooled shard to quarantine: %s", error)
+            quarantine_shard(spool / name, str(error))
+
+
+def _group_by_settings(manifests: Sequence[ShardManifest]) -> Iterator[list[ShardManifest]]:
+    """Yield groups with the same players and search, each as large as fits in a shard."""
+    groups: dict[object, list[ShardManifest]] = {}
+    for manifest in manifests:
+        header = manifest.header
+        search = json.dumps(dict(header.search), sort_keys=True)
+        kind = (tuple(it.sha256 for it in header.players), search, manifest.takeovers is None)
+        if kind in groups and not _fits_one_shard([*groups[kind], manifest]):
+            yield groups.pop(kind)
+        groups.setdefault(kind, []).append(manifest)
+    yield from groups.values()
+
+
+def _fits_one_shard(group: Sequence[ShardManifest]) -> bool:
+    return (
+        sum(it.counts.samples for it in group) <= MERGED_SAMPLES_MAX
+        and sum(it.counts.games for it in group) <= GAMES_MAX
+        and sum(it.blob.size_bytes for it in group) <= BYTES_MAX
+    )

@@ -1,0 +1,124 @@
+"""Unfinished games: what a stopped selfplay job was playing, for the next one to continue.
+
+    write_unfinished(folder, selfplay.unfinished(), header)
+    selfplay.resume(claim_unfinished(folder, key, players, now_s))  # in the next job
+
+Without them every stop would lose long games more often than short ones. A file has one line with the manifest of a
+shard and then its arrays (docs/formats/shard.md); the endings in it are placeholders. It may come from another node.
+"""
+
+import json
+import logging
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from ringrift_core.blob_digest import BlobRef
+from ringrift_core.errors import InvalidArgumentError, StorageError
+from ringrift_core.game import GameBatch
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.game.state_vector import END_REASONS
+from ringrift_core.selfplay import unfinished_files
+from ringrift_core.selfplay.played_game import FULL, GameEnding, PlayedGame
+from ringrift_core.selfplay.shard_arrays import ShardColumns, counts_to_offsets, dequantize_policy
+from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardManifest
+from ringrift_core.storage import UnreadableError, read_bounded
+
+FASTEST = 1  # compression level: the owner of a machine, or its provider, gives a job only seconds to end
+AGE_MAX_S = 3600.0  # then the nets that played them are too old
+
+logger = logging.getLogger(__name__)
+
+
+def placeholder_ending(players: int) -> GameEnding:
+    """What is recorded as the ending of a game without one."""
+    return GameEnding(hash=0, winner=1, ranks=(1,) * players, reason=END_REASONS[1], plies=0)
+
+
+def write_unfinished(folder: Path, games: Sequence[PlayedGame], header: ShardHeader) -> None:
+    """Write games as a file in a folder; StorageError if that fails."""
+    if not games:
+        return
+    columns = ShardColumns.from_games(games)
+    arrays = columns.to_npz(FASTEST)
+    manifest = ShardManifest(BlobRef.from_bytes(arrays), header, RULES_DIGEST, columns.count_totals()).to_json()
+    unfinished_files.store_unfinished_file(folder, json.dumps(json.loads(manifest)).encode() + b"\n" + arrays)
+
+
+def claim_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s: float) -> list[PlayedGame]:
+    """Remove the newest file and return its games; none if no file is valid. `now_s`: unix seconds.
+
+    `players`: digests of the job that continues, its learner first. Games against others are left out.
+    """
+    for path in unfinished_files.list_unfinished(folder, str(key)):
+        try:
+            is_late = now_s - unfinished_files.modified_at(path) > AGE_MAX_S
+            content = read_bounded(path, unfinished_files.BYTES_MAX)
+            path.unlink()
+            manifest, arrays = unfinished_files.split_manifest_and_arrays(content)
+            columns = ShardColumns.from_npz(arrays, manifest)
+        except UnreadableError as error:
+            logger.warning("leaving unfinished games to a later job: %s", error)
+            continue
+        except (OSError, StorageError):  # taken by another job, damaged, or too large
+            path.unlink(missing_ok=True)
+            continue
+        if not is_late and manifest.header.config_key == key and manifest.rules_digest == RULES_DIGEST:
+            before = [player.sha256 for player in manifest.header.players]
+            return _remap_opponents(_columns_to_games(columns, key.players), before, players)
+    return []
+
+
+def replay_unfinished(start: GameBatch, games: Sequence[PlayedGame]) -> GameBatch:
+    """The positions that games from the first position of `start` have reached; RulesError if one is impossible."""
+    batch = start.copy([0] * len(games))
+    lengths = np.array([len(game.choices) for game in games], np.int64)
+    targets = [iter(game.targets) for game in games]
+    for at in range(int(lengths.max(initial=0))):
+        rows = np.flatnonzero(lengths > at).tolist()
+        batch.advance(rows)
+        legal = batch.legal(rows)
+        for i, row in enumerate(rows):
+            if games[row].flags[at] & FULL and len(next(targets[row])) != len(legal[i]):
+                raise InvalidArgumentError(
+                    f"cannot resume game {row}: the policy target of choice {at} does not match the number of "
+                    "legal decisions"
+                )
+        batch.apply([int(games[row].choices[at]) for row in rows], rows)
+    return batch
+
+
+def _columns_to_games(columns: ShardColumns, players: int) -> list[PlayedGame]:
+    """The games of columns, without their endings."""
+    choices = counts_to_offsets(columns.counts)
+    samples = np.concatenate([[0], np.cumsum((columns.flags & FULL) != 0)])[choices]
+    entries = counts_to_offsets(columns.policy_counts)
+    targets = np.split(dequantize_policy(columns.policy, entries), entries[1:-1])
+    return [
+        PlayedGame(
+            choices=columns.choices[choices[i] : choices[i + 1]],
+            flags=columns.flags[choices[i] : choices[i + 1]],
+            targets=targets[samples[i] : samples[i + 1]],
+            root_values=columns.root_values[samples[i] : samples[i + 1]].astype(np.float32),
+            surprise=columns.surprise[samples[i] : samples[i + 1]].astype(np.float32),
+            players=tuple(columns.players[i].tolist()),
+            seed=int(columns.seeds[i]),
+            number=int(columns.numbers[i]),
+            ending=placeholder_ending(players),
+        )
+        for i in range(len(columns.counts))
+    ]
+
+
+def _remap_opponents(games: Sequence[PlayedGame], before: Sequence[str], now: Sequence[str]) -> list[PlayedGame]:
+    """The games whose opponents are still playing, with their new numbers; any learner can replace another."""
+    numbers = {0: 0}
+    numbers |= {old: now.index(digest, 1) for old, digest in enumerate(before) if old and digest in now[1:]}
+    return [
+        replace(game, players=tuple(numbers[player] for player in game.players))
+        for game in games
+        if numbers.keys() >= set(game.players)
+    ]

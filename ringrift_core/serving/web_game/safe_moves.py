@@ -1,0 +1,101 @@
+"""Finds the legal decisions that a caller accepts, and those after which the game can finish the turn."""
+
+from ringrift_core.game.actions import ActionKind
+from ringrift_core.game.notation import Position
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.serving.web_game.request_schemas import WebCallerKind
+
+LOOKAHEAD_POSITIONS_MAX = 2000  # for one request; chain captures can have millions
+DEPTH_MAX = 100  # decisions in a turn
+SQUARE8_DETECTED_RUN = 3  # the game takes such a run for the line of a slide, even where lines need four markers
+
+
+def list_accepted_moves(position: Position, caller: WebCallerKind, *, has_claimed_region: bool = False) -> list[int]:
+    """The legal decisions that the caller offers and can play; empty only in recovery."""
+    legal, phase = position.legal_decisions(), position.fields[at.PHASE]
+    actions = position.board.actions
+    special = actions.first[ActionKind.SPECIAL]
+    if phase == at.PLACEMENT:
+        return _filter_placements(legal, special, caller) or legal
+    if position.fields[at.PENDING]:
+        return legal[:1]  # the game completes a slide itself
+    if special + at.SKIP_RECOVERY in legal:
+        return [] if caller is WebCallerKind.SANDBOX else [it for it in legal[:-1] if _is_playable_slide(position, it)]
+    if phase == at.LINES:
+        whole = [decision for decision in legal if actions.kind(decision) is not ActionKind.LINE_SEG]
+        return [decision for decision in whole if not is_overlength_line(position, decision)] or whole
+    missing = {
+        special + at.SKIP_CAPTURE: caller is WebCallerKind.SERVER,
+        special + at.SKIP_TERRITORY: has_claimed_region,
+    }
+    return [decision for decision in legal if not missing.get(decision)] or legal
+
+
+def is_overlength_line(position: Position, decision: int) -> bool:
+    """Whether a decision processes a line that is longer than needed, on which the game loops forever."""
+    board = position.board
+    if board.actions.kind(decision) is not ActionKind.LINE_ALL:
+        return False
+    action = board.decode(decision)
+    cells = position.line_cells(action.cell, action.number, whole=True)
+    return len(cells) > board.line_length(position.fields[at.SEATS])
+
+
+class HangingMoveLookahead:
+    """Looks ahead to the end of the movement, since a placement or a capture can force the move that hangs the game."""
+
+    def __init__(self, position: Position, caller: WebCallerKind) -> None:
+        self._position = Position(position.board, position.state.copy())
+        self._caller = caller
+        self._positions_left = LOOKAHEAD_POSITIONS_MAX
+
+    def avoids_hang(self, decision: int, depth: int = 0) -> bool:
+        """False if every accepted continuation ends in a long line, or in a recovery that the caller cannot play."""
+        position = self._position
+        if position.fields[at.PHASE] >= at.LINES:
+            return True
+        before = position.state.copy()
+        position.apply(decision)
+        self._positions_left -= 1
+        if position.fields[at.PHASE] == at.LINES:
+            is_safe = not any(is_overlength_line(position, line) for line in position.legal_decisions())
+        elif self._positions_left <= 0 or depth >= DEPTH_MAX:
+            is_safe = True
+        else:
+            is_safe = any(self.avoids_hang(move, depth + 1) for move in list_accepted_moves(position, self._caller))
+        position.state[:] = before
+        return is_safe
+
+
+def _filter_placements(legal: list[int], special: int, caller: WebCallerKind) -> list[int]:
+    """The sandbox places single rings and never swaps; the server offers more rings only where one is legal."""
+    singles = [decision for decision in legal if decision < special and decision % at.PLACE_MAX == 0]
+    if caller is WebCallerKind.SANDBOX:
+        return singles + [decision for decision in legal if decision >= special and decision != special + at.SWAP_SIDES]
+    cells = {decision // at.PLACE_MAX for decision in singles}
+    return [decision for decision in legal if decision >= special or decision // at.PLACE_MAX in cells]
+
+
+def _is_playable_slide(position: Position, decision: int) -> bool:
+    """Whether the first run that the server detects after a slide is a line."""
+    board, needed = position.board, position.fields[at.LINE_LENGTH]
+    source, landing = board.actions.ray_endpoints(decision)
+    if position.fields[at.CODE + landing] != at.EMPTY:
+        return False
+    detected = SQUARE8_DETECTED_RUN if board.board_type == "square8" else needed
+    for dx, dy in board.axes:
+        run = 1 + sum(_count_consecutive_markers(position, landing, (sign * dx, sign * dy), source) for sign in (1, -1))
+        if run >= detected:
+            return run >= needed
+    return False
+
+
+def _count_consecutive_markers(position: Position, start: int, step: tuple[int, int], vacated: int) -> int:
+    """The mover's consecutive markers beyond `start` in one direction."""
+    board, (x, y), count = position.board, position.board.cells[start], 0
+    while True:
+        x, y = x + step[0], y + step[1]
+        cell = board.index.get((x, y), board.cell_count)
+        if cell == vacated or position.fields[at.CODE + cell] != position.fields[at.PLAYER]:
+            return count
+        count += 1

@@ -1,0 +1,123 @@
+"""TierPlayer: chooses a decision at one difficulty. Its generators yield searches, as in move_response.py."""
+
+from collections.abc import Generator
+from dataclasses import dataclass
+from itertools import compress, islice
+from math import inf
+from typing import NamedTuple
+
+import numpy as np
+
+from ringrift_core.game import Game, GameBatch
+from ringrift_core.game.actions import ActionKind
+from ringrift_core.game.notation import Position
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.state_vector import GameVariant
+from ringrift_core.players.factory import NamedEvaluator
+from ringrift_core.players.policy_player import PLAUSIBLE_PRIOR_MIN
+from ringrift_core.search.win_finder import is_small_enough_to_solve, winning_decision_mask
+from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
+from ringrift_core.serving.web_game.difficulty_ladder import DifficultyTier
+from ringrift_core.serving.web_game.request_schemas import WebCallerKind
+from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead
+
+SQUARE8_CENTRE = range(2, 6)
+IMPLAUSIBLE_PENALTY = 1000.0  # in logits: such decisions are played only if all others hang the game
+
+
+class ChosenDecision(NamedTuple):
+    """A decision, each agent's win probability, and the simulations that were run."""
+
+    decision: int
+    chances: list[float]
+    sims: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class TierPlayer:
+    """A tier with its net, for one request."""
+
+    tier: DifficultyTier
+    net: NamedEvaluator
+    deadline: float
+
+    def choose(
+        self, position: Position, accepted: list[int], caller: WebCallerKind, rng: np.random.Generator
+    ) -> Generator[SearchQuery, SearchResult | None, ChosenDecision]:
+        """Choose one of the accepted decisions; one that hangs the game only if all do."""
+        if self.tier.temperature is not None and (openings := _tallest_central_placements(position, accepted)):
+            accepted = [int(rng.choice(openings))]
+        if len(accepted) == 1:
+            return ChosenDecision(accepted[0], (yield from self.estimate_win_chances(position, sims=0)))
+        game = _build_game(position)
+        policy = yield from self._run_net(game)
+        scores = self._noisy_logits(policy, accepted, rng)
+        ranking, count = sorted(scores, key=scores.__getitem__, reverse=True), self.tier.considered
+        is_safe = HangingMoveLookahead(position, caller).avoids_hang
+        if self.tier.finds_wins and (wins := _winning_decisions(game)):
+            ranking = [decision for decision in ranking if decision in wins and is_safe(decision)] or ranking
+        candidates = list(islice(filter(is_safe, ranking), count)) or ranking[:count]
+        if len(candidates) > 1:
+            root_logits = {decision: scores[decision] for decision in candidates}
+            if result := (yield SearchQuery(game, self.net, self.tier.sims, self.deadline, root_logits)):
+                return ChosenDecision(result.best, result.values, result.sims)
+        return ChosenDecision(candidates[0], policy.values)
+
+    def estimate_win_chances(
+        self, position: Position, sims: int
+    ) -> Generator[SearchQuery, SearchResult | None, list[float]]:
+        """Each agent's win probability, at the next decision with a choice."""
+        game = _build_game(position)
+        game.advance()
+        if (outcome := game.outcome) is not None:
+            return [float(agent == outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
+        result = (yield SearchQuery(game, self.net, sims, self.deadline)) or (yield from self._run_net(game))
+        return result.values
+
+    def _run_net(self, game: Game) -> Generator[SearchQuery, SearchResult | None, SearchResult]:
+        result = yield SearchQuery(game, self.net, 0, inf)
+        assert result is not None, "a search without a deadline waits for its slot"
+        return result
+
+    def _noisy_logits(self, policy: SearchResult, accepted: list[int], rng: np.random.Generator) -> dict[int, float]:
+        """Logits with Gumbel noise: the highest one of any subset is a sample of the policy on that subset."""
+        scores = rng.gumbel(size=len(accepted))
+        if self.tier.temperature is not None:
+            priors = policy.priors[np.searchsorted(policy.ids, accepted)]
+            scores = np.log(priors) + self.tier.temperature * scores
+            if not self.tier.sims:
+                scores[priors < PLAUSIBLE_PRIOR_MIN * priors.max()] -= IMPLAUSIBLE_PENALTY
+        return dict(zip(accepted, scores.tolist(), strict=True))
+
+
+def _winning_decisions(game: Game) -> set[int]:
+    """The decisions that win in this turn. With more players, the web game does not award all of our wins."""
+    if game.variant.players != 2 or not is_small_enough_to_solve(game.config_key):
+        return set()
+    return set(compress(game.legal_decisions(), winning_decision_mask(GameBatch.of(game), np.array([0]))))
+
+
+def _tallest_central_placements(position: Position, accepted: list[int]) -> list[int]:
+    """The tallest central placements on the empty board of square8_2p; none in any other position.
+
+    There the choice of expert-v1 starts a forced race of eliminations at a corner, which it loses in turn 36, beyond
+    the reach of any search.
+    """
+    board = position.board
+    if (board.board_type, position.fields[at.SEATS], position.fields[at.PHASE]) != ("square8", 2, at.PLACEMENT):
+        return []
+    if position.state[at.CODE : at.CODE + board.cell_count].any():
+        return []
+    rings = {
+        decision: action.number
+        for decision in accepted
+        if (action := board.decode(decision)).kind is ActionKind.PLACE
+        and all(coordinate in SQUARE8_CENTRE for coordinate in board.cells[action.cell])
+    }
+    return [decision for decision in rings if rings[decision] == max(rings.values())]
+
+
+def _build_game(position: Position) -> Game:
+    fields = position.fields
+    variant = GameVariant(fields[at.SEATS], fields[at.LINE_LENGTH], bool(fields[at.SWAP_OPEN]))
+    return Game(position.board, variant, position.state, None)

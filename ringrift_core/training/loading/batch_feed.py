@@ -1,0 +1,201 @@
+"""Supplies the batches of a run, prepared in its own process or by loader processes; the same either way.
+
+PyTorch's DataLoader is not suitable: its workers take turns by batch, so each would replay all blocks, and they pass
+tensors through /dev/shm, which is limited to 64 MB in many containers.
+"""
+
+import os
+import selectors
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
+from typing import Self
+
+import numpy as np
+import torch
+
+from ringrift_core.errors import RingriftError, StorageError, TrainingError
+from ringrift_core.training.loader import EMPTY_BLOCK, LoaderSpec, PipeClosedError, receive_int, send_int
+from ringrift_core.training.loading.batch_encoder import sample_offsets
+from ringrift_core.training.loading.batch_stream import SampleStream
+from ringrift_core.training.loading.shared_batches import SharedBatchBuffer, create_memory_file
+from ringrift_core.training.loading.tensors import Batch, BatchTensorBuilder
+from ringrift_core.training.process_rank import Rank
+
+LOADER_COMMAND = ("-m", "ringrift_core.training.loader")
+SILENT_S = 600.0  # a loader that sends nothing for this long while it is waited for counts as stuck
+END_S = 10.0  # for a loader that has closed its pipe to end
+ERROR_BYTES_MAX = 1 << 16
+LOADERS_MAX = 4  # replaying takes three times as long as encoding, and only one loader encodes for the next steps
+
+
+class LoaderPool:
+    """Loader processes for one run; `with` starts and stops them."""
+
+    def __init__(self, stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int, count: int) -> None:
+        """Prepares what follows the stream's cursor; `step` is the number of the next step."""
+        self._stream, self._builder, self._rank, self._step, self._count = stream, builder, rank, step, count
+        self._loaders: list[LoaderProcessHandle] = []
+        self._running = ExitStack()
+
+    def __enter__(self) -> Self:
+        ring = [os.pipe() for _ in range(self._count)]
+        try:
+            send_int(ring[0][1], self._step)
+            for number in range(self._count):
+                pipes = ring[number][0], ring[(number + 1) % self._count][1]
+                loader = LoaderProcessHandle(self._build_loader_spec(number), pipes)
+                self._running.callback(loader.kill)
+                self._loaders.append(loader)
+        except BaseException:
+            self._running.close()
+            raise
+        finally:
+            for descriptor in (it for pipe in ring for it in pipe):
+                os.close(descriptor)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Stop the processes, whatever they are doing."""
+        self._running.close()
+
+    def batches(self) -> Iterator[Batch]:
+        """Yield the batches of `SampleStream.batches`, moving the cursor of the stream in the same way."""
+        stream, turn, empty = self._stream, 0, 0
+        while empty < stream.blocks:
+            loader, start = self._loaders[turn % self._count], stream.cursor
+            number = start.batch
+            while (slot := loader.wait_for_batch()) >= 0:
+                number += 1
+                stream.cursor = replace(start, batch=number)
+                yield loader.read_batch(slot, self._builder)
+            empty = empty + 1 if slot == EMPTY_BLOCK else 0
+            stream.cursor = stream.next_block_cursor(start)
+            turn += 1
+        raise stream.too_few_samples_error()
+
+    def _build_loader_spec(self, number: int) -> LoaderSpec:
+        stream, rank = self._stream, self._rank
+        return LoaderSpec(
+            folders=stream.store.folders,
+            window=stream.window,
+            batch=stream.batch,
+            seed=stream.seed,
+            root_share=stream.root_share,
+            net_version=self._builder.net_version,
+            cursor=stream.cursor,
+            rank=rank.number,
+            ranks=rank.world_size,
+            loader=number,
+            loaders=self._count,
+        )
+
+
+class LoaderProcessHandle:
+    """One loader, as the process that trains sees it."""
+
+    def __init__(self, spec: LoaderSpec, ring: tuple[int, int]) -> None:
+        """Start it, in its own group: a signal to the job's group makes the job save, which needs batches."""
+        self._descriptor = create_memory_file("ringrift-batches")
+        self._errors = create_memory_file("ringrift-errors")
+        try:
+            with open(self._descriptor, "wb", closefd=False) as file:
+                file.write(spec.model_dump_json().encode())
+            descriptors = (self._descriptor, *ring)
+            self._process = subprocess.Popen(  # noqa: S603 - our own module
+                [sys.executable, "-P", *LOADER_COMMAND, *map(str, descriptors)],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=self._errors,
+                bufsize=0,
+                pass_fds=descriptors,
+                process_group=0,
+            )
+        except BaseException:
+            os.close(self._descriptor)
+            os.close(self._errors)
+            raise
+        assert self._process.stdin is not None and self._process.stdout is not None  # noqa: PT018
+        self._acks, self._slots = self._process.stdin, self._process.stdout
+        self._file = SharedBatchBuffer(self._descriptor)
+
+    def wait_for_batch(self) -> int:
+        """Wait for the next batch; returns its slot, END or EMPTY_BLOCK. If the loader died, the error says why."""
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._slots, selectors.EVENT_READ)
+            ready = selector.select(SILENT_S)
+        if not ready:
+            raise TrainingError(
+                f"the batch loader has sent no batches for {SILENT_S:.0f} s; check the disk that holds the shards"
+            )
+        try:
+            return receive_int(self._slots.fileno())
+        except PipeClosedError:
+            raise self._exit_error() from None
+
+    def read_batch(self, slot: int, builder: BatchTensorBuilder) -> Batch:
+        """Copy the batch in a slot to the device, and free the slot."""
+        layout = self._file.read_layout(slot)
+        block = builder.allocate_buffer(layout)
+        self._file.read(slot, block.numpy())
+        with suppress(BrokenPipeError):  # a dead loader is noticed when its next batch is waited for
+            self._acks.write(b"+")
+        return (*builder.copy_to_device(block, layout), layout.array_views(block.numpy())["starts"])
+
+    def kill(self) -> None:
+        """Stop the process; it has nothing to save."""
+        self._process.kill()
+        self._process.wait()
+        self._acks.close()
+        self._slots.close()
+        os.close(self._descriptor)
+        os.close(self._errors)
+
+    def _exit_error(self) -> RingriftError:
+        try:
+            code = self._process.wait(END_S)
+        except subprocess.TimeoutExpired:
+            return TrainingError("the batch loader has closed its pipe but is still running")
+        stderr = os.pread(self._errors, ERROR_BYTES_MAX, 0).decode(errors="replace").strip()
+        if code == 2 and "error: " in stderr:
+            return StorageError(stderr.rpartition("error: ")[2])
+        if code < 0:
+            name = signal.Signals(-code).name
+            memory = "; the system does this when memory runs out" if -code == signal.SIGKILL else ""
+            return TrainingError(f"the batch loader was killed by {name}{memory}")
+        return TrainingError(f"the batch loader exited with code {code}: {stderr.rpartition(chr(10))[2]}")
+
+
+def choose_loader_count(device: torch.device, cores: int) -> int:
+    """The number of loaders for a process that trains with these cores.
+
+    A GPU waits while its process prepares batches. On a CPU the same cores do both, so loaders gain nothing.
+    """
+    return min(cores - 1, LOADERS_MAX) if device.type == "cuda" else 0
+
+
+@contextmanager
+def open_batch_feed(
+    stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int, loaders: int
+) -> Iterator[Iterator[Batch]]:
+    """The rank's batches from the cursor of a stream on, without end; `step` is the number of the next one.
+
+    The cursor is moved past each batch before it is yielded. StorageError when a shard cannot be used.
+    """
+    if loaders == 0:
+        yield in_process_batches(stream, builder, rank, step)
+        return
+    with LoaderPool(stream, builder, rank, step, loaders) as pool:
+        yield pool.batches()
+
+
+def in_process_batches(stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int) -> Iterator[Batch]:
+    """The batches, prepared in this process."""
+    for number, samples in enumerate(stream.batches(), start=step):
+        symmetries = builder.draw_step_symmetries(len(samples), stream.seed, number)
+        mine = samples if rank.world_size == 1 else samples.select(np.arange(len(samples))[rank.batch_slice])
+        arrays = builder.encode(mine, symmetries[rank.batch_slice])
+        yield (*builder.to_device(arrays), sample_offsets(arrays))

@@ -1,0 +1,155 @@
+"""Games that are searched again: honest players stay unsuspected, others are found."""
+
+from dataclasses import asdict, replace
+from datetime import UTC, datetime
+
+import numpy as np
+import pytest
+import torch
+
+from benchmarks.audited_players import CheatingPlayer, evaluator_in
+from ringrift_core.audit import repeated_searches
+from ringrift_core.audit.cheat_detection import AuditCounts, CheatingTest
+from ringrift_core.audit.repeated_searches import LAST_SAMPLES, audit_by_repeat_search
+from ringrift_core.errors import StorageError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
+from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
+from ringrift_core.players.names import EXPERT_V1, HEURISTIC_V1_DIGEST, expert_net_path
+from ringrift_core.search.evaluator import UniformEvaluator
+from ringrift_core.search.gumbel import GumbelSettings
+from ringrift_core.search.settings import SELFPLAY_VALUE_WEIGHT, selfplay_search_settings
+from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
+from ringrift_core.selfplay.shard_io import Shard, read_shard, write_shard
+from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
+
+KEY = ConfigKey.parse("hex8_2p")
+GAMES = 50
+SETTINGS = SelfplaySettings()
+HEAD = ShardHeader(
+    config_key=KEY,
+    swap=True,
+    players=(ShardPlayer("heuristic-v1", HEURISTIC_V1_DIGEST),),
+    search=asdict(SETTINGS),
+    seed=3,
+    host="here",
+    created_at=datetime(2026, 1, 2, tzinfo=UTC),
+)
+
+
+def played(folder, judge, kind=Selfplay, *, seed=3, games=GAMES, settings=SETTINGS) -> Shard:
+    """Games whose shard says that heuristic-v1 has played them."""
+    selfplay = kind(KEY, [judge], settings, slots=games, seed=seed)
+    finished = [game for done in selfplay.play(iter(range(games))) for game in done]
+    return read_shard(write_shard(folder, finished, replace(HEAD, search=settings.to_record(), seed=seed)))
+
+
+@pytest.fixture(scope="module")
+def honest(tmp_path_factory):
+    return played(tmp_path_factory.mktemp("honest"), HeuristicEvaluator())
+
+
+def found(shard: Shard) -> AuditCounts:
+    return audit_by_repeat_search(shard, 0, len(shard), HeuristicEvaluator(), np.random.default_rng(1))
+
+
+def shares(comparison: AuditCounts) -> list[float]:
+    """In which share of the positions where they differ the shard is the farther one."""
+    return [farther / (nearer + farther) for nearer, farther in (comparison.targets, comparison.values)]
+
+
+def test_an_honest_player_is_the_farther_one_half_of_the_time(honest):
+    comparison = found(honest)
+    assert comparison.rows == LAST_SAMPLES * GAMES
+    assert shares(comparison) == pytest.approx([0.5, 0.5], abs=0.12)
+    assert not CheatingTest().find_violation(comparison)
+
+
+def test_who_plays_at_random_is_found_although_the_searches_are_honest(tmp_path):
+    comparison = found(played(tmp_path, HeuristicEvaluator(), CheatingPlayer))
+    assert max(shares(comparison)) < CheatingTest().honest_share
+    assert "its moves do not match" in CheatingTest().find_violation(comparison)
+
+
+def test_wins_that_a_player_has_looked_for_are_looked_for_again(tmp_path):
+    settings = replace(SETTINGS, find_wins=True)
+    shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=2 * GAMES)
+    undeclared = Shard(replace(shard.manifest, header=HEAD), shard.columns)
+    assert shares(found(shard))[0] < CheatingTest().honest_share < shares(found(undeclared))[0]
+    assert CheatingTest().find_violation(
+        found(played(tmp_path, UniformEvaluator(), settings=settings, games=4 * GAMES))
+    )
+
+
+def test_search_version_2_is_audited_with_that_version(tmp_path):
+    settings = replace(SETTINGS, search=selfplay_search_settings(2, SETTINGS.sims))
+    shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=2 * GAMES)
+    assert not CheatingTest().find_violation(found(shard))
+    assert CheatingTest().find_violation(found(Shard(replace(shard.manifest, header=HEAD), shard.columns)))
+    assert CheatingTest().find_violation(
+        found(played(tmp_path, UniformEvaluator(), settings=settings, games=2 * GAMES))
+    )
+
+
+def test_who_searches_with_another_net_is_found(tmp_path):
+    assert "its net" in CheatingTest().find_violation(found(played(tmp_path, UniformEvaluator())))
+
+
+@pytest.mark.parametrize("dtype", [torch.bfloat16, torch.int8])
+def test_a_net_that_is_rounded_is_not_the_farther_one(tmp_path, monkeypatch, dtype):
+    net = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net
+    exact = NetEvaluator(net)
+    # many processors take ten times as long for real bf16
+    rounded = NetEvaluator(net.bfloat16().float()) if dtype == torch.bfloat16 else NetEvaluator(net, dtype=dtype)
+    shard = played(tmp_path, rounded, settings=replace(SETTINGS, sims=16, full_share=1.0))
+
+    def excess() -> int:
+        """By how many positions the shard is the farther one more often than an honest player may be."""
+        comparison = audit_by_repeat_search(shard, 0, len(shard), exact, np.random.default_rng(1))
+        counts = (comparison.targets, comparison.values)
+        return round(max(farther - CheatingTest().honest_share * (nearer + farther) for nearer, farther in counts))
+
+    assert excess() <= 5
+    monkeypatch.setattr(repeated_searches, "ROUNDING", 0.0)
+    assert excess() > 5, "without the margin such a player is accused sooner or later"
+
+
+def test_rounding_does_not_count_against_a_player_whose_search_amplifies_it(tmp_path, monkeypatch):
+    net = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net
+    settings = SelfplaySettings(8, 0, 0.3, search=GumbelSettings(4, value_weight=SELFPLAY_VALUE_WEIGHT))
+    shard = played(tmp_path, evaluator_in("int8", net), settings=settings)
+    head = replace(shard.manifest.header, players=(ShardPlayer("expert", "ab" * 32),))
+    shard = Shard(replace(shard.manifest, header=head), shard.columns)
+
+    def farther_share() -> float:
+        nearer, farther = audit_by_repeat_search(shard, 0, GAMES, NetEvaluator(net), np.random.default_rng(1)).targets
+        return farther / (nearer + farther)
+
+    assert farther_share() < 0.5
+    monkeypatch.setattr(repeated_searches, "CONTROL_NOISE", 0.0)
+    assert farther_share() > 0.5
+
+
+def test_of_a_million_honest_players_none_is_accused():
+    share = CheatingTest().honest_share
+    farther = np.random.default_rng(1).binomial(2000, share, 1_000_000).max()
+    assert farther > 2000 * share
+    assert not CheatingTest().find_violation(AuditCounts(choices=(2000 - int(farther), int(farther))))
+
+
+def test_who_begins_to_cheat_late_is_found_as_soon():
+    suspicion, known, honest, false = CheatingTest(), AuditCounts(), (50, 50), (10, 90)
+    for _ in range(1000):
+        known = suspicion.reset_if_proved_honest(known + AuditCounts(targets=honest, choices=honest, rows=100))
+    assert known.next_audit_share < AuditCounts().next_audit_share
+    for _ in range(3):
+        known += AuditCounts(targets=false, choices=honest, rows=100)
+    assert "its policy targets" in suspicion.find_violation(known)
+
+
+@pytest.mark.parametrize("search", [{}, {"sims": 10**12, "search": {}}, {"sims": 16, "search": {"considered": 0}}])
+def test_settings_that_no_search_has_are_refused(honest, search):
+    shard = Shard(replace(honest.manifest, header=replace(HEAD, search=search)), honest.columns)
+    with pytest.raises(StorageError, match="search of this shard cannot be repeated"):
+        found(shard)

@@ -1,0 +1,58 @@
+"""Error rates of verdicts in simulated experiments; `pytest -s` prints them."""
+
+import numpy as np
+import pytest
+
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
+from ringrift_core.evaluation.matches.significance import (
+    SEED_ELO,
+    compare_across_seeds,
+    compare_players,
+    min_detectable_elo,
+)
+
+EXPERIMENTS = 1000
+GAMES = 400
+
+
+def simulate(rng, seeds, variants, spread_elo, players=2, true_elo=0.0):
+    """Block counts by variant and seed. The variants of a seed share their base, and some openings suit one net."""
+    nets = rng.normal(0, spread_elo / 2**0.5, (1 + variants, seeds, 1))
+    elo = true_elo + nets[1:] - nets[0] + rng.normal(0, 30, (variants, seeds, GAMES // players))
+    wins = rng.binomial(players, elo_to_win_rate(elo, players))
+    return [[np.bincount(seed, minlength=players + 1).tolist() for seed in variant] for variant in wins]
+
+
+@pytest.mark.parametrize(
+    ("seeds", "variants", "spread_elo", "players"),
+    [(8, 1, 20, 2), (8, 4, 20, 2), (3, 1, 60, 2), (8, 8, 60, 2), (8, 2, 40, 4), (32, 1, 40, 2)],
+)
+def test_equal_variants_rarely_have_a_winner(seeds, variants, spread_elo, players):
+    rng = np.random.default_rng(1)
+    experiments = (simulate(rng, seeds, variants, spread_elo, players) for _ in range(EXPERIMENTS))
+    verdicts = [
+        {compare_across_seeds(variant, variants).verdict for variant in experiment} for experiment in experiments
+    ]
+    winners, decided = sum("better" in each for each in verdicts), sum(each != {"undecided"} for each in verdicts)
+    print(f"{seeds=} {variants=} {spread_elo=} {players=}: {winners} with a winner, {decided} with better or worse")
+    assert winners <= 0.05 * EXPERIMENTS
+
+
+def test_pooling_the_games_of_all_seeds_would_name_false_winners():
+    rng = np.random.default_rng(1)
+    pooled = (np.sum(simulate(rng, 8, 1, 40)[0], axis=0).tolist() for _ in range(200))
+    assert sum(compare_players(counts).verdict == "better" for counts in pooled) > 20
+
+
+@pytest.mark.parametrize(("seeds", "variants", "players"), [(8, 1, 2), (16, 3, 3)])
+def test_the_detectable_difference_is_found_four_times_in_five(seeds, variants, players):
+    rng, elo = np.random.default_rng(2), min_detectable_elo(seeds * GAMES, players, variants, seeds)
+    results = [compare_across_seeds(simulate(rng, seeds, 1, SEED_ELO, players, elo)[0], variants) for _ in range(500)]
+    assert 0.72 < np.mean([result.verdict == "better" for result in results]) < 0.88
+    assert np.mean([result.low < elo < result.high for result in results]) > 0.93
+
+
+def test_extreme_results_have_one_sided_intervals():
+    assert compare_players([0, 0, 20]).describe("a", "b").startswith("a is better than b: at least +")
+    assert compare_across_seeds([[20, 0, 0]] * 3).describe("a", "b").startswith("a is worse than b: at most -")
+    assert compare_players([0, 0, 1]).verdict == compare_across_seeds([[0, 0, 500]]).verdict == "undecided"

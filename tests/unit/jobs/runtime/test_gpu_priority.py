@@ -1,0 +1,145 @@
+"""Selfplay and matches yield their GPU to a training run, but only while it computes."""
+
+from contextlib import closing
+from itertools import islice, repeat
+from random import Random
+
+import pytest
+
+from ringrift_core.config.environment import BACKGROUND_JOB, GPU_LEASES
+from ringrift_core.jobs.runtime import gpu_priority
+from ringrift_core.jobs.runtime.gpu_priority import (
+    LEASE_MAX_S,
+    GpuPriorityLease,
+    GpuYieldThrottle,
+    SelfplayPauser,
+    pause_other_gpu_jobs,
+)
+from ringrift_core.jobs.runtime.selfplay_quota import SelfplayProcessQuota
+
+
+class Clock:
+    now = 1e9
+
+    def __call__(self):
+        return self.now
+
+    def sleep(self, seconds):
+        self.now += max(seconds, 1e-4)
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch, tmp_path):
+    clock = Clock()
+    for name, fake in {"time": clock, "monotonic": clock, "perf_counter": clock, "sleep": clock.sleep}.items():
+        monkeypatch.setattr(gpu_priority, name, fake)
+    monkeypatch.setenv(GPU_LEASES, str(tmp_path))
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-a")
+    return clock
+
+
+def test_selfplay_pauses_while_a_run_makes_steps_and_resumes_when_it_ends(clock):
+    lease, pause = GpuPriorityLease(), SelfplayPauser()
+    ticks = pause.iter_ticks_with_pauses(repeat(["game"]))
+    assert next(ticks) == next(ticks) == ["game"]
+    assert not any(next(ticks) for _ in lease.renew_per_batch(range(500)))
+    lease.release()
+    assert (next(ticks), pause.is_paused, round(clock.now - pause.unpaused_time_s())) == (["game"], False, 10)
+
+
+def test_the_lease_covers_slow_steps_and_lapses_when_the_run_hangs_or_the_clock_is_set_back(clock):
+    lease = GpuPriorityLease()
+    for _ in lease.renew_per_batch(range(3)):
+        clock.sleep(10)
+    assert GpuPriorityLease().is_held()
+    clock.sleep(LEASE_MAX_S)
+    assert not GpuPriorityLease().is_held()
+    clock.now -= 3600
+    assert not GpuPriorityLease().is_held()
+
+
+def test_a_background_job_neither_takes_nor_ends_the_lease(monkeypatch):
+    run = GpuPriorityLease()
+    monkeypatch.setenv(BACKGROUND_JOB, "1")
+    background = GpuPriorityLease()
+    background.renew()
+    assert not run.is_held()
+    run.renew()
+    background.release()
+    assert background.is_held()
+
+
+def test_a_rank_leases_only_its_own_gpu(monkeypatch):
+    first = GpuPriorityLease()
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "MIG-GPU-b/1/0")
+    second = GpuPriorityLease()
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-a,MIG-GPU-b/1/0")
+    monkeypatch.setenv("LOCAL_RANK", "1")
+    GpuPriorityLease().renew()
+    assert (first.is_held(), second.is_held()) == (False, True)
+
+
+@pytest.mark.parametrize(("training", "share"), [(False, 1.0), (True, 0.2)])
+def test_matches_compute_for_a_fifth_of_the_time_beside_a_run(clock, training, share):
+    started = clock.now
+    with closing(GpuYieldThrottle(lambda: bool(training and GpuPriorityLease().renew()))) as throttle:
+        for _ in range(50):
+            assert not throttle()
+            clock.sleep(0.5)
+    assert 25 / (clock.now - started) == pytest.approx(share, abs=0.01)
+
+
+def test_a_match_rests_after_the_work_during_which_a_run_began(clock):
+    with closing(GpuYieldThrottle(lambda: False)) as throttle:
+        throttle()
+        clock.sleep(0.5)
+        GpuPriorityLease().set_expiry_after(LEASE_MAX_S)
+        began = clock.now
+        throttle()
+    assert clock.now - began == pytest.approx(2, abs=0.1)
+
+
+def stop_after(polls):
+    return iter([False] * polls + [True]).__next__
+
+
+def test_matches_take_turns_beside_a_run_and_can_stop_while_they_wait():
+    GpuPriorityLease().set_expiry_after(LEASE_MAX_S)
+    with closing(GpuYieldThrottle(stop_after(9))) as first:
+        assert not first()
+        assert GpuYieldThrottle(stop_after(9))()
+
+
+def test_a_measurement_pauses_selfplay_and_matches():
+    with pause_other_gpu_jobs():
+        assert list(islice(SelfplayPauser().iter_ticks_with_pauses(repeat(["game"])), 3)) == [["game"], [], []]
+        assert GpuYieldThrottle(stop_after(9))()
+    assert not GpuYieldThrottle(stop_after(9))()
+
+
+def test_a_lease_that_cannot_be_written_is_logged_once(monkeypatch, tmp_path, caplog, clock):
+    monkeypatch.setenv(GPU_LEASES, str(tmp_path / "missing"))
+    for _ in GpuPriorityLease().renew_per_batch(range(3)):
+        clock.sleep(1)
+    assert caplog.text.count("will not yield") == 1
+
+
+def test_only_the_processes_within_the_quota_continue(clock):
+    players = [SelfplayPauser().iter_ticks_with_pauses(repeat(["game"])) for _ in range(3)]
+    assert all(next(player) for player in players)
+    for _ in GpuPriorityLease().renew_per_batch(range(55), shared=True):
+        clock.sleep(0.03)
+    assert [bool(next(player)) for player in players] == [True, True, False]
+
+
+@pytest.mark.parametrize("gpu_ms", [1, 3, 9, 500])
+def test_the_quota_keeps_a_run_fast_and_its_gpu_busy(gpu_ms):
+    """A step takes its core 8 ms, and each of 12 selfplay processes always has work for the GPU."""
+    quota, noise, now, idle_s, steps = SelfplayProcessQuota(), Random(1), 0.0, 0.0, 4000
+    for _ in range(steps):
+        quota.record_training_step(now)
+        step_s = max(noise.uniform(6, 10), gpu_ms * (1 + min(12, quota.processes))) / 1000
+        now += step_s
+        idle_s += 0 if quota.processes else step_s - gpu_ms / 1000
+    assert steps * max(8, gpu_ms) / 1000 / now >= 0.85
+    assert idle_s / now <= 0.1

@@ -1,0 +1,86 @@
+"""A run that is sized for a GPU waits for one; without any, learning continues with runs that are sized for CPUs."""
+
+import pytest
+
+from managers.deciders.learning.gpu_runs import RESIZED, has_usable_gpu
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.free_capacity import ReportedCapacity
+from managers.deciders.scheduling.job_dispatcher import Dispatcher
+from managers.deciders.scheduling.job_resources import GPU_WAIT_S
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.report.status_lists import render_wait_row
+from managers.state.commands import Fail, RequeueJob
+from managers.state.records.jobs import JobEndCause
+from tests.support.builders.cluster_state import GAME, training
+from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.learning.test_pacing import LearningState
+
+SETTINGS = build_settings()
+BROKEN = {"gpu": ReportedCapacity(1 << 40, 0, frozenset(), frozenset())}
+
+
+@pytest.fixture
+def cluster():
+    cluster = LearningState()
+    cluster.join()
+    cluster.join("gpu", gpus=1)
+    cluster.run(rows=9_000_000, between_s=600, took_s=300, samples=10_240_000, sized_for="gpu")
+    cluster.count_games(10**6, 3 * 10**7)
+    return cluster
+
+
+def coordinate(cluster, machines):
+    has_gpu = has_usable_gpu(cluster.state, SETTINGS, (), machines)
+    return TrainingCoordinator(SETTINGS).decide(cluster.state, cluster.now, has_gpu=has_gpu)
+
+
+def assigned(cluster, machines, unfit=()):
+    dispatcher = Dispatcher(SETTINGS, SelfplayScheduler(SETTINGS))
+    decision = dispatcher.decide(cluster.state, cluster.now, dict.fromkeys(unfit, "silent"), machines)
+    return [body.node for body in decision.commands]
+
+
+def test_a_gpu_run_waits_with_a_warning_and_is_then_replaced_by_a_shorter_one(cluster):
+    (run,) = cluster.apply_decision(coordinate(cluster, {}))
+    assert assigned(cluster, {}) == ["gpu"]
+    assert assigned(cluster, BROKEN) == assigned(cluster, {}, unfit=["gpu"]) == []
+    waiting = coordinate(cluster, BROKEN)
+    assert not waiting.commands
+    assert any(render_wait_row(wait).is_trouble and "doctor --gpu" in wait.message for wait in waiting.waits)
+    cluster.advance(GPU_WAIT_S)
+    assert assigned(cluster, BROKEN) == []
+    cluster.apply_decision(coordinate(cluster, BROKEN))
+    assert cluster.job(run.id).reason == RESIZED
+    (shorter,) = cluster.apply_decision(coordinate(cluster, BROKEN))
+    assert 20 * shorter.task.steps * shorter.task.batch < run.task.steps * run.task.batch
+    assert assigned(cluster, BROKEN)
+
+
+def test_learning_continues_at_once_when_no_member_has_a_gpu_left(cluster):
+    cluster.apply_decision(coordinate(cluster, {}))
+    cluster.join("gpu", session=2)
+    cluster.apply_decision(coordinate(cluster, {}))
+    (run,) = cluster.apply_decision(coordinate(cluster, {}))
+    assert f"{run.id} is sized for CPUs" in coordinate(cluster, {}).waits[0].message
+
+
+def test_the_first_cpu_run_replaces_the_speed_of_the_gpu(cluster):
+    cluster.rows = 3 * 10**7
+    cluster.run(rows=1000, between_s=600, took_s=310, samples=25_600, sized_for="cpu")
+    cluster.count_games(10**7, 3 * 10**8)
+    assert TrainingCoordinator(SETTINGS).training_task(cluster.state, GAME, has_gpu=False).steps == 100
+
+
+def test_a_run_that_ran_out_of_memory_returns_to_the_only_gpu(cluster):
+    (run,) = cluster.apply_decision(coordinate(cluster, {}))
+    fence = cluster.start_job(run.id, "gpu")
+    cluster.do(Fail(job=run.id, fence=fence, reason="full", retry_after_s=0, cause=JobEndCause.OUT_OF_MEMORY))
+    assert assigned(cluster, {}) == ["gpu"]
+
+
+def test_a_requeued_run_with_fixed_steps_waits_for_a_limited_time(cluster):
+    job = cluster.enqueue(training(GAME, cluster.learner().current))
+    cluster.do(RequeueJob(job=job, fence=cluster.lease(job, "gpu"), reason="no GPU"))
+    assert assigned(cluster, BROKEN) == []
+    cluster.advance(GPU_WAIT_S)
+    assert assigned(cluster, BROKEN)

@@ -1,0 +1,67 @@
+"""Chunks that are repeated, missing or abandoned; tests/browser/test_nets.py uploads real nets."""
+
+import asyncio
+
+import pytest
+
+from managers.machine.node_folder import NodeFolder
+from managers.promotion.net_importer import NetImporter
+from managers.promotion.uploads import IDLE_S, UPLOADS_MAX, UploadStore
+from managers.state.ports import BusyError
+from ringrift_core.errors import RulesError, StorageError
+from tests.support.nodes.process_cluster import is_converged
+from tests.support.virtual.cluster import virtual_cluster
+from tests.support.virtual.machines import FREE_BYTES
+
+
+def open_store(path, clock=float):
+    return UploadStore(NodeFolder(path), NetImporter(NodeFolder(path), clock), clock)
+
+
+def test_chunks_may_repeat_but_not_leave_a_gap_or_exceed_the_size(tmp_path):
+    async def run():
+        store = open_store(tmp_path)
+        upload = await store.start_upload("a.pth", 6, 0)
+        await asyncio.gather(store.write_chunk(upload, 0, b"abc"), store.write_chunk(upload, 0, b"abc"))
+        for offset, chunk, message in ((4, b"e", "only 3 bytes"), (3, b"defg", "longer than")):
+            with pytest.raises(RulesError, match=message):
+                await store.write_chunk(upload, offset, chunk)
+        await store.write_chunk(upload, 2, b"cdef")
+        assert upload.path.read_bytes() == b"abcdef"
+        upload.checksum = "0" * 64
+        with pytest.raises(RulesError, match="damaged during the upload"):
+            await store.register_completed(upload)
+        assert not upload.path.exists()
+
+    asyncio.run(run())
+
+
+def test_uploads_are_limited_and_abandoned_ones_are_deleted(tmp_path):
+    async def run():
+        now = 0.0
+        store = open_store(tmp_path, lambda: now)
+        with pytest.raises(StorageError, match="too full"):
+            await store.start_upload("a.pth", 2, floor_bytes=1 << 60)
+        uploads = [await store.start_upload("a.pth", 2, 0) for _ in range(UPLOADS_MAX)]
+        await asyncio.gather(*(store.write_chunk(upload, 0, b"a") for upload in uploads))
+        with pytest.raises(BusyError):
+            await store.start_upload("a.pth", 2, 0)
+        now += IDLE_S
+        store.get_and_extend_expiry(uploads[0].id)
+        await store.delete_abandoned()
+        assert [upload for upload in uploads if upload.path.exists()] == uploads[:1]
+        await open_store(tmp_path).delete_abandoned()  # as after a restart
+        assert not uploads[0].path.exists()
+
+    asyncio.run(run())
+
+
+def test_a_node_refuses_an_upload_that_would_cross_its_disk_floor(tmp_path):
+    def upload(size_bytes):
+        return cluster.request("a", "POST", "/admin/uploads", {"filename": "net.pth", "size_bytes": size_bytes})
+
+    with virtual_cluster(tmp_path) as cluster:
+        cluster.start("a", (), f"node.disk_floor_gb={FREE_BYTES // 10**9 - 1}")
+        cluster.until(is_converged)
+        assert "disk is too full" in str(upload(600 * 10**6))
+        assert "id" in upload(400 * 10**6)

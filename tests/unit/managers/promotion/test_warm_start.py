@@ -1,0 +1,85 @@
+"""A configuration without a net begins with the adapted champion of a related one, if a gauntlet lets it."""
+
+import asyncio
+import shutil
+from types import SimpleNamespace
+
+import pytest
+
+from managers.machine.node_folder import NodeFolder
+from managers.promotion.net_importer import NetImporter, model_path_for_digest
+from managers.promotion.warm_start import WarmStarter
+from managers.runtime.live_settings import LiveSettings
+from managers.state.commands import HaltAll
+from managers.state.ports import BusyError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.names import expert_net_path
+from ringrift_core.registry import ModelRegistry
+from ringrift_core.registry.model_files import file_sha256
+from tests.support.builders.cluster_state import START, StateBuilder
+from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.learning.test_related_nets import crowned
+
+HEX, MORE = "hex8_2p", "hex8_3p"
+
+
+class Desk:
+    """Takes notes of what is submitted."""
+
+    def __init__(self) -> None:
+        self.asked = []
+        self.is_full = True  # at the first request
+
+    async def submit(self, request):
+        if self.is_full:
+            self.is_full = False
+            raise BusyError("8 promotions are asked for already")
+        self.asked.append(request)
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    cluster, champion = StateBuilder("a"), expert_net_path(ConfigKey.parse(HEX))
+    folder = NodeFolder(tmp_path)
+    folder.net(file_sha256(champion)).parent.mkdir(parents=True)
+    shutil.copy(champion, folder.net(file_sha256(champion)))
+    crowned(cluster, HEX, file_sha256(champion))
+    return cluster
+
+
+def looked(cluster: StateBuilder, folder: NodeFolder, *games: str, leads: bool = True, **sections: dict) -> list:
+    desk = Desk()
+    intake = NetImporter(folder, lambda: START)
+    nets = WarmStarter(
+        LiveSettings(build_settings(*games, **sections)), intake, desk, cluster, SimpleNamespace(is_leader=leads)
+    )
+
+    async def twice() -> None:
+        await nets.submit_initial_nets()
+        await nets.submit_initial_nets()
+
+    asyncio.run(twice())
+    return desk.asked
+
+
+def test_the_adapted_champion_is_submitted_once(cluster, tmp_path):
+    (request,) = looked(cluster, NodeFolder(tmp_path), HEX, MORE, "square8_2p")
+    assert (request.board_type, request.num_players, request.force) == ("hex8", 3, False)
+    (version,) = ModelRegistry(tmp_path / "models").versions(ConfigKey.parse(MORE))
+    assert request.model_path == model_path_for_digest(version.sha256)
+    assert version.parent == cluster.state.learner(HEX).champion
+    assert not list((tmp_path / "models" / "incoming").iterdir())
+
+
+def test_nothing_is_submitted_by_a_follower_or_in_a_halt(cluster, tmp_path):
+    assert not looked(cluster, NodeFolder(tmp_path), HEX, MORE, leads=False)
+    cluster.do(HaltAll(by="ann", reason=""))
+    assert not looked(cluster, NodeFolder(tmp_path), HEX, MORE)
+
+
+def test_a_champion_that_cannot_be_read_is_logged_and_changes_nothing(cluster, tmp_path, caplog):
+    champion = cluster.state.learner(HEX).champion
+    NodeFolder(tmp_path).net(champion).write_bytes(b"no net")
+    assert not looked(cluster, NodeFolder(tmp_path), HEX, MORE)
+    (line,) = [it.message for it in caplog.records]
+    assert line.startswith(f"{MORE} cannot start from the champion of {HEX}: ")

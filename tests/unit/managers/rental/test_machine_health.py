@@ -1,0 +1,121 @@
+"""Machines that do not start, are lost, or do nothing."""
+
+import pytest
+
+from managers.rental.auto_scaling import AutoScaler
+from managers.rental.cluster_view import ClusterView, RentedNodeActivity
+from managers.rental.ledger import RentalPhase
+from managers.rental.machine_health import extend_deadlines_after_pause
+from managers.rental.provider import MachineStatus
+from tests.unit.managers.rental.ledger_harness import HOUR, WISH, LedgerHarness
+
+
+def test_a_machine_has_a_limited_time_to_start_and_its_host_is_blamed():
+    it = LedgerHarness()
+    name = it.rent("aa")
+    it.later(20 * 60 - 1)
+    it.look()
+    assert it.phase(name) is RentalPhase.STARTING
+    it.later(1)
+    it.look()
+    assert it.phase(name) is RentalPhase.ENDING
+    assert it.ledger.bad_hosts["vast/h1"].failures == it.ledger.failed_starts == 1
+
+
+@pytest.mark.parametrize("status", [MachineStatus.FAILED, MachineStatus.STOPPED])
+def test_a_machine_that_stops_before_its_node_has_joined_ends(status):
+    it = LedgerHarness()
+    name = it.rent("aa")
+    it.list(it.machine("aa", status))
+    it.look()
+    assert it.phase(name) is RentalPhase.ENDING
+
+
+def test_finished_games_and_long_jobs_are_work():
+    it = LedgerHarness()
+    names = {token: it.join(token) for token in ("aa", "bb", "cc")}
+    for minute in range(1, 31):
+        it.later(60)
+        it.list(*names)
+        it.look(busy="bb", aa=minute, bb=0, cc=0)
+    assert [it.phase(name) for name in names.values()] == [RentalPhase.JOINED, RentalPhase.JOINED, RentalPhase.ENDING]
+
+
+def test_machines_that_do_nothing_although_there_is_work_are_counted_until_one_works():
+    it = LedgerHarness()
+    for token in ("aa", "bb", "cc"):
+        it.join(token)
+    it.later(15 * 60)
+    it.look(aa=0, bb=0, cc=0)
+    assert it.ledger.useless == 3
+    decider, work = AutoScaler(it.settings), ClusterView(work="games")
+    found = [decider.decide_scale_up(it.ledger, work, it.now)[1] for _ in range(2)]
+    assert found[1] == "3 machines in a row stayed idle although there was work, or were faulty; trying again in 60 s"
+    it.join("dd")
+    it.look(aa=0, bb=0, cc=0, dd=1)
+    assert it.ledger.useless == 0
+
+
+def test_a_silent_node_may_come_back_unless_its_machine_has_failed():
+    it = LedgerHarness()
+    outbid, failed = it.join("aa"), it.join("bb")
+    it.list(it.machine("aa", MachineStatus.STOPPED), it.machine("bb", MachineStatus.FAILED))
+    it.later(90)
+    it.look()
+    assert (it.phase(outbid), it.phase(failed)) == (RentalPhase.JOINED, RentalPhase.ENDING)
+    it.look(aa=0)
+    it.later(599)
+    it.look()
+    assert it.phase(outbid) is RentalPhase.JOINED
+    it.later(1)
+    it.look()
+    assert it.phase(outbid) is RentalPhase.ENDING
+
+
+def test_a_node_that_is_heard_is_not_given_up_because_a_list_is_without_it():
+    it = LedgerHarness()
+    name = it.join("aa")
+    for games in range(1, 10):
+        it.later(60)
+        it.list()
+        it.look(aa=games)
+    assert it.phase(name) is RentalPhase.JOINED
+
+
+@pytest.mark.parametrize(
+    ("gpus", "samples", "stays"),
+    [
+        (1, [False], False),
+        (1, [False, None], False),
+        (1, [False] * 9 + [True], True),
+        (1, [None], True),
+        (0, [False], True),
+    ],
+)
+def test_a_machine_that_plays_without_its_gpu_is_released(gpus, samples, stays):
+    it = LedgerHarness()
+    name = it.join("aa")
+    it.ledger = it.ledger.with_rentals(it.rental(name).model_copy(update={"gpus": gpus}))
+    for minute in range(35):
+        it.later(60)
+        it.watch({"guest.aa": RentedNodeActivity(True, games=minute, gpu_computes=samples[minute % len(samples)])})
+    assert (it.phase(name) is RentalPhase.JOINED) == (not it.ledger.bad_hosts) == stays
+
+
+def test_a_machine_that_fails_verification_ends_at_once_and_its_host_is_avoided():
+    it = LedgerHarness()
+    name = it.join("aa")
+    it.watch({"guest.aa": RentedNodeActivity(True, is_withdrawn=True)})
+    assert it.phase(name) is RentalPhase.ENDING
+    it.later(10 * HOUR)
+    it.list()
+    assert "were faulty" in AutoScaler(it.settings).offer_rejection_reason(it.ledger, WISH, it.offer(), it.now)
+
+
+@pytest.mark.parametrize("timer", ["since", "heard_at", "worked_at", "gpu_idle_since"])
+def test_the_sleep_of_the_owner_counts_toward_no_deadline(timer):
+    harness = LedgerHarness()
+    name = harness.join("aa")
+    ledger = harness.ledger.with_rentals(harness.ledger.rentals[name].model_copy(update={timer: 1000.0}))
+    now = 1060.0 + HOUR
+    assert now - getattr(extend_deadlines_after_pause(ledger, HOUR, now).rentals[name], timer) == 60

@@ -1,0 +1,91 @@
+"""How many machines are useful, and what their GPUs do, from a state built by real commands."""
+
+import pytest
+
+from managers.rental.auto_scaling import AutoScaler
+from managers.rental.view_builder import RenterObservations, build_cluster_view
+from ringrift_core.config.schema import Settings
+from tests.support.builders.cluster_state import A, selfplay, single_node
+from tests.support.builders.rented_fleet import MeteredFleet
+from tests.unit.managers.rental.ledger_harness import PLAN, LedgerHarness
+
+
+def view(fleet: MeteredFleet):
+    observed = RenterObservations(reports=fleet.reports, efficiency=fleet.estimator.efficiency)
+    return build_cluster_view(fleet.cluster.state, Settings(), observed)
+
+
+def growth(fleet: MeteredFleet) -> tuple[int, str]:
+    renting = LedgerHarness()
+    for node in fleet.nodes:
+        renting.rent(node.removeprefix("guest."))
+    ledger = renting.ledger.model_copy(update={"plan": PLAN.model_copy(update={"max_nodes": 1000})})
+    return AutoScaler(renting.settings).count_rentable_machines(ledger, view(fleet), renting.now)
+
+
+def test_games_that_wait_for_the_next_run_do_not_stop_renting():
+    fleet = MeteredFleet().start_all()
+    fleet.run(minutes=24)
+    assert fleet.cluster.learner().untrained_data.games > Settings().training.trigger_threshold_games
+    assert growth(fleet) == (996, "")
+
+
+@pytest.mark.parametrize(
+    ("fault", "reason"),
+    [
+        ({"counted_share": 0.05}, "2 of 1000 machines are useful now: the games of rented machines are not being"),
+        ({"passes": 0.6}, "3 of 1000 machines are useful now: training cannot keep up"),
+        ({"train_every_s": 10**6}, "2 of 1000 machines are useful now: training runs are not finishing"),
+    ],
+)
+def test_renting_stops_while_games_do_not_reach_training(fault, reason):
+    fleet = MeteredFleet().start_all()
+    vars(fleet).update(fault)
+    fleet.run(minutes=40)
+    count, why = growth(fleet)
+    assert count == 0
+    assert reason in why
+
+
+@pytest.mark.parametrize(("sims", "useful"), [(128, None), (256, 100)])
+def test_renting_stops_when_searches_are_very_deep(sims, useful):
+    fleet = MeteredFleet().start_all()
+    fleet.cluster.enqueue(selfplay(model=A).model_copy(update={"sims": sims}))
+    assert view(fleet).useful_machines == useful
+
+
+def test_a_renter_that_does_not_lead_sees_from_the_state_that_nothing_counts():
+    fleet = MeteredFleet().start_all()
+    assert view(fleet).useful_machines is None
+    fleet.cluster.advance(1000)
+    fleet.cluster.count_games(1)
+    assert view(fleet).useful_machines == 2
+
+
+@pytest.mark.parametrize(("trained_by", "useful"), [("rented", 100), ("own", 2)])
+def test_a_new_cluster_starts_with_a_limited_number(trained_by, useful):
+    settings = Settings.model_validate({"jobs": {"trained_by": trained_by}})
+    assert build_cluster_view(single_node().state, settings, RenterObservations()).useful_machines == useful
+
+
+def test_renting_stops_while_training_keeps_failing():
+    fleet = MeteredFleet()
+    for _ in range(Settings().safety.max_consecutive_failures):
+        assert view(fleet).useful_machines is None
+        fleet.cluster.fail_job(fleet.cluster.enqueue_training())
+    assert "training jobs are failing" in growth(fleet)[1]
+
+
+@pytest.mark.parametrize(
+    ("start", "computes"),
+    [
+        ({}, True),
+        ({"busy_percent": None}, True),
+        ({"busy_percent": 0}, False),
+        ({"gpus": 0}, False),
+        ({"job": None}, None),
+    ],
+)
+def test_a_gpu_is_expected_to_compute_only_with_a_job(start, computes):
+    [node] = view(MeteredFleet(1).start_all(**start)).nodes.values()
+    assert node.gpu_computes is computes

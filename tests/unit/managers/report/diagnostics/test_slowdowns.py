@@ -1,0 +1,244 @@
+"""What machines should play, and why they play less."""
+
+import pytest
+
+from managers.cluster.game_rates import NodeThroughput
+from managers.cluster.hardware_reports import (
+    OWN_VERSIONS,
+    GpuReport,
+    MachineCondition,
+    MachineReport,
+    NodeVersions,
+)
+from managers.cluster.heartbeat_table import DUPLICATE_NODE, NodeReport, NodesSnapshot
+from managers.deciders.decision import wait_condition
+from managers.report.cluster_status import build_node_rows
+from managers.report.diagnostics.advice import build_advice_rows, slow_node_conditions
+from managers.report.diagnostics.slowdowns import SlowdownInputs, add_slowdown_causes, summarize_gpu_models
+from managers.report.status_records import NodeRow
+from managers.runtime.condition import Condition
+from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, MarkJobStarted
+from tests.support.builders.cluster_state import GAME, selfplay, single_node, training
+from tests.support.builders.statuses import status
+
+LATER_S = 1000.0
+
+
+class Fleet:
+    """Machines that play, each a selfplay job on all cores, and what is known of them."""
+
+    def __init__(self, **cores: int) -> None:
+        self.loop = single_node()
+        self.seen: dict[str, dict[str, object]] = {}
+        self.silent: dict[str, str] = {}
+        self.waits: tuple[Condition, ...] = ()
+        self.rates: dict[str, float] = {}
+        self.machines: dict[str, MachineReport] = {}
+        self.reports: dict[str, dict[str, object]] = {}
+        for node, count in cores.items():
+            self.loop.do(Join(node=node, session=1, cores=count))
+            self.machines[node] = MachineReport(processor="EPYC", cores=64, boot_id=node)
+            self.rates[node] = 100.0 * count
+            self.give(node, count)
+
+    def give(self, node: str, cores: int, *, trains: bool = False) -> None:
+        """A job on some cores of a machine."""
+        task = training() if trains else selfplay()
+        job = self.loop.do(Enqueue(task=task, priority=50, cores=cores)).job
+        assert job is not None
+        fence = self.loop.do(Assign(job=job, node=node, session=1)).seq
+        self.loop.do(MarkJobStarted(job=job, fence=fence))
+
+    def rows(self) -> dict[str, NodeRow]:
+        state = self.loop.state
+        plain = NodeReport(session=1, versions=OWN_VERSIONS)
+        reports = {
+            node: plain.model_copy(update={"machine": self.machines.get(node), **self.reports.get(node, {})})
+            for node in state.members
+        }
+        outputs = {node: NodeThroughput(rate) for node, rate in self.rates.items()}
+        seen = NodesSnapshot(reports=reports, outputs=outputs, **self.seen)  # type: ignore[arg-type]
+        place = SlowdownInputs(state, seen, self.loop.now + LATER_S, self.waits)
+        found = add_slowdown_causes(build_node_rows(state, "here", self.silent, OWN_VERSIONS, seen), place)
+        return {row.node_id: row for row in found}
+
+    def cause(self, node: str) -> tuple[str, str]:
+        (cause,) = self.rows()[node].causes
+        return cause.kind, cause.text
+
+
+def lacking(kind: str, text: str, for_s: float = 5.0) -> MachineReport:
+    return MachineReport(
+        processor="EPYC", cores=64, lacks=(MachineCondition(kind=kind, text=text, value=91, for_s=for_s),)
+    )
+
+
+def test_alike_machines_show_what_each_should_play():
+    fleet = Fleet(a=8, b=8, c=8, d=16)
+    fleet.rates |= {"a": 500.0, "d": 900.0}
+    rows = fleet.rows()
+    assert {node: rows[node].expected_per_h for node in "abcd"} == {"a": 800, "b": 800, "c": 800, "d": 1600}
+    assert rows["a"].hardware == "EPYC, 8 cores"
+    assert rows["a"].causes == (), "nothing proves why it is slower"
+
+
+def test_slow_machines_are_named_with_what_they_cost():
+    fleet = Fleet(a=8, b=8, c=8, d=8)
+    assert [*slow_node_conditions([*fleet.rows().values()])] == []
+    fleet.machines["a"] = lacking("heat", "91 °C for 2 hours: it slows itself down")
+    fleet.machines["b"] = lacking("heat", "90 °C")
+    fleet.rates |= {"a": 300.0}
+    (line,) = build_advice_rows(status(), [*fleet.rows().values()])
+    assert (line.cost, line.node) == ("500 games per hour", "a"), "b is hot, but as fast as others"
+    assert (line.text, line.why) == ("a is slower than it should be.", "91 °C for 2 hours: it slows itself down.")
+    fleet.rates |= {"b": 500.0}
+    (line,) = build_advice_rows(status(), [*fleet.rows().values()])
+    assert line.text == "Two machines are slower than they should be."
+    assert line.why == "a: 91 °C for 2 hours: it slows itself down; b: 90 °C."
+
+
+def test_a_machine_that_something_holds_back_is_no_measure_for_the_others():
+    fleet = Fleet(a=8, b=8)
+    fleet.rates["a"] = 100.0
+    fleet.machines["a"] = lacking("heat", "GPU 0 is 91 °C hot")
+    assert fleet.rows()["a"].expected_per_h == 800
+    fleet.machines["b"] = lacking("heat", "GPU 0 is 92 °C hot")
+    assert fleet.rows()["a"].expected_per_h is None, "nobody shows it any more"
+
+
+def test_a_disk_that_will_be_full_later_is_named_and_costs_nothing_yet():
+    fleet = Fleet(a=8, b=8)
+    fleet.machines["b"] = lacking("disk", "no room for jobs in 7 h")
+    rows = fleet.rows()
+    assert ([it.kind for it in rows["b"].causes], rows["a"].expected_per_h) == (["disk"], 800)
+
+
+def test_cores_that_train_play_nothing_and_that_is_no_fault():
+    fleet = Fleet(a=8, b=8, c=8)
+    fleet.loop.state = fleet.loop.state.model_copy(update={"jobs": type(fleet.loop.state.jobs)()})
+    for node, trains in (("a", 4), ("b", 0), ("c", 0)):
+        fleet.give(node, 8 - trains)
+    fleet.give("a", 4, trains=True)
+    fleet.rates["a"] = 400.0
+    rows = fleet.rows()
+    assert (rows["a"].expected_per_h, rows["b"].expected_per_h) == (400, 800)
+
+
+def test_nothing_is_expected_of_a_machine_alone_or_in_a_drain():
+    fleet = Fleet(a=8)
+    assert fleet.rows()["a"].expected_per_h is None
+    fleet.loop.do(Drain(node="a"))
+    assert fleet.rows()["a"].expected_per_h == 0
+
+
+def test_a_silent_machine_says_what_it_does_when_it_is_asked_and_can_be_removed():
+    fleet = Fleet(a=8, b=8)
+    fleet.silent = {"a": "silent for 900 s"}
+    fleet.seen = {
+        "heard_ago_s": {"a": 900.0},
+        "probed": {"a": "http://10.0.0.7:8770/health cannot be reached: refused"},
+    }
+    (cause,) = fleet.rows()["a"].causes
+    assert cause.text == "no contact for 15 minutes; http://10.0.0.7:8770/health cannot be reached: refused"
+    assert (cause.kind, cause.value, cause.since) == ("silent", 900, fleet.loop.now + LATER_S - 900)
+    assert cause.remedy is not None
+    assert (cause.remedy.method, cause.remedy.path, cause.remedy.body) == ("POST", "/admin/nodes/a/remove", {})
+
+
+def test_a_paused_machine_should_play_nothing_and_can_be_resumed():
+    fleet = Fleet(a=8, b=8, c=8)
+    fleet.seen = {"unfit": {"a": "paused for its owner until 18:00", "b": "its machine is being taken away"}}
+    rows = fleet.rows()
+    assert [rows[node].expected_per_h for node in "ab"] == [0, 0]
+    (paused,) = rows["a"].causes
+    assert (paused.kind, paused.text) == ("work", "paused for its owner until 18:00")
+    assert paused.remedy is not None
+    assert (paused.remedy.path, rows["b"].causes) == ("/admin/nodes/a/resume", ())
+
+
+def test_what_a_machine_notices_itself_is_passed_on_with_its_beginning():
+    fleet = Fleet(a=8)
+    fleet.machines["a"] = MachineReport(
+        cores=64,
+        lacks=(
+            MachineCondition(kind="quota", text="stopped", value=0.3, for_s=60.0),
+            MachineCondition(kind="moon", text="full"),
+        ),
+    )
+    (cause,) = fleet.rows()["a"].causes
+    assert (cause.kind, cause.text, cause.value) == ("quota", "stopped", 0.3)
+    assert cause.since == fleet.loop.now + LATER_S - 60
+
+
+@pytest.mark.parametrize("kind", ["disk", "memory"])
+def test_an_older_node_says_only_why_it_takes_no_jobs(kind: str):
+    fleet = Fleet(a=8)
+    del fleet.machines["a"]
+    fleet.seen = {"unfit": {"a": f"{kind}: 1.0 GB free"}}
+    assert fleet.cause("a") == (kind, f"{kind}: 1.0 GB free")
+
+
+def test_a_wrong_clock_is_proven_by_how_far_it_is_off():
+    fleet = Fleet(a=8, b=8)
+    fleet.reports = {"a": {"clock_ahead_s": -150.0}, "b": {"clock_ahead_s": 59.0}}
+    text = "its clock is 2 minutes behind the leader's: correct it (timedatectl set-ntp true)"
+    assert fleet.cause("a") == ("clock", text)
+    assert fleet.rows()["b"].causes == ()
+
+
+def test_two_nodes_on_one_machine_are_twins_only_where_they_offer_more_than_it_has():
+    fleet = Fleet(a=60, b=40, c=4)
+    fleet.machines |= {node: MachineReport(cores=64, boot_id="x") for node in "abc"}
+    text = "together they claim 104 cores, but the machine has 64; stop one of them, or set node.cores"
+    assert fleet.cause("a") == ("twin", f"runs on the same machine as b and c: {text}")
+    fleet.silent = {"b": "silent for 60 s"}
+    assert fleet.rows()["a"].causes == (), "the other one may have ended"
+    fleet.silent = {}
+    fleet.machines |= {node: MachineReport(cores=104, boot_id="x") for node in "abc"}
+    assert fleet.rows()["a"].causes == ()
+    fleet.seen = {"unfit": {"a": DUPLICATE_NODE.summary}}
+    assert fleet.cause("a") == ("twin", DUPLICATE_NODE.summary)
+
+
+def test_a_machine_that_others_cannot_call_names_them():
+    fleet = Fleet(a=8, b=8, c=8)
+    fleet.machines["b"] = MachineReport(cores=64, unreached={"a": "no route to host"})
+    fleet.machines["c"] = MachineReport(cores=64, unreached={"a": "no route to host"})
+    assert fleet.cause("a") == ("network", "b and c cannot reach it: no route to host")
+    fleet.machines |= {"b": MachineReport(cores=64), "c": MachineReport(cores=64)}
+    fleet.reports = {"a": {"round_trip_s": 2.5}}
+    assert fleet.cause("a") == ("network", "its round trip to the leader takes 2.5 s")
+
+
+def test_other_rules_are_a_matter_of_the_version():
+    fleet = Fleet(a=8)
+    fleet.reports = {
+        "a": {"versions": NodeVersions(ringrift="0", protocol=OWN_VERSIONS.protocol, rules="f" * 64, python="3")}
+    }
+    fleet.seen = {"unfit": {"a": "plays by other rules (ffff): update it"}}
+    assert fleet.cause("a") == ("version", "plays by other rules (ffff): update it")
+
+
+def test_a_machine_without_work_is_the_fault_of_the_cluster():
+    fleet = Fleet(a=8)
+    fleet.loop.do(Join(node="idle", session=1, cores=16))
+    text = "no work is available: 16 of 16 cores are idle; "
+    assert fleet.cause("idle") == ("work", f"{text}the queue is empty")
+    fleet.waits = (
+        wait_condition(GAME, "training", "few games"),
+        wait_condition(GAME, "selfplay", "failed 3 times in a row"),
+    )
+    assert fleet.cause("idle") == ("work", f"{text}selfplay of {GAME} is paused: failed 3 times in a row")
+    fleet.loop.do(HaltAll(by="admin", reason="the fan is loud"))
+    (cause,) = fleet.rows()["idle"].causes
+    assert cause.text == f"{text}the cluster was halted by admin: the fan is loud"
+    assert cause.remedy is not None
+    assert cause.remedy.path == "/admin/resume"
+
+
+def test_alike_gpus_are_named_once():
+    gpus = [
+        GpuReport(index=it, name=name, uuid="", memory_bytes=1, memory_free_bytes=1, busy_percent=None, trouble="")
+        for it, name in enumerate(["NVIDIA GeForce RTX 4090", "NVIDIA GeForce RTX 4090", "Tesla T4"])
+    ]
+    assert summarize_gpu_models(gpus) == ["2 x RTX 4090", "1 x T4"]

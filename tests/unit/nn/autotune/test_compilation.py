@@ -1,0 +1,65 @@
+"""A job on a GPU changes to a compiled net where that is faster, and shows signs of work meanwhile."""
+
+import os
+from threading import Event
+
+import pytest
+
+from ringrift_core.nn.autotune import compilation as torch_compile
+from ringrift_core.nn.autotune.compilation import background_heartbeat, compile_if_faster
+from ringrift_core.nn.autotune.inference_settings import make_evaluator
+from ringrift_core.nn.net_evaluator import NetEvaluator
+from tests.unit.nn.positions import random_net
+from tests.unit.nn.timed_gpu import CARD
+
+
+def beat() -> None:
+    """Nobody watches."""
+
+
+@pytest.fixture
+def evaluator(card, tuning_folder) -> NetEvaluator:
+    return make_evaluator(random_net("hex8_2p"), CARD)
+
+
+@pytest.mark.parametrize(("gain", "compiled"), [(1.4, True), (1.02, False), (0.5, False)])
+def test_a_compiled_net_is_used_only_where_it_pays(card, evaluator, gain, compiled):
+    card.compiled_gain = gain
+    compile_if_faster(evaluator, beat)
+    assert evaluator.compiled == compiled
+
+
+def test_the_next_job_measures_nothing(card, evaluator):
+    card.compiled_gain = 1.4
+    compile_if_faster(evaluator, beat)
+    card.compiled_gain = 0.5
+    other = make_evaluator(random_net("hex8_2p"), CARD)
+    compile_if_faster(other, beat)
+    assert other.compiled
+
+
+def test_a_compiler_that_ends_the_process_does_not_end_the_next_one(card, evaluator, monkeypatch):
+    child = os.fork()
+    if not child:
+        monkeypatch.setattr(torch_compile, "benchmark_compiled", lambda *_: os._exit(0))
+        compile_if_faster(evaluator, beat)
+    os.waitpid(child, 0)
+    monkeypatch.setattr(torch_compile, "benchmark_compiled", lambda *_: pytest.fail("it is tried again"))
+    compile_if_faster(evaluator, beat)
+    assert not evaluator.compiled
+
+
+def test_signs_of_work_are_shown_for_a_limited_time(monkeypatch):
+    monkeypatch.setattr(torch_compile, "HEARTBEAT_S", 0.01)
+    monkeypatch.setattr(torch_compile, "HEARTBEATS_MAX", 3)
+    beats, enough = [], Event()
+
+    def show() -> None:
+        beats.append(1)
+        if len(beats) == 3:
+            enough.set()
+
+    with background_heartbeat(show):
+        assert enough.wait(60)
+        assert not Event().wait(0.1)
+    assert len(beats) == 3

@@ -1,0 +1,73 @@
+"""A view token opens what the dashboard shows, at every node, until it is revoked or its time is over."""
+
+import asyncio
+import json
+
+from managers.state.commands import RemoveMember
+from p2p.api.routes import ROUTES
+from p2p.auth.access_tokens import VIEW_TOKEN_PREFIX, ClusterTokenVerifier, is_valid_view_token, make_view_token
+from p2p.auth.principals import Principal
+from p2p.transport.server.connection_slots import ConnectionLimits
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.guarded_node import bearer_header, build_credentials, guarded_node
+
+FAR = {"Via": "1.1 x"}  # as from another machine
+
+
+def test_the_state_knows_a_token_without_its_secret():
+    cluster = StateBuilder()
+    record, token = make_view_token(until=cluster.now + 60)
+    _, other = make_view_token(until=cluster.now + 60)
+    assert not is_valid_view_token(cluster.state, token, cluster.now)
+    cluster.do(record)
+    assert is_valid_view_token(cluster.state, token, cluster.now + 59)
+    assert not is_valid_view_token(cluster.state, token, cluster.now + 61)
+    name = token.removeprefix(VIEW_TOKEN_PREFIX).partition(".")[0]
+    for wrong in (
+        other,
+        "",
+        VIEW_TOKEN_PREFIX,
+        token[:-1],
+        f"{token}a",
+        f"{VIEW_TOKEN_PREFIX}{name}.",
+        f"{VIEW_TOKEN_PREFIX}{name}.\ud800",
+        record.digest,
+        f"{VIEW_TOKEN_PREFIX}\ud800",
+    ):
+        assert not is_valid_view_token(cluster.state, wrong, cluster.now), wrong
+    assert token not in cluster.state.model_dump_json()
+    assert record.name not in cluster.state.members
+
+
+def test_it_reads_changes_nothing_and_ends_with_its_open_connections():
+    cluster = StateBuilder()
+    record, token = make_view_token(until=cluster.now + 60)
+    cluster.do(record)
+
+    async def run() -> None:
+        known = ClusterTokenVerifier(build_credentials(), "a", cluster, lambda: cluster.now)
+        async with guarded_node(cluster=known, limits=ConnectionLimits(headers_s=600)) as node:
+            begun = await node.request("POST", "/session", body=json.dumps({"token": token}).encode())
+            session = {"Cookie": begun.headers["Set-Cookie"].partition(";")[0]}
+            for shown in (bearer_header(token), session):
+                assert json.loads((await node.request("GET", "/status", FAR | shown)).body) == {"principal": "viewer"}
+                assert (await node.request("GET", "/admin/promote", FAR | shown)).code == "not_allowed"
+                assert (await node.request("POST", "/admin/halt", FAR | shown, b"{}")).code == "not_allowed"
+
+            reader, writer = await asyncio.open_connection("127.0.0.1", node.port)
+            writer.write(f"GET /status HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n".encode())
+            assert (await reader.readline()).startswith(b"HTTP/1.1 200")
+            cluster.do(RemoveMember(node=record.name))
+            assert (await node.request("GET", "/status", FAR | bearer_header(token))).code == "wrong_token"
+            assert (await node.request("GET", "/status", FAR | session)).code == "session_over"
+            async with asyncio.timeout(60):
+                await reader.read()
+            writer.close()
+
+    asyncio.run(run())
+
+
+def test_its_routes_only_read():
+    allowed = [it for it in ROUTES if Principal.VIEWER in it.principals and Principal.ANYBODY not in it.principals]
+    assert {it.method for it in allowed} == {"GET"}
+    assert not [it.pattern for it in allowed if it.pattern.startswith(("/admin", "/cluster", "/play", "/blobs"))]

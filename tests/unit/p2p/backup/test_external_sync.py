@@ -1,0 +1,137 @@
+"""When a node is backed up into a folder that comes and goes."""
+
+import asyncio
+import os
+import threading
+import time
+from pathlib import Path
+
+import pytest
+
+from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duties import DutyRegistry
+from managers.state.commands import TakeRole
+from managers.state.exclusive_role import ExclusiveRole
+from managers.state.records.members import EXTERNAL_SYNC_LEADER
+from p2p.backup import external_sync
+from p2p.backup.external_sync import HOUR_S, MISSED_MAX, POSTPONED_MAX, RETRY_S, BackupScheduler
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.system.io_errors import unreadable
+
+WRITER = 'printf x >> "$2/backup.json"'
+
+
+class Node:
+    """BackupScheduler with a fake clock, and a shell script for its child."""
+
+    def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.now, self.cluster, self.monkeypatch = time.time(), StateBuilder(), monkeypatch
+        self.target, self.head = root / "drive", root / "drive" / "backup.json"
+        self.target.mkdir()
+        self.cluster.join("a")
+
+        async def write(body):
+            return self.cluster.submit(body, client="a/1/X")
+
+        role = ExclusiveRole(EXTERNAL_SYNC_LEADER, "a", 1, self.cluster, write, lambda: self.cluster.now)
+        self.conditions = ConditionRegistry(lambda: self.now)
+        duties = DutyRegistry(self.conditions, lambda: self.now)
+        self.sync = BackupScheduler(root, self.target, 1, role, lambda: self.now, duties)
+        self.conditions.add_source(lambda: self.sync.missing_drive_conditions("a"))
+
+    def poll(self, script: str = WRITER, beat=lambda: None) -> set[str]:
+        self.monkeypatch.setattr(external_sync, "COMMAND", ("sh", "-c", script, "child"))
+        asyncio.run(self.sync.back_up_if_due(beat))
+        return self.wait(10)
+
+    def wait(self, seconds: float) -> set[str]:
+        """Let time pass; returns the reasons of the conditions."""
+        for _ in range(int(seconds / 10)):
+            self.now += 10
+            self.conditions.refresh()
+        return {condition.reason for condition in self.conditions.active}
+
+
+@pytest.fixture
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
+    return Node(tmp_path, monkeypatch)
+
+
+def test_a_mistyped_folder_is_reported_when_its_first_backup_is_late(node):
+    node.target.rmdir()
+    assert node.poll() == {"Disconnected"}
+    assert node.wait(2.1 * HOUR_S) == {"Disconnected", "Overdue"}
+
+
+def test_nothing_is_written_without_the_drive_and_a_warning_follows_after_a_day(node):
+    node.poll("true")
+    node.target.rmdir()
+    assert node.poll() == node.wait((MISSED_MAX - 1) * HOUR_S) == {"Disconnected"}
+    assert not node.target.exists()
+    assert node.wait(2 * HOUR_S) == {"Disconnected", "Overdue"}
+    node.target.mkdir()
+    assert not node.poll()
+    assert node.head.exists()
+
+
+def test_the_next_backup_follows_after_the_interval_even_across_a_restart(node):
+    node.head.write_text("x")
+    for expected in ("x", "xx", "xx", "xxx"):
+        assert not node.wait(0.55 * HOUR_S)
+        node.poll()
+        assert node.head.read_text() == expected
+
+
+def test_a_backup_that_fails_is_reported_and_tried_again_later(node):
+    assert node.poll("echo the disk is full >&2; exit 1") == node.poll() == {"Failing"}
+    assert node.conditions.active[0].message == "The backup is failing: the disk is full."
+    node.wait(RETRY_S)
+    assert not node.poll()
+
+
+def test_a_temporary_cause_is_reported_only_if_it_lasts(node):
+    assert not any(node.poll("exit 75") for _ in range(POSTPONED_MAX))
+    assert node.poll("exit 75") == {"Failing"}
+
+
+def test_a_drive_with_read_errors_is_not_taken_for_a_disconnected_one(node):
+    with unreadable(node.target, can_stat=False):
+        assert node.poll() == {"Failing"}
+
+
+def test_a_child_that_hangs_is_stopped(node, monkeypatch):
+    monkeypatch.setattr(external_sync, "BEAT_S", 0.001)
+    assert node.poll("exec sleep 600") == {"Failing"}
+    assert "no progress" in node.conditions.active[0].message
+
+
+def test_a_drive_that_hangs_makes_the_backup_overdue(node, monkeypatch):
+    released, reasons = threading.Event(), set()
+
+    def beat():
+        if not released.is_set():
+            reasons.update(node.wait(2.1 * HOUR_S))
+            released.set()
+
+    monkeypatch.setattr(external_sync, "BEAT_S", 0.1)
+    monkeypatch.setattr(external_sync, "exists", lambda _path: released.wait(60))
+    assert (node.poll(beat=beat), reasons) == (set(), {"Overdue"})
+
+
+def test_a_node_adds_its_games_although_others_keep_the_shared_backup_recent(node):
+    node.wait(HOUR_S)
+    node.head.write_text("other")
+    os.utime(node.head, (node.now, node.now))
+    node.poll()
+    assert node.head.read_text() == "otherx"
+
+
+def test_nodes_with_the_same_folder_write_one_after_the_other(node):
+    node.cluster.join("b")
+    node.cluster.do(TakeRole(role=EXTERNAL_SYNC_LEADER, node="b", session=1, lease_s=100.0))
+    node.poll()
+    assert not node.head.exists()
+    node.cluster.now += 101
+    node.poll()
+    assert node.head.exists()
+    assert EXTERNAL_SYNC_LEADER not in node.cluster.state.roles, "another one may write at once"

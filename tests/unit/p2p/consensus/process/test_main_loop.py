@@ -1,0 +1,239 @@
+"""The shell of the raft process, with a voter, connections and a pipe in memory."""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any, cast
+
+import pytest
+
+from p2p.consensus.process import main_loop
+from p2p.consensus.process.main_loop import VoterRunner, first_leaf_exception
+from p2p.consensus.process.pipe_messages import (
+    ControlHeartbeatReply,
+    InstallSnapshotChunk,
+    InvalidPipeMessageError,
+    ProposePayload,
+    RaftPeer,
+    RaftProcessHeartbeat,
+    RequestedSnapshotChunk,
+    SetRaftPeers,
+    SnapshotUnavailable,
+    StartRaft,
+    StopRaft,
+    ToControl,
+    VoterChangeAction,
+    VoterChangeRequest,
+    VoterChangeResponse,
+)
+from p2p.consensus.raft.effects import (
+    PayloadsCommitted,
+    ProposalFailed,
+    RaftEffect,
+    RaftRole,
+    SendToPeer,
+    SnapshotInstalled,
+    SnapshotRequested,
+    VoterStatus,
+)
+from p2p.consensus.raft.messages import InvalidMessageError
+from p2p.consensus.raft.timeouts import LAN, WAN
+from ringrift_core.errors import RulesError
+
+LEADS = VoterStatus(RaftRole.LEADER, "a", 1, quorum=True, voters=("a",), applied_version=0)
+
+
+class FakeRaft:
+    """A voter that writes down what is done to it and hands out what it is given."""
+
+    next_tick_in_s = 0.0
+    required_schema = 2
+
+    def __init__(self) -> None:
+        self.done: list[tuple[Any, ...]] = []
+        self.effects: list[RaftEffect] = []
+        self.story: list[RaftEffect] = []
+        self.error: Exception | None = None
+
+    def __getattr__(self, name: str) -> Any:
+        def called(*given: object, **named: object) -> None:
+            self.done.append((name, *given, *named.values()))
+            if self.error is not None:
+                raise self.error
+
+        return called
+
+    def tick(self) -> list[RaftEffect]:
+        found, self.effects = self.effects, []
+        return found
+
+    def tick_with_full_replay(self) -> list[RaftEffect]:
+        return self.story
+
+
+class FakePipe:
+    """The pipe, with as much unread as the test says."""
+
+    def __init__(self) -> None:
+        self.said: list[ToControl] = []
+        self.unread_bytes = 0
+
+    def send(self, message: ToControl) -> None:
+        self.said.append(message)
+
+
+class FakeLinks:
+    """Connections that write down what they are told."""
+
+    connected_peers = ("b",)
+
+    def __init__(self) -> None:
+        self.told: list[tuple[Any, ...]] = []
+
+    def __getattr__(self, name: str) -> Any:
+        return lambda *given: self.told.append((name, *given))
+
+
+class Parts:
+    """A shell and what is around it."""
+
+    def __init__(self) -> None:
+        self.raft, self.pipe, self.links = FakeRaft(), FakePipe(), FakeLinks()
+        self.shell = VoterRunner(cast("Any", self.raft), cast("Any", self.pipe))
+        self.shell.links = cast("Any", self.links)
+
+    def tick(self, *effects: RaftEffect) -> Sequence[ToControl]:
+        """One tick with these effects; what the control process is told."""
+        self.raft.effects = list(effects)
+        self.pipe.said.clear()
+
+        async def once() -> None:
+            ticking = asyncio.create_task(self.shell.tick_loop())
+            self.shell._due.set()
+            for _ in range(3):
+                await asyncio.sleep(0)
+            ticking.cancel()
+
+        asyncio.run(once())
+        return list(self.pipe.said)
+
+
+def test_effects_go_where_they_belong_in_their_order():
+    it = Parts()
+    installed, applied = SnapshotInstalled(1, b"dump"), PayloadsCommitted(2, (b"x",))
+    said = it.tick(
+        installed, applied, SnapshotRequested(2), LEADS, ProposalFailed(1, "no", maybe=False), SendToPeer("b", b"frame")
+    )
+    assert said == [
+        InstallSnapshotChunk(1, b"dump", last=True),
+        applied,
+        SnapshotRequested(2),
+        LEADS,
+        ProposalFailed(1, "no", maybe=False),
+    ]
+    assert it.links.told == [("enforce_min_schema", 2), ("send", "b", b"frame")]
+
+
+def test_what_the_control_process_says_is_done():
+    it = Parts()
+    peers = (RaftPeer("b", ("h:1",), bytes(32)),)
+    for message in (
+        ProposePayload(1, b"x"),
+        SetRaftPeers(peers),
+        RequestedSnapshotChunk(5, b"du", last=False),
+        RequestedSnapshotChunk(5, b"mp", last=True),
+        SnapshotUnavailable(6),
+        VoterChangeRequest(7, VoterChangeAction.ADD, "c"),
+        VoterChangeRequest(8, VoterChangeAction.REMOVE, "c"),
+        VoterChangeRequest(9, VoterChangeAction.TRANSFER, None),
+    ):
+        it.shell.handle_control_message(message)
+    assert it.raft.done == [
+        ("propose", 1, b"x"),
+        ("provide_snapshot", 5, b"dump"),
+        ("provide_snapshot", 6, None),
+        ("add_voter", "c"),
+        ("remove_voter", "c"),
+        ("transfer_leadership", None),
+    ]
+    assert it.links.told == [("set_peers", peers)]
+    assert it.pipe.said == [VoterChangeResponse(7, ""), VoterChangeResponse(8, ""), VoterChangeResponse(9, "")]
+    assert it.shell._due.is_set()
+
+
+def test_what_cannot_be_is_answered_with_a_reason():
+    it = Parts()
+    it.raft.error = RulesError("not the leader")
+    it.shell.handle_control_message(VoterChangeRequest(7, VoterChangeAction.ADD, "c"))
+    it.shell.handle_control_message(ProposePayload(8, b"x"))
+    assert it.pipe.said == [VoterChangeResponse(7, "not the leader"), ProposalFailed(8, "not the leader", maybe=False)]
+    it.shell.handle_control_message(VoterChangeRequest(9, VoterChangeAction.ADD, None))
+    assert it.pipe.said[-1] == VoterChangeResponse(9, "no node was named")
+
+
+@pytest.mark.parametrize("message", [StopRaft(), StartRaft("c", "a", "k", "s", (), "lan", founded=False)])
+def test_what_comes_at_the_wrong_time_is_refused(message):
+    with pytest.raises(InvalidPipeMessageError, match="received an unexpected"):
+        Parts().shell.handle_control_message(message)
+
+
+def test_a_frame_that_is_no_message_ends_its_connection_and_nothing_else():
+    it = Parts()
+    it.raft.error = InvalidMessageError("no message")
+    it.shell.on_frame("b", b"garbage")
+    assert it.links.told == [("disconnect", "b", "no message")]
+
+
+def test_connections_are_told_to_the_voter_and_to_the_control_process():
+    it = Parts()
+    it.shell.on_connected("b", 2)
+    it.shell.on_disconnected("c")
+    assert it.raft.done == [("on_connected", "b", False), ("on_disconnected", "c")]
+    assert it.pipe.said == [RaftProcessHeartbeat(("b",)), RaftProcessHeartbeat(("b",))]
+
+
+def test_a_control_process_that_does_not_read_is_told_nothing_more_and_then_everything_anew():
+    it = Parts()
+    it.pipe.unread_bytes = main_loop.UNREAD_BYTES_MAX + 1
+    assert it.tick(PayloadsCommitted(1, (b"1",)), LEADS, SendToPeer("b", b"frame")) == []
+    assert it.links.told == [("enforce_min_schema", 2), ("send", "b", b"frame")]
+    it.shell.on_connected("c", 2)
+    assert it.pipe.said == []  # no signs of life pile up either
+    it.pipe.unread_bytes = 1
+    assert it.tick(PayloadsCommitted(2, (b"2",))) == []
+    it.pipe.unread_bytes = 0
+    again = PayloadsCommitted(1, (b"1", b"2"))
+    it.raft.story = [SnapshotInstalled(0, b""), again, SendToPeer("b", b"later")]
+    assert it.tick() == [InstallSnapshotChunk(0, b"", last=True), again, LEADS]
+    assert it.links.told[-1] == ("send", "b", b"later")
+    assert it.tick(PayloadsCommitted(3, (b"3",))) == [PayloadsCommitted(3, (b"3",))]
+
+
+def test_a_voter_whose_control_process_does_not_answer_should_not_lead():
+    it = Parts()
+    it.raft.may_lead = True
+    for _ in range(2):
+        for _ in range(main_loop.MISSED_BEATS_MAX):
+            it.shell.count_missed_heartbeat()
+        assert it.raft.may_lead
+        it.shell.handle_control_message(ControlHeartbeatReply(may_lead=True))
+    for _ in range(main_loop.MISSED_BEATS_MAX + 1):
+        it.shell.count_missed_heartbeat()
+    assert not it.raft.may_lead
+    it.shell.handle_control_message(ControlHeartbeatReply(may_lead=True))
+    assert it.raft.may_lead
+    it.shell.handle_control_message(ControlHeartbeatReply(may_lead=False))
+    assert not it.raft.may_lead
+
+
+def test_of_groups_of_errors_the_first_is_told():
+    inner = ValueError("x")
+    assert first_leaf_exception(ExceptionGroup("", [ExceptionGroup("", [inner]), OSError()])) is inner
+
+
+def test_timeouts_follow_the_round_trips_without_flapping(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(main_loop, "ADAPT_S", 0)
+    parts, round_trips_s = Parts(), [0.001, 0.03, 0.1, 0.03, 0.05, 0.001]
+    parts.links.longest_round_trip_s = lambda: round_trips_s.pop(0)
+    with pytest.raises(IndexError):
+        asyncio.run(parts.shell.adapt_timeouts_loop())
+    assert parts.raft.done == [("set_timeouts", WAN), ("set_timeouts", LAN)]

@@ -1,0 +1,130 @@
+"""A node publishes events in its own name only, dated now, and no more than its share, whoever passes them on."""
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable
+from types import SimpleNamespace
+
+import pytest
+
+from managers.events.catalog import make_event_by_name
+from managers.events.event_router import EventRouter
+from managers.state.ports import BusyError
+from p2p.membership.liveness.event_broadcast import EVENTS_PER_NODE_MAX, EventBroadcaster
+from p2p.membership.liveness.event_signing import BroadcastEvent, EventSigner
+from p2p.transport.client.signed_calls import UnreachableError
+from ringrift_core.errors import RulesError
+from tests.support.nodes.in_process_mesh import WALL, InProcessMesh, node_key
+
+ENDLESS = 10.0**17  # seconds: no browser can show this date
+
+
+class Receiver:
+    """Node `c`, which hears of the events of `a` and `b`."""
+
+    def __init__(self) -> None:
+        self.mesh = InProcessMesh()
+        self.mesh.join("a", "b", "c")
+        self.router = EventRouter("c", "1", lambda: WALL)
+        self.old: dict[str, BroadcastEvent] = {}  # what nodes of an earlier version have published
+        self.spread = EventBroadcaster(
+            self.router, self, SimpleNamespace(connected_peers=tuple), self.mesh, self.seal("c"), lambda: WALL
+        )  # type: ignore[arg-type]
+
+    async def request(self, node: str, method: str, path: str, body: bytes = b"", **_: float) -> bytes:
+        if node not in self.old:
+            raise UnreachableError(node, "it is down")
+        it = self.old[node]
+        row = {"seq": 1, "type": it.type, "timestamp": it.at, "source": it.source, "payload": it.payload}
+        return json.dumps({"events": [row | {"event_id": it.event_id}], "next": "1", "gap": False}).encode()
+
+    def seal(self, node: str) -> EventSigner:
+        return EventSigner(node, node_key(node), self.mesh)
+
+    def event(self, node: str, number: int = 1, *, source: str = "", at: float = WALL) -> BroadcastEvent:
+        """What a node sends that has published an event."""
+        event = make_event_by_name("LOOP_HALTED", {"reason": "a test", "by": node}, source or node, at)
+        return self.seal(node).sign_event(event.model_copy(update={"event_id": f"{node}/1700000000000/{number}"}))
+
+    @property
+    def got(self) -> list[str]:
+        return [it.event_id for it in self.router.get_recent_events(10_000)]
+
+
+def run(test: Callable[[Receiver], Awaitable[None]]) -> None:
+    async def body() -> None:
+        await test(Receiver())
+
+    asyncio.run(body())
+
+
+def unsigned(event: BroadcastEvent) -> BroadcastEvent:
+    """As a node of an earlier version sends it."""
+    return event.model_copy(update={"event_id": event.unsigned_id})
+
+
+def test_an_event_comes_from_whoever_has_signed_it_through_whomever():
+    async def test(c: Receiver) -> None:
+        event = c.event("a", source="my-script")
+        for sender in ("b", "a"):
+            await c.spread.handle_remote_event(sender, event)
+        assert c.got == ["a/1700000000000/1"]
+        (entry,) = c.router.journal.latest(9)
+        assert (entry.event.source, entry.row.text) == ("my-script", "a reports: a halted all jobs: a test.")
+
+    run(test)
+
+
+def test_nobody_speaks_in_the_name_of_another_or_for_another_time():
+    async def test(c: Receiver) -> None:
+        good = c.event("a", 2)
+        forged = [
+            c.event("b", source="a"),
+            c.event("b", source="cluster"),
+            good.model_copy(update={"payload": {"reason": "another one"}}),
+            good.model_copy(update={"event_id": c.event("b", 2).event_id}),
+            unsigned(good),
+            c.event("b", at=WALL - 3600),
+            c.event("b", at=WALL + 3600),
+        ]
+        for event in forged:
+            with pytest.raises(RulesError):
+                await c.spread.handle_remote_event("b", event)
+        assert c.got == []
+
+    run(test)
+
+
+def test_no_event_has_a_date_that_pages_cannot_show():
+    with pytest.raises(RulesError, match="at: Input should be less than"):
+        make_event_by_name("LOOP_RESUMED", {}, "a", ENDLESS)
+
+
+def test_events_of_nodes_of_an_earlier_version_arrive():
+    async def test(c: Receiver) -> None:
+        first, second = unsigned(c.event("a", 1)), unsigned(c.event("a", 2))
+        await c.spread.handle_remote_event("a", first)
+        c.old["a"] = second
+        changed = second.model_copy(update={"payload": {"reason": "b has changed it"}})
+        await c.spread.handle_remote_event("b", changed)
+        assert c.got == [first.event_id, second.event_id]
+        assert c.router.get_recent_events()[1].payload["reason"] == "a test"
+
+    run(test)
+
+
+def test_a_node_that_publishes_endlessly_does_not_displace_the_others():
+    async def test(c: Receiver) -> None:
+        await c.spread.handle_remote_event("a", c.event("a"))
+        refused = 0
+        for number in range(3 * EVENTS_PER_NODE_MAX):
+            try:
+                await c.spread.handle_remote_event("b", c.event("b", number))
+            except BusyError:
+                refused += 1
+        assert refused
+        await c.spread.handle_remote_event("a", c.event("a", 2))
+        assert len(c.got) <= EVENTS_PER_NODE_MAX + 2
+        assert [it for it in c.got if it.startswith("a/")] == ["a/1700000000000/1", "a/1700000000000/2"]
+
+    run(test)

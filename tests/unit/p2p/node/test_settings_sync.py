@@ -1,0 +1,245 @@
+"""What the start of a node changes in the cluster's settings, and which conflicts are reported."""
+
+import asyncio
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from managers.local_node import LocalObservations
+from managers.machine.node_folder import NodeFolder
+from managers.state.commands import (
+    ChangeSettings,
+    FinalizeUpgrade,
+    InitClusterId,
+    Join,
+    SetVoters,
+    TakeRole,
+)
+from p2p.backup.restore import build_new_cluster_state
+from p2p.node.settings_conflicts import SettingsConflictMonitor
+from p2p.node.settings_sync import SettingsSync
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.settings_patch import explicitly_set_values
+from ringrift_core.errors import StorageError
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.lone_node import StubNode
+
+STEPS = "training.steps"
+
+
+class Nodes(StateBuilder):
+    """A cluster that `a` founds and leads."""
+
+    def __init__(self, root, schema=2):
+        super().__init__(schema=schema)
+        self.root, self.starts = root, 0
+
+    def create(self, name, explicit, *, joined=True, may_write=True, **more):
+        self.starts += 1
+        if joined:
+            self.do(Join(node=name, session=self.starts, cores=1, raft_address=f"{name}:1"))
+        folder = NodeFolder(self.root / name)
+        folder.started_settings.parent.mkdir(parents=True, exist_ok=True)
+        consensus = SimpleNamespace(on_applied=lambda _: None, on_snapshot=lambda _: None)
+        local = StubNode(self, name, self.starts, folder=folder, consensus=consensus, is_leader=name == "a", **more)
+        return local, SettingsSync(local, explicit, lambda: name == "a", may_write=may_write)
+
+    def start(self, name, explicit, **more):
+        _, sync = self.create(name, explicit, **more)
+        asyncio.run(sync.push_local_settings())
+        return sync
+
+    def set(self, values):
+        self.do(ChangeSettings(expected=self.state.settings.revision, values=values, by="admin", source="set"))
+
+    @property
+    def values(self):
+        return self.state.settings.values
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    nodes = Nodes(tmp_path)
+    nodes.start("a", {"seed": 2})
+    return nodes
+
+
+@pytest.mark.parametrize(
+    ("steps", "expected"),
+    [
+        pytest.param([("a", {"seed": 3})], {"seed": 3}, id="changed flag"),
+        pytest.param([("a", {})], {"seed": 2}, id="removed flag"),
+        pytest.param([("admin", {"seed": 4}), ("a", {"seed": 2, STEPS: 9})], {"seed": 4, STEPS: 9}, id="other flag"),
+        pytest.param([("admin", {"seed": 4}), ("a", {"seed": 3})], {"seed": 4}, id="flag changed after set"),
+        pytest.param([("admin", {"seed": 2}), ("a", {})], {"seed": 2}, id="flag removed after set"),
+        pytest.param([("b", {"seed": 7, STEPS: 9})] * 2, {"seed": 2}, id="joiner, restarted"),
+        pytest.param([("b", {"seed": 7}), ("b", {})], {"seed": 2}, id="conflicting flag removed"),
+        pytest.param([("b", {"seed": 2}), ("b", {})], {"seed": 2}, id="redundant flag removed"),
+        pytest.param([("b", {"seed": 2}), ("b", {}), ("a", {})], {"seed": 2}, id="removed everywhere"),
+        pytest.param(
+            [("admin", {STEPS: 4}), ("a", {"seed": 3, STEPS: 9})], {"seed": 3, STEPS: 4}, id="new flag after set"
+        ),
+        pytest.param(
+            [("b", {}), ("b", {"seed": 7}), ("a", {}), ("a", {"seed": 2})], {"seed": 7}, id="usual flag again"
+        ),
+        pytest.param([("b", {}), ("b", {"seed": 7}), ("a", {"seed": 2})], {"seed": 7}, id="changed at a follower"),
+        pytest.param([("b", {}), ("b", {"training.precision": "fp32"})], {"seed": 2}, id="a worker's hardware"),
+    ],
+)
+def test_a_start_applies_only_what_has_changed_on_its_node(cluster, steps, expected):
+    for name, values in steps:
+        cluster.set(values) if name == "admin" else cluster.start(name, values)
+    assert cluster.values == expected
+
+
+def test_a_start_names_what_it_keeps_and_what_it_may_not_overwrite(cluster):
+    assert not list(cluster.start("a", {"seed": 2}).start_notes())
+    cluster.set({STEPS: 4})
+    kept, conflict = cluster.start("a", {STEPS: 9}).start_notes()
+    assert "still apply: seed = 2" in kept
+    assert "training.steps is 9 (cluster: 4)" in conflict
+
+
+def test_a_node_that_may_not_write_only_reports(cluster):
+    assert cluster.start("a", {"seed": 3}, may_write=False).ignored == {"seed": 3}
+    assert cluster.values == {"seed": 2}
+
+
+def test_a_node_waits_for_a_state_that_has_its_session(cluster):
+    assert cluster.start("a", {"seed": 3}, joined=False).ignored is None
+    assert cluster.values == {"seed": 2}
+
+
+def test_a_node_from_another_cluster_is_a_joiner(cluster):
+    cluster.start("b", {})
+    cluster.do(InitClusterId(cluster_id="1" * 32))
+    assert cluster.start("b", {"seed": 7}).ignored == {"seed": 7}
+
+
+@pytest.mark.parametrize(("is_written", "expected"), [(True, 4), (False, 3)])
+def test_a_crash_neither_loses_a_change_nor_repeats_it(cluster, is_written, expected):
+    async def crash(body):
+        if is_written:
+            cluster.do(body)
+        raise StorageError("no response")
+
+    cluster.start("a", {"seed": 3}, write=crash)
+    cluster.start("b", {})
+    cluster.start("b", {"seed": 4})
+    cluster.start("a", {"seed": 3})
+    assert cluster.values == {"seed": expected}
+
+
+def test_a_change_that_loses_a_race_is_proposed_again(cluster):
+    async def overtaken(body):
+        if STEPS not in cluster.values:
+            cluster.set({STEPS: 9})
+        return cluster.submit(body)
+
+    sync = cluster.start("a", {"seed": 3}, write=overtaken)
+    assert cluster.values == {"seed": 2, STEPS: 9}
+    asyncio.run(sync.push_local_settings())
+    assert cluster.values == {"seed": 3, STEPS: 9}
+
+
+def test_a_flag_that_does_not_fit_the_other_values_is_reported(cluster, caplog):
+    cluster.set({"selfplay.previous_share": 0.6})
+    sync = cluster.start("a", {"seed": 2, "selfplay.heuristic_share": 0.6})
+    assert sync.ignored == {"selfplay.heuristic_share": 0.6}
+    assert "do not fit" in caplog.text
+    assert [condition.reason for condition in sync.conditions()] == ["Rejected"]
+    cluster.set({"selfplay.previous_share": 0.1, "selfplay.heuristic_share": 0.6})
+    assert not list(sync.conditions())
+
+
+def test_a_failing_write_is_a_condition_until_it_succeeds(cluster):
+    errors = [StorageError("the disk is full")]
+
+    async def write(body):
+        if errors:
+            raise errors.pop()
+        return cluster.submit(body)
+
+    sync = cluster.start("a", {"seed": 3}, write=write)
+    assert [condition.detail for condition in sync.conditions()] == ["the disk is full"]
+    asyncio.run(sync.push_local_settings())
+    assert not list(sync.conditions())
+
+
+def test_a_change_that_a_voter_refuses_is_reported(cluster, caplog):
+    async def refuse(_body):
+        return SimpleNamespace(accepted=False, reason="unknown setting")
+
+    assert cluster.start("a", {"seed": 3}, write=refuse).ignored == {"seed": 3}
+    assert "unknown setting" in caplog.text
+
+
+def test_a_damaged_file_reverts_nothing_and_is_replaced(cluster, caplog):
+    cluster.start("a", {"seed": 4})
+    NodeFolder(cluster.root / "a").started_settings.write_text("{")
+    assert cluster.start("a", {"seed": 2}).ignored == {"seed": 2}
+    assert "is damaged" in caplog.text
+    assert cluster.start("a", {"seed": 3}).ignored == {}
+
+
+def test_a_restored_cluster_keeps_its_settings_and_takes_the_founders_flags(cluster):
+    cluster.state, cluster.root = build_new_cluster_state(cluster.state, "2" * 32), cluster.root / "restored"
+    cluster.start("a", {STEPS: 9})
+    assert cluster.values == {"seed": 2, STEPS: 9}
+
+
+def test_the_leader_seeds_an_upgraded_cluster_at_finalization(tmp_path):
+    cluster = Nodes(tmp_path, schema=1)
+    cluster.start("b", {"seed": 6})
+    follower, leader = cluster.start("b", {"seed": 7}), cluster.start("a", {"seed": 2})
+    assert cluster.state.settings is None
+    cluster.do(FinalizeUpgrade(schema_version=2))
+    for sync in (follower, leader, follower):
+        asyncio.run(sync.push_local_settings())
+    assert (cluster.values, follower.ignored) == ({"seed": 2}, {"seed": 7})
+
+
+def test_before_finalization_explicit_values_and_the_defaults_of_voters_conflict(tmp_path):
+    cluster, requests, checks = Nodes(tmp_path, schema=1), [], {}
+    flags = {"a": {"seed": 2}, "voter": {}, "plain": {}, "flagged": {"seed": 7}}
+    loaded = {name: load_settings(overrides=values, environment={}) for name, values in flags.items()}
+
+    async def ask(node, *_, **__):
+        requests.append(node)
+        settings = loaded[node].settings.model_dump(mode="json")
+        return json.dumps({"settings": settings, "provenance": dict(loaded[node].provenance)})
+
+    for name, own in loaded.items():
+        local, sync = cluster.create(
+            name, explicitly_set_values(own.settings), settings=own.settings, status=LocalObservations()
+        )
+        checks[name] = (
+            local,
+            SettingsConflictMonitor(local, sync, SimpleNamespace(request=ask), lambda: cluster.advance(1000)),
+        )
+    cluster.do(TakeRole(role="LEADER", node="a", session=1, lease_s=60))
+    cluster.do(SetVoters(voters=("a", "voter")))
+    for _, check in [*checks.values()] * 2:
+        asyncio.run(check.poll())
+    voter = "the settings of voter differ from the leader's: seed is 1 (leader: 2)"
+    flagged = "the settings of flagged differ from the leader's: seed is 7 (leader: 2)"
+    texts = [[finding.message for finding in local.status.settings_conflicts] for local, _ in checks.values()]
+    assert texts == [[voter, flagged], [voter], [], [flagged]]
+    assert len(requests) == 6, "once per session"
+
+
+def test_a_comparison_that_keeps_failing_is_logged_once(tmp_path, caplog):
+    async def ask(*_, **__):
+        return b"not settings"
+
+    cluster = Nodes(tmp_path, schema=1)
+    cluster.create("b", {})
+    local, sync = cluster.create("a", {}, settings=load_settings(environment={}).settings, status=LocalObservations())
+    check = SettingsConflictMonitor(local, sync, SimpleNamespace(request=ask), iter(range(0, 10**6, 1000)).__next__)
+    caplog.set_level("WARNING", "p2p.node.settings_conflicts")
+    warnings = []
+    for _ in range(6):
+        asyncio.run(check.poll())
+        warnings.append(caplog.text.count("cannot compare settings with b"))
+    assert warnings == [0, 0, 0, 1, 1, 1]

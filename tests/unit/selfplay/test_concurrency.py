@@ -1,0 +1,61 @@
+"""How many games a job has in play follows from its speed and its memory."""
+
+import pytest
+
+from ringrift_core.selfplay.concurrency import GAME_S, GAMES_MIN, GROWS_EVERY_S, ConcurrentGameLimit
+
+MB = 1 << 20
+
+
+def settled(games: ConcurrentGameLimit, rate: float, seconds: float = 60) -> int:
+    """The number of games after some time at so many positions per second."""
+    steps = int(seconds / GROWS_EVERY_S)
+    for step in range(1, steps + 2):
+        games.recompute_limit(step * GROWS_EVERY_S, int(step * GROWS_EVERY_S * rate))
+    return games.count
+
+
+@pytest.mark.parametrize(
+    ("rate", "expected"),
+    [(1e6, 2048), (1000, int(GAME_S * 1000 / 1500)), (1, GAMES_MIN)],
+)
+def test_games_end_in_time_unless_that_leaves_too_few(rate, expected):
+    assert settled(ConcurrentGameLimit(2048, 1500, on_gpu=True, used_bytes=lambda: 0), rate) == expected
+
+
+def test_on_a_card_their_number_doubles_step_by_step_and_on_cores_all_begin_at_once():
+    on_card, on_cores = (ConcurrentGameLimit(256, 1500, on_gpu=it, used_bytes=lambda: 0) for it in (True, False))
+    assert (on_card.count, on_cores.count) == (GAMES_MIN, 256)
+    assert [settled(on_card, 1e6, GROWS_EVERY_S) for _ in range(1)] == [2 * GAMES_MIN]
+    assert ConcurrentGameLimit(8, 1500, on_gpu=True, used_bytes=lambda: 0).count == 8
+
+
+def test_they_fit_into_the_memory_by_what_each_has_taken():
+    games: list[ConcurrentGameLimit] = []
+
+    def used_bytes() -> int:
+        return 400 * MB + (2 * MB * games[0].count if games else 0)
+
+    games.append(ConcurrentGameLimit(2048, 1500, on_gpu=True, memory_bytes_max=1000 * MB, used_bytes=used_bytes))
+    assert settled(games[0], 1e6) == 300
+    assert used_bytes() <= 1000 * MB
+    small = ConcurrentGameLimit(
+        64, 1500, on_gpu=False, memory_bytes_max=300 * MB, used_bytes=iter([400 * MB, 500 * MB]).__next__
+    )
+    assert settled(small, 1e6, GROWS_EVERY_S) == 1, "the process alone needs more; it plays all the same"
+
+
+@pytest.mark.parametrize(("limit_mb", "expected"), [(1000, 64), (1800, 2048)])
+def test_libraries_that_load_with_the_first_batch_do_not_count_as_games(limit_mb, expected):
+    used = [1050 * 10**6]
+    games = ConcurrentGameLimit(2048, 756, on_gpu=True, memory_bytes_max=limit_mb * 10**6, used_bytes=lambda: used[0])
+    for second in range(1, 30):
+        used[0] = 1550 * 10**6 + 10**5 * games.count
+        games.recompute_limit(second, 10_000 * second)
+    assert games.count == expected
+
+
+def test_games_double_each_second_only_far_below_the_limit():
+    for rate, expected in ((100_000, [64, 128, 256, 512]), (1000, [64] * 4)):
+        games = ConcurrentGameLimit(1024, 1000.0, on_gpu=True)
+        assert [games.recompute_limit(second, rate * second) for second in range(1, 5)] == expected

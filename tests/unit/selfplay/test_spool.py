@@ -1,0 +1,69 @@
+"""The games of many processes end up in few shards, each game once."""
+
+import time
+from itertools import count
+
+import pytest
+
+from managers.audit.shard_acceptance import JOB_LAG_S
+from ringrift_core.selfplay import spool
+from ringrift_core.selfplay.shard_check import check_folder
+from ringrift_core.selfplay.shard_files import list_shard_paths
+from ringrift_core.selfplay.shard_io import read_manifest
+from ringrift_core.selfplay.spool import PACK_S, pack_spool
+from tests.support.builders.training_shards import NOON, games, shard
+
+
+def fill(folder, numbers):
+    return [shard(folder, [games()[number]], search={"sims": number % 2}) for number in numbers]
+
+
+def packed_games(folder):
+    verdicts = check_folder(folder, 0).verdicts
+    assert not any(it.fault or it.known_games or it.manifest.parts for it in verdicts)
+    return sorted(len(it.game_ids) for it in verdicts)
+
+
+def test_games_with_the_same_search_are_packed_once_a_minute(tmp_path):
+    pool, out, now = tmp_path / "spool", tmp_path / "out", time.time()
+    fill(pool, range(9))
+    pack_spool(pool, out, now)
+    assert (packed_games(out), list_shard_paths(pool)) == ([4, 5], [])
+    fill(pool, [9])
+    assert not pack_spool(pool, out, now)
+    assert len(pack_spool(pool, out, time.time() + PACK_S + 1)) == 1
+    fill(pool, [8])
+    assert len(pack_spool(pool, out, time.time() + 3, interval_s=2)) == 1
+
+
+@pytest.mark.parametrize(
+    ("step", "call"), [("write_atomic", 0), ("write_shard_columns", 0), ("write_shard_columns", 1), ("move_atomic", 0)]
+)
+def test_a_kill_after_any_step_neither_loses_nor_repeats_a_game(tmp_path, monkeypatch, step, call):
+    pool, out, real, calls = tmp_path / "spool", tmp_path / "out", getattr(spool, step), count()
+
+    def killed(*arguments):
+        result = real(*arguments)
+        if next(calls) == call:
+            raise SystemExit
+        return result
+
+    monkeypatch.setattr(spool, step, killed)
+    fill(pool, range(6))
+    with pytest.raises(SystemExit):
+        pack_spool(pool, out, time.time())
+    fill(pool, range(6, 10))
+    pack_spool(pool, out, time.time() + 5, force=True)
+    assert packed_games(out) == [2, 2, 3, 3]
+
+
+def test_games_that_a_killed_job_left_long_ago_still_match_that_job(tmp_path):
+    fill(tmp_path / "spool", [0])
+    (packed,) = pack_spool(tmp_path / "spool", tmp_path / "out", NOON.timestamp() + 3600)
+    assert (read_manifest(packed).header.created_at - NOON).total_seconds() < JOB_LAG_S
+
+
+def test_a_damaged_file_holds_up_no_other(tmp_path):
+    fill(tmp_path / "spool", [0, 2, 4])[0].write_bytes(b"cut")
+    pack_spool(tmp_path / "spool", tmp_path / "out", time.time())
+    assert packed_games(tmp_path / "out") == [2]
